@@ -1,10 +1,11 @@
 /**
- * millpond/adapters: the ports of Millpond, the adapters it brings, and all that an adapter of
- * one's own needs. Plug one in through the second argument of openNode and connect (Wiring):
+ * millpond/adapters: the interfaces (ports) that Millpond runs on, its built-in adapters, and all
+ * that you need to write your own. Plug one in through the second argument of openNode and connect
+ * (Wiring):
  *
- *   a Store        { openStore: cache => new MyStore(cache) }; examples/own-store.ts is a whole one
+ *   a Store        { openStore: cache => new MyStore(cache) }; see examples/own-store.ts
  *   a Transport    { network: { connect: async (name, { onProblem }) => await dial(name) } }
- *   time, chance   { ports: { clock, timers, random } }
+ *   time, random   { ports: { clock, timers, random } }
  *
  * The suites that an adapter must pass are in millpond/testing.
  */
@@ -33,11 +34,11 @@ export { connectNats } from './replication/transport/nats/nats-transport.js'
 export type { NatsTls } from './replication/transport/nats/credentials.js'
 export type { NatsOptions } from './replication/transport/nats/nats-options.js'
 
-// Time, timers and chance.
+// Time, timers and randomness.
 export type { Clock, Ports, Random, Timer, Timers } from './engine/ports.js'
 export { systemPorts } from './node/system-ports.js'
 
-// The bounds an adapter keeps to, and the errors it answers with.
+// The limits that an adapter must respect, and the errors that it throws.
 export { limits, limitsWith, type Limits } from './engine/limits.js'
 export { ClosedError, ConfigConflictError, ConfigError, ConnectionError, LimitError, MillpondError,
   StoreError, type Changed, type ErrorFacts } from './engine/errors.js'

@@ -1,6 +1,6 @@
 /**
- * Millpond: a bounded, mergeable buffer between streaming pipelines. Everything that a user needs
- * is named here; the ports, for authors of adapters, are in millpond/adapters.
+ * Millpond: a bounded, mergeable buffer between streaming pipelines. This module has the
+ * main API. The interfaces for custom stores and transports are in millpond/adapters.
  */
 
 // Nodes and clients.
@@ -24,7 +24,7 @@ export type { ConsumerStatus, NodeStatus,
   ResidencyStatus } from './pubsub/requests/status-protocol.js'
 export type { Pace } from './engine/timing.js'
 
-// Metrics and health (docs/operations.md).
+// Metrics and health (docs/monitoring.md).
 export { createMetrics, type Metrics, type MetricsOptions } from './node/observe/process-metrics.js'
 export { serveMetrics, type MetricsServer,
   type MetricsServerOptions } from './node/observe/metrics-server.js'
@@ -79,6 +79,6 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   DeletesMissedError, ShardLostError, GroupInUseError, GroupPausedError, PermissionError,
   type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
 
-// Bounds, and the ports that Wiring takes.
+// Limits, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'
 export type { Clock, Ports, Random, Timer, Timers } from './engine/ports.js'

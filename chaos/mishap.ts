@@ -48,8 +48,8 @@ export function watchRoom (scope: Scope, freeMebibytes = freeInTemporaryFolder):
   const assertRoom = (): void => {
     if (look() >= LEAST_FREE_MEBIBYTES) return
     throw new Mishap(
-      `${tmpdir()} had ${least} MiB free, and a run keeps ${LEAST_FREE_MEBIBYTES} in reserve; ` +
-        'make room, or set TMPDIR'
+      `${tmpdir()} had ${least} MiB free, but a run needs ${LEAST_FREE_MEBIBYTES} in ` +
+        'reserve. Free some space, or set TMPDIR'
     )
   }
   assertRoom()

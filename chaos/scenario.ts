@@ -182,7 +182,7 @@ export async function judge (
       return await Promise.race([unlessAborted(part, signal, 'no'), endless()])
     } catch (error) {
       if (signal?.aborted === true) throw error
-      problems.push({ check: 'eventually', what: `${what} broke off: ${messageOf(error)}` })
+      problems.push({ check: 'eventually', what: `${what} was aborted: ${messageOf(error)}` })
       return undefined
     }
   }
@@ -244,21 +244,23 @@ export async function judge (
       restFor: work => crew.restFor(load.restFor(work)),
       tell: what => progress.tell(what),
       expect: (holds, what, check = 'always') => {
-        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth) })
+        if (!holds) {
+          problems.push({ check, what: withSteps(`expected, but not true: ${what}`, truth) })
+        }
       }
     }
     // To its end, or nodes would be started after the scope has ended.
     await run(arena).catch((error: unknown) => {
       if (signal?.aborted === true || error instanceof Mishap) throw error
-      problems.push({ check: 'eventually', what: `the faults broke off: ${messageOf(error)}` })
+      problems.push({ check: 'eventually', what: `the faults were aborted: ${messageOf(error)}` })
     })
     assertNoMishap()
     truth.note('all faults are over', 'mend')
-    progress.tell('all faults are over; the history is judged')
+    progress.tell('all faults are over; checking the history')
     writtenMs = truth.nowMs
-    await judged('the crew', crew.end())
+    await judged('the load generator', crew.end())
     problems.push(...await judged('the load', load.verdict()) ?? [])
-    crewVerdicts = await judged('the crew', crew.verdict()) ?? []
+    crewVerdicts = await judged('the load generator', crew.verdict()) ?? []
     problems.push(...problemsOf('at the end', crewVerdicts.flatMap(verdict => verdict.problems)))
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
     problems.push(...await judged('the members', members.verdict(crew)) ?? [])
@@ -289,17 +291,17 @@ export async function judge (
   const found: ReadonlyArray<readonly [isWrong: boolean, problem: Problem]> = [
     [refusesNothing && truth.lateHandOvers > 0, {
       check: 'eventually',
-      what: withSteps('a node ended before it had handed over', truth)
+      what: withSteps('a node stopped before it had handed over its data', truth)
     }],
     [settledMs !== null && settledMs > MOST_SETTLING_MS, {
       check: 'eventually',
-      what: withSteps(`replicas were the same only ${settledMs} ms after the last call`, truth)
+      what: withSteps(`replicas were identical only ${settledMs} ms after the last call`, truth)
     }]
   ]
   const doubts = [
     calls - failed.total < LEAST_CALLS && `only ${calls - failed.total} calls were done`,
-    judgedReads === 0 && 'no read could have been too old',
-    truth.cursors.isBlind && 'no node told of a committed cursor',
+    judgedReads === 0 && 'no read could be checked for staleness',
+    truth.cursors.isBlind && 'no node reported a committed cursor',
     mostMebibytes > MOST_JUDGE_MEBIBYTES && `a process of the suite took ${mostMebibytes} MiB`
   ].filter(doubt => doubt !== false)
   problems.push(...found.filter(([isWrong]) => isWrong).map(([, problem]) => problem))

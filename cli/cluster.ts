@@ -50,7 +50,7 @@ async function assertRuns (client: MillpondClient, cluster: string, cache: strin
   const run = [...new Set([...client.caches, ...cachesRunBy(nodes)])] // a writer has no status
   if (run.includes(cache)) return
   throw new ConfigError(
-    `cache ${JSON.stringify(cache)} is not one cluster ${cluster} runs (${run.join(', ')})`
+    `cluster ${cluster} does not run cache ${JSON.stringify(cache)}; it runs ${run.join(', ')}`
   )
 }
 

@@ -85,7 +85,7 @@ const FLAGS: ReadonlyArray<readonly [setting: string | RegExp, flag: string]> = 
 ]
 
 /** The refusal of a write concern beyond the replicas (replication/deltas/write-concern.ts). */
-const TOO_MANY = /^write concern (durable )?(\d+) cannot be reached: .* from 1 to (\d+) .*$/
+const TOO_MANY = /^write concern (durable )?(\d+) cannot be reached\. .* from 1 to (\d+) .*$/
 
 /** @param ackFlag by which the command is told how many replicas must have a write */
 export function inFlags (message: string, ackFlag: '--ack' | '--stores' = '--ack'): string {

@@ -69,36 +69,43 @@ export function createProgram (end: (status: number) => void): Command {
   withRecordVerbs(program, end)
 
   withCache(
-    program.command('consume').description('print changes as NDJSON, from where the group was')
+    program.command('consume').description(
+      "print a consumer group's changes as NDJSON, starting at its committed position"
+    )
   )
-    .requiredOption('--group <group>', 'the consumer group whose position is kept')
+    .requiredOption('--group <group>', 'the consumer group, under which the position is stored')
     .option(
       '--exec <command>',
       'run this shell command for each batch, with the lines on its standard input, and commit ' +
         'the batch if it exits with 0'
     )
-    .option('--commit', 'commit also what a pipe has taken, which its reader may never read')
+    .option(
+      '--commit',
+      'commit lines as soon as they are written to a pipe, even if its reader never reads ' +
+        'them'
+    )
     .option('--no-commit', 'commit nothing')
     .option(
       '--from <where>',
-      'where a new group begins: earliest (default), latest, or a time such as 2027-01-04T09:00Z',
+      'where a new group starts: earliest (default), latest, or a time such as ' +
+        '2027-01-04T09:00Z',
       beginningOf('--from')
     )
     .option(
       '--member [name]',
-      'a static name in the group: its shards wait for it while it restarts',
+      'a static member name, so that its shards are reserved while it restarts',
       memberName
     )
-    .option('--prefix <text>', 'only keys that begin so')
+    .option('--prefix <text>', 'only keys with this prefix')
     .option(
       '--rate <n>',
-      'changes per second at most (default: no limit)',
+      'the most changes per second (default: no limit)',
       positiveNumber('--rate', leastRatePerSecond())
     )
     .option(
       '--until-idle <ms>',
-      'end when nothing new came for so long; with status 1 where the cluster cannot tell, as ' +
-        'after 30 s of an outage (default: never)',
+      'exit when no change has arrived for this long; with status 1 if changes may be ' +
+        'unread, as after 30 s of an outage (default: never)',
       milliseconds('--until-idle', 1)
     )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
@@ -114,16 +121,18 @@ export function createProgram (end: (status: number) => void): Command {
 
   withCluster(
     program.command('forget')
-      .description('a store will not come back: begin without it, and lose what it alone had')
-      .argument('<store>', 'its id, or the name of its node', storeArgument)
+      .description(
+        'stop waiting for a node that is permanently lost; data that only it had is lost'
+      )
+      .argument('<store>', 'the id of its store, or the name of the node', storeArgument)
   )
     .addOption(jsonAnywayOption())
     .action(async (store: string, flags: ClusterFlags) => end(await runForget(store, flags)))
 
   withCache(
     program.command('forget-group')
-      .description('a consumer group is not needed any more: remove its committed cursors')
-      .argument('<group>', 'its name, as status prints it', groupArgument)
+      .description('remove a consumer group and its committed cursors')
+      .argument('<group>', 'the name of the group, as millpond status prints it', groupArgument)
   )
     .addOption(jsonAnywayOption())
     .action(async (group: string, flags: CacheFlags) => end(await runForgetGroup(group, flags)))

@@ -14,35 +14,51 @@ export { Command, CommanderError, Option } from 'commander'
 export function withConnection (command: Command): Command {
   return command.optionsGroup('Connection (also from a file, a context or MILLPOND_ variables):')
     .option('--cluster <name>', `name of the cluster (default: ${USUAL.cluster})`)
-    .option('--nats <url>', `NATS servers, with commas between (default: ${USUAL.nats.servers})`)
+    .option('--nats <url>', `NATS servers, comma-separated (default: ${USUAL.nats.servers})`)
     .option(
       '--name <id>',
-      'of this process, as its permissions have it; of a node unique, and kept over restarts ' +
-        '(default: a random one)'
+      'the name of this process, as in its NATS permissions; for a node, unique and the same ' +
+        'across restarts (default: random)'
     )
     .option(
       '--zone <zone>',
-      'of this process: replicas are spread over zones, near ones are asked',
+      'the zone of this process; replicas are spread over zones, and nearby ones are preferred',
       zoneName
     )
-    .option('--host <host>', 'a name for its machine, used like --zone; nothing listens on it')
-    .option('--nats-user <user>', 'login, with a password')
-    .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')
-    .option('--nats-pass-file <file>', 'each file is read anew for each connection')
-    .option('--nats-token <token>', 'other users can see it: better MILLPOND_NATS_TOKEN')
-    .option('--nats-token-file <file>', 'has the token')
-    .option('--nats-nkey <file>', 'has the seed of an nkey')
-    .option('--nats-creds <file>', 'has a JWT and its seed')
-    .option('--tls-ca <file>', 'the authority to trust; insists on TLS, as tls:// does')
+    .option(
+      '--host <host>',
+      'the name of this machine, used like --zone; it is not a listen address'
+    )
+    .option('--nats-user <user>', 'the NATS user name, used with a password')
+    .option(
+      '--nats-pass <password>',
+      'the password; other users can see flags, so prefer MILLPOND_NATS_PASS'
+    )
+    .option(
+      '--nats-pass-file <file>',
+      'a file with the password; all login files are read again for each connection'
+    )
+    .option(
+      '--nats-token <token>',
+      'the token; other users can see flags, so prefer MILLPOND_NATS_TOKEN'
+    )
+    .option('--nats-token-file <file>', 'a file with the token')
+    .option('--nats-nkey <file>', 'a file with an nkey seed')
+    .option('--nats-creds <file>', 'a file with a user JWT and its seed')
+    .option('--tls-ca <file>', 'the certificate authority to trust; requires TLS, as tls:// does')
     .option('--tls-cert <file>', 'a client certificate')
-    .option('--tls-key <file>', 'its key')
+    .option('--tls-key <file>', 'the key of the client certificate')
     .option('--tls-first', 'start TLS before the greeting, for a server with handshake_first')
 }
 
 export function withSources (command: Command): Command {
   return withConnection(command)
-    .option('--config <file>', 'default: millpond.config.json, .js, .mjs or .ts in this directory')
-    .option('--context <name>', 'in the place of a file; see millpond context')
+    .option(
+      '--config <file>',
+      'the configuration file (default: millpond.config.json, .js, .mjs or .ts in this ' +
+        'directory)'
+    )
+    .option('--context <name>', 'use a saved context instead of a file; see millpond context')
     .optionsGroup('Options:')
 }
 
@@ -70,7 +86,7 @@ export function withCache (command: Command): Command {
 export const cacheOption = (): Option =>
   new Option(
     '--cache <name>',
-    `name of the cache (default: the only one of the configuration, else "${USUAL_CACHE}")`
+    `name of the cache (default: the only configured one, or else "${USUAL_CACHE}")`
   )
 export const metricsPortOption = (): Option =>
   new Option(
@@ -85,7 +101,7 @@ export const metricsHostOption = (): Option =>
 export const lagEveryOption = (): Option =>
   new Option(
     '--lag-every <ms>',
-    'the shortest pause between two counts of the lag of consumer groups for /metrics; 0 for ' +
+    'the shortest pause between two measurements of consumer group lag for /metrics; 0 for ' +
       `none (default: ${intervals.monitorMs})`
   ).argParser(milliseconds('--lag-every', 0))
 export const logLevelOption = (usual: LogLevel): Option =>
@@ -94,14 +110,17 @@ export const logLevelOption = (usual: LogLevel): Option =>
     'silent, error, warn, info, debug or trace; the log goes to standard error'
   ).argParser(logLevel).default(usual)
 export const ifForgottenOption = (): Option =>
-  new Option('--if-forgotten <what>', 'for rows that may be older than a forgotten delete')
+  new Option(
+    '--if-forgotten <what>',
+    'what to do with rows that may be older than a delete whose tombstone was purged'
+  )
     .choices(IF_FORGOTTEN).default('refuse')
 
 export function memoryOption (): Option {
   return new Option(
     '--memory-mib <n>',
-    'memory for the shards of a node with a disk; the others are cold (default: half of what the ' +
-      'process may have)'
+    'the memory budget of a node with a disk; shards beyond it are evicted to disk (default: ' +
+      'half of the memory available to the process)'
   )
     .argParser(positiveNumber('--memory-mib', 0.001, 2 ** 30))
 }
@@ -109,7 +128,7 @@ export function memoryOption (): Option {
 export function coldOption (): Option {
   return new Option(
     '--cold [shards]',
-    'instead: one node with memory for a tenth, a kill, a restart'
+    'instead, run one node with memory for a tenth of its data, kill it and restart it'
   )
     .preset('30000').argParser(wholeNumber('--cold', 100, limits.maxShards))
     .conflicts(['events', 'items', 'seed', 'slowRate', 'input', 'format', 'key', 'at', 'fields'])
@@ -117,4 +136,4 @@ export function coldOption (): Option {
 
 /** A script may give --json to any command (SPEC I12). */
 export const jsonAnywayOption = (): Option =>
-  new Option('--json', 'accepted: the output is JSON anyway')
+  new Option('--json', 'has no effect, because the output is always JSON')

@@ -30,7 +30,7 @@ export function objectionOf (program: Command, args: readonly string[], said: st
     .replace(/^(unknown option '(?:--[^=']*|-.)).*?'(?= |\n|$)/s, "$1'")
     .replaceAll(/\s*\n\s*/g, ' ').replace(/\.$/, '')
   const [, flag] = /^unknown option '(--[^']*)' \(Did you mean \1\?\)$/.exec(message) ?? []
-  const line = flag === undefined ? message : `${flag} takes no value: give it alone`
+  const line = flag === undefined ? message : `${flag} takes no value`
   const parent = below(program, args[0])
   const path = [program, parent, parent && below(parent, args[1])].flatMap(it => it?.name() ?? [])
   return new ConfigError(`${line}; see ${path.join(' ')} --help`)

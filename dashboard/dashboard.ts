@@ -26,18 +26,21 @@ import { bucketCountsOf, History } from './stats/history.js'
 import { Monitor, throughputOf } from './stats/monitor.js'
 
 export interface DashboardOptions extends AccessOptions {
-  /** Hears of each action before it begins, for a log. One that throws refuses the action. */
+  /** Called before each action, for an audit log. If it throws, the action is refused. */
   readonly onAction?: (action: DashboardAction) => void
 }
 
 export interface Dashboard {
   /**
-   * Answers `/` and all below `/page/` and `/api/`. The page names them by relative addresses, so a
-   * server may take a prefix off `request.url` first. Never throws.
-   * @returns false for any other path: the response is the caller's then
+   * Serves `/` and everything below `/page/` and `/api/`. The page uses relative URLs, so your
+   * server may strip a prefix from `request.url` first. Never throws.
+   * @returns false for any other path, which you must then answer yourself
    */
   handle(request: IncomingMessage, response: ServerResponse): boolean
-  /** Ends the history and the streams. An open dashboard keeps no process running. */
+  /**
+   * Stops recording history, and ends open streams. An open dashboard does not keep the process
+   * running.
+   */
   close(): void
 }
 
@@ -45,9 +48,9 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof DashboardOptions>(['show', 'h
   'onAction'])
 
 /**
- * A dashboard for the node that has these metrics. Make it before openNode, and give it to
- * serveMetrics as `dashboard`, or call its `handle` in a server of your own.
- * @throws TypeError; ConfigError on an option that cannot be, never with the token in it
+ * Creates a dashboard for the node that uses these metrics. Create it before `openNode`. Pass it to
+ * `serveMetrics` as `dashboard`, or call its `handle` from your own server.
+ * @throws TypeError; ConfigError for an invalid option, whose message never contains the token
  */
 export function createDashboard (given: Metrics, options: DashboardOptions = {}): Dashboard {
   const metrics = checkMetrics(given)
@@ -83,7 +86,7 @@ export function createDashboard (given: Metrics, options: DashboardOptions = {})
   const absence = (): string =>
     metrics.opened === undefined
       ? 'the node is starting'
-      : 'these metrics are of a client, not a node'
+      : 'these metrics belong to a client, not a node'
   const routes = new Routes({ access, monitor, absence, log, histories: { recent, day }, onAction })
   const timer = setInterval(tick, intervals.dashboardTickMs).unref()
   tick()

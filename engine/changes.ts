@@ -1,7 +1,6 @@
 /**
- * The records that changed since a cursor, found by a walk over the log above the cursor (D7). The
- * log holds only live entries, so a consumer finds at most the live records, however far behind it
- * is.
+ * The records that changed since a cursor, found by a walk over the log above the cursor. The log
+ * holds only live entries, so a consumer finds at most the live records, however far behind it is.
  *
  * Incarnations are drained in turns of equal size. Each page begins with another one, because it
  * may be full after the first. So a busy writer cannot starve a quiet one. A record is given out
@@ -38,14 +37,15 @@ export interface Change extends Omit<ChangedRecord, 'row'> {
   /** The whole record as it is now; empty when deleted. */
   readonly fields: Fields
   /**
-   * Orders the deliveries of this key to its consumer group: a later delivery has a greater token,
-   * compared as text. A target that stores it with the row, and ignores smaller ones, ends with the
-   * final state even if two members overlap (docs/consumers.md). A watch counts only its own.
+   * A fencing token: a later delivery of this key to the same consumer group has a greater token,
+   * compared as a string. Store it with the row and ignore smaller ones, and your target ends in
+   * the final state even if two members overlap. Tokens of a watch are comparable only within that
+   * watch.
    */
   readonly token: string
   /**
-   * The traced writes that this change stands for, as W3C `traceparent` texts, the last one at the
-   * end. Absent where there are none, or tracing is off here (docs/tracing.md).
+   * The traced writes that this change combines, as W3C `traceparent` strings, oldest first. Absent
+   * if there are none, or tracing is off in this process.
    */
   readonly traceparents?: readonly string[]
 }
@@ -56,22 +56,22 @@ export interface Change extends Omit<ChangedRecord, 'row'> {
  */
 export interface ChangedRecord {
   readonly key: string
-  /** Whether the record does not exist any more: it was deleted, or all its fields have expired. */
+  /** True if the record no longer exists, because it was deleted or all its fields have expired. */
   readonly deleted: boolean
   /** The whole record as it is now; NO_ROW when deleted. */
   readonly row: Row
   /** Names of the fields written since the cursor. */
   readonly changed: readonly string[]
-  /** Its other fields are as before, and left out. Only under `filter.changedOnly`. */
+  /** Set if unchanged fields are left out. Only with `filter.changedOnly`. */
   readonly isPartial?: true
   /**
-   * The greatest version in the record, tombstones that were dropped included: microseconds since
-   * 1970. The version of a record that has only registers never goes back. With counters, sets,
-   * maxima, minima and sequenced fields it may, because clocks do not decide about them: of two
-   * concurrent operations the one with the lower version may win, and a delete may end operations
-   * that have a higher version than the delete. The version of registers may go back for one reason
-   * alone: an event comes that is older than an unset field, and the shard has dropped that
-   * tombstone and forgotten its grave (SPEC E28). Fields themselves never go back.
+   * The greatest version in the record, including purged tombstones, in microseconds since 1970.
+   *
+   * For a record that has only registers it does not decrease, with one exception: an event arrives
+   * that is older than an unset whose tombstone the shard has purged and no longer remembers. With
+   * counters, sets, maxima, minima and sequenced fields it can decrease, because clocks do not
+   * order those: of two concurrent operations the one with the lower version may win, and a delete
+   * may clear operations that have a higher version. The fields themselves never go back.
    */
   readonly version: number
 }

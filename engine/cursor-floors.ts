@@ -40,7 +40,7 @@ export function floorOfReader (known: StateVector, cursor: Cursor): StateVector 
   return isStart(cursor) ? known : cursor.floor
 }
 
-/** The origin of the next cursor. Only the first generation has one (docs/adr/0029). */
+/** The origin of the next cursor. Only the first generation has one. */
 export function originOf ({ known, floor }: SeenAbove, cursor: Cursor): Pick<Cursor, 'origin'> {
   return originAfter(beyond(beyond(floor.below, cursor.seen), cursor.retired), known, cursor)
 }

@@ -1,8 +1,8 @@
 /**
- * The records that a slow reader is given ahead of their turn (SPEC C5, ADR 64). A record that
- * changes goes to the end of the log, so a walk from the oldest change may never meet it. A
- * rotation goes round the waiting records by the hash of their keys, which no write changes. Its
- * turns alternate: one goes round all that wait, the next round those that changed last.
+ * The records that a slow reader is given ahead of their turn (SPEC C5). A record that changes goes
+ * to the end of the log, so a walk from the oldest change may never meet it. A rotation goes round
+ * the waiting records by the hash of their keys, which no write changes. Its turns alternate: one
+ * goes round all that wait, the next round those that changed last.
  *
  *   none --the walk has passed all that waited when the round began, and an entry that was
  *          superseded meanwhile--> rotating --the end of the log--> none

@@ -15,9 +15,9 @@
  *
  * Of two cursors, the join takes the whole `seen` that lies further on, and joins the witnesses. To
  * join `seen` clock by clock would promise too much: one reader was shown field x of a record, the
- * other reader field y, and neither was shown both (docs/adr/0005). A reader starts over, in a new
- * generation, only when everything it had seen is lost for good. Of two cursors of different
- * generations the later one stands alone.
+ * other reader field y, and neither was shown both. A reader starts over, in a new generation, only
+ * when everything it had seen is lost for good. Of two cursors of different generations the later
+ * one stands alone.
  *
  * Within a generation, the cursor of the member with the later term stands, even if the other one
  * is further on. They differ only after a partition. A target that compares tokens has then ignored
@@ -48,8 +48,7 @@ export interface Round {
 
 /**
  * A reader that begins without a cursor passes over dropped tombstones. That is safe only if no
- * reader of its group had begun before them, which shows when their cursors are joined (SPEC C15,
- * docs/adr/0029).
+ * reader of its group had begun before them, which shows when their cursors are joined (SPEC C15).
  */
 export interface Origin {
   /** Everything that was known to all of these readers when they began. */
@@ -97,7 +96,7 @@ export interface Cursor {
   readonly usedAt?: number
   /**
    * The version-time at which its consumer group was last paused (odd) or resumed (even). Holders
-   * put it on one cursor of each placement group, and tell it to no consumer (ADR 63).
+   * put it on one cursor of each placement group, and tell it to no consumer.
    */
   readonly switchedAt?: number
   /** The term of the member that committed this position. Only replicas see it. */
@@ -318,8 +317,8 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     const hasOtherFlags = format === FORGOTTEN && (first & (DATED | SWITCHED | WITH_TERM)) !== 0
     if (!FORMATS.includes(format) || hasOtherFlags) {
       throw new CursorError(
-        `cursor format ${first} is not known here (${FORMATS.join()} are); was it written by a ` +
-          'newer release?'
+        `cursor format ${first} is unknown (this release reads ${FORMATS.join()}). If a ` +
+          'newer release wrote it, upgrade this program'
       )
     }
     const ofShard = reader.count()

@@ -7,8 +7,8 @@
  */
 
 /**
- * 'no': nothing changed. 'yes': the call took effect. 'maybe': it may have taken effect; a retry
- * does no harm where the error is retryable.
+ * Whether a failed call changed anything. 'no': it did not. 'yes': it took effect. 'maybe': it may
+ * have taken effect, and a retry is harmless if the error is retryable.
  */
 export type Changed = 'no' | 'yes' | 'maybe'
 
@@ -51,8 +51,8 @@ export class ConfigConflictError extends MillpondError {
 }
 
 /**
- * Another process began later under the name of this node, which has closed. Its `cause` is what
- * failed while it closed: then it may not have stored everything.
+ * A newer process took the name of this node, so this node has closed. If `cause` is set, something
+ * failed while it closed, and it may not have stored everything.
  */
 export class NameTakenError extends MillpondError {
   constructor (message: string, cause?: unknown) {
@@ -61,39 +61,39 @@ export class NameTakenError extends MillpondError {
 }
 
 /**
- * Deletes can no longer be delivered to a consumer group, and its program does not handle resets.
- * Nothing of the reset was committed, so the next consumer of the group is told of it again.
+ * A consumer group may have missed deletes, and its program does not handle resets. The reset was
+ * not committed, so the next consumer of the group gets it again.
  */
 export class DeletesMissedError extends MillpondError {
   constructor (consumerGroup: string, readonly shards: readonly number[]) {
     super(
       'DELETES_MISSED',
       `consumer group ${JSON.stringify(consumerGroup)} may have missed deletes in ` +
-        `${shards.length} of its shards (it was idle for too long or forgotten, or data was lost ` +
-        'or restored), so a copy may have rows that no longer exist. Give the consumer ' +
-        '`knownKeys` (`() => []` if it keeps no copy), or handle `resets` (`onReset` of handle). ' +
-        'Or empty the copy, with any cursors stored in it, and call ' +
-        "resetGroup(group, 'earliest') (millpond groups reset <group> --to earliest)",
+        `${shards.length} of its shards, so a copy may have rows that no longer exist. The ` +
+        'group was idle for too long or was removed, or data was lost or restored. Pass ' +
+        '`knownKeys` to the consumer (`() => []` if it keeps no copy), or handle `resets` ' +
+        '(`onReset` in handle). Or empty the copy, including any cursors stored in it, and ' +
+        "call resetGroup(group, 'earliest') (millpond groups reset <group> --to earliest)",
       REFUSED
     )
   }
 }
 
-/** A member has lost shards to another one before it committed their batch. */
+/** A consumer lost shards to another member of its group before it committed their batch. */
 export class ShardLostError extends MillpondError {
   constructor (consumerGroup: string, readonly shards: readonly number[]) {
     super(
       'SHARD_LOST',
       `another member of consumer group ${JSON.stringify(consumerGroup)} has taken over ` +
-        `${shards.length} of the shards of this batch, and is given their changes again: the ` +
-        'batch took longer than member.handOverMs, or this process was paused or cut off. Other ' +
-        'shards may have been committed. Do not repeat the commit; the consumer can go on',
+        `${shards.length} of the shards of this batch, and gets their changes again. The batch ` +
+        'took longer than member.handOverMs, or this process was paused or cut off. Other ' +
+        'shards may have been committed. Do not repeat the commit; continue with the next batch',
       { changed: 'maybe', retryable: false }
     )
   }
 }
 
-/** A consumer group has members that run, and the call is for one at rest. */
+/** The call needs a consumer group without running members, but the group has some. */
 export class GroupInUseError extends MillpondError {
   constructor (message: string) {
     super('GROUP_IN_USE', message, { changed: 'no', retryable: true })
@@ -101,17 +101,19 @@ export class GroupInUseError extends MillpondError {
 }
 
 /**
- * A holder refuses the poll of a paused consumer group, or a commit that would end the pause. A
- * consumer goes on asking; `forgetGroup` asks again as an administrator.
+ * A node refused a poll of a paused consumer group, or a commit that would end the pause. A
+ * consumer keeps polling, and `forgetGroup` retries with the role `admin`.
  */
 export class GroupPausedError extends MillpondError {
   constructor (consumerGroup: string, retryable = true) {
-    const message = `consumer group ${JSON.stringify(consumerGroup)} is paused: resume it to go on`
+    const message =
+      `consumer group ${JSON.stringify(consumerGroup)} is paused. Resume it with resumeGroup ` +
+      'or millpond groups resume'
     super('GROUP_PAUSED', message, { changed: 'no', retryable })
   }
 }
 
-/** A key or value crosses a bound of limits.ts. */
+/** A key, value or call exceeds one of the `limits`. */
 export class LimitError extends MillpondError {
   constructor (message: string) {
     super('LIMIT_EXCEEDED', message, REFUSED)
@@ -119,8 +121,8 @@ export class LimitError extends MillpondError {
 }
 
 /**
- * A key or value that cannot be stored: its type cannot travel, or it would not read back as it was
- * written.
+ * A key or value cannot be stored, because its type is not supported or it would not be read back
+ * unchanged.
  */
 export class ValueError extends MillpondError {
   constructor (message: string) {
@@ -128,14 +130,14 @@ export class ValueError extends MillpondError {
   }
 }
 
-/** A field was used as a kind that it is not: a counter as a register, a set as a counter. */
+/** A field was used as a different kind, such as a counter as a register, or a set as a counter. */
 export class KindError extends MillpondError {
   constructor (message: string) {
     super('FIELD_KIND', message, REFUSED)
   }
 }
 
-/** A write whose version lies too far in the future (D2). */
+/** The event time of a write, or the clock of its writer, is too far in the future. */
 export class FutureVersionError extends MillpondError {
   constructor (message: string) {
     super('VERSION_IN_FUTURE', message, REFUSED)
@@ -143,48 +145,55 @@ export class FutureVersionError extends MillpondError {
 }
 
 /**
- * A write without event time cannot take effect yet: a clock that was ahead has dated what stands
- * in its place, further ahead than a write may be dated now.
+ * A write without an event time cannot take effect yet. The record has a timestamp from a clock
+ * that was ahead, further in the future than a new write is allowed to be.
  */
 export class ShadowedError extends MillpondError {
   constructor (key: string, ahead: string) {
     super(
       'SHADOWED',
-      `${JSON.stringify(key)}: the record has a version ${ahead}; nothing can be written over it ` +
-        'before that time. A clock that was ahead has dated it',
+      `${JSON.stringify(key)}: the record has a timestamp ${ahead}, set by a clock that was ` +
+        'wrong, so it cannot be overwritten until then. Correct that clock, and write again ' +
+        'after that time',
       { changed: 'no', retryable: true }
     )
   }
 }
 
-/** An event may be older than a delete that its shard no longer remembers exactly. */
+/** An event may be older than a delete whose tombstone was purged and is no longer remembered. */
 export class EventTooOldError extends MillpondError {
   constructor (key: string, field: string, atMs: number) {
     super(
       'EVENT_TOO_OLD',
       `${JSON.stringify(key)}: field ${field} may have been deleted after this event of ` +
-        `${new Date(atMs).toISOString()}, and its shard has forgotten that. Leave the event out, ` +
-        "or write it with ifForgotten: 'take' (ingest: --if-forgotten take) if it is to count",
+        `${new Date(atMs).toISOString()}, and the tombstone is already purged. Skip the event, ` +
+        "or write it with ifForgotten: 'take' (ingest: --if-forgotten take) to apply it anyway",
       REFUSED
     )
   }
 }
 
 /**
- * A write without event time was overtaken, and could not be sent again as a later one: another
- * write of the same process depends on its place, or a copy of it may have been seen.
+ * A write without an event time lost to a newer one, and could not be resent with a later
+ * timestamp: that would undo another write of this process, or the write may already have been
+ * seen.
  */
 export class OvertakenError extends MillpondError {
-  /** @param date of the other write, beside the time that the nodes agree on */
+  /** @param date the timestamp of the other write, relative to the cluster's time */
   constructor (key: string, date: string) {
-    super('OVERTAKEN', `${JSON.stringify(key)}: a write dated ${date} has overtaken it`, {
-      changed: 'no',
-      retryable: true
-    })
+    super(
+      'OVERTAKEN',
+      `${JSON.stringify(key)}: the write lost to a newer one, whose timestamp is ${date}. ` +
+        'Read the record, and write again if you still need to',
+      {
+        changed: 'no',
+        retryable: true
+      }
+    )
   }
 }
 
-/** An update from a peer or from disk was not applied. The shard is as it was before. */
+/** An update from another node or from disk was refused. The shard is unchanged. */
 export class UpdateRefusedError extends MillpondError {
   constructor (readonly reason: string, detail: string) {
     super('UPDATE_REFUSED', `update refused (${reason}): ${detail}`, REFUSED)
@@ -193,17 +202,17 @@ export class UpdateRefusedError extends MillpondError {
 
 /** An entry that a newer release wrote, and the part of it that this release does not know. */
 export interface NewerForm {
-  /** Its dot. */
+  /** With `clock`, the identity of the entry. */
   readonly incarnation: number
   readonly clock: number
   readonly key: string
-  /** The field whose claim is of an unknown kind. */
+  /** The field whose kind is unknown. */
   readonly field?: string
   /** The code of that kind. */
   readonly code?: number
   /** How many parts the entry has, if more than this release knows of. */
   readonly parts?: number
-  /** The marks of the entry, a bit each, if there is one that this release does not know. */
+  /** The bit flags of the entry, if this release does not know one of them. */
   readonly marks?: number
 }
 
@@ -217,20 +226,18 @@ export class NewerReleaseError extends UpdateRefusedError {
     const about = field !== undefined
       ? `field ${JSON.stringify(field)} is of kind ${code}`
       : marks !== undefined
-      ? `an entry with the marks ${marks}`
+      ? `an entry with the flags ${marks}`
       : `an entry of ${parts} parts`
     super(
       'newer-release',
-      `record ${
-        JSON.stringify(key)
-      }: ${about}, which this release does not know; a newer release ` +
-        'wrote it: upgrade this node'
+      `record ${JSON.stringify(key)}: ${about}, which this release cannot read, because a ` +
+        'newer release wrote it. Upgrade this node'
     )
   }
 }
 
 /**
- * Yjs threw an error, and threw again after the shard's log was made anew. Buffered writes wait for
+ * Yjs threw an error, and threw again after the shard's log was rebuilt. Buffered writes wait for
  * the next flush, and nothing else changed.
  */
 export class LogError extends MillpondError {
@@ -239,7 +246,7 @@ export class LogError extends MillpondError {
   }
 }
 
-/** The envelope of a message is damaged, of another version, or not shaped as it should be. */
+/** A message is damaged, malformed or from another release. */
 export class EnvelopeError extends MillpondError {
   constructor (readonly reason: string, detail: string) {
     super('ENVELOPE_REFUSED', `message refused (${reason}): ${detail}`, REFUSED)
@@ -254,8 +261,8 @@ export class CursorError extends MillpondError {
 }
 
 /**
- * A query that cannot be answered as it stands: an unknown operator, nothing to compare with, types
- * that cannot be compared.
+ * A query is invalid: it has an unknown operator, nothing to compare with, or types that cannot be
+ * compared.
  */
 export class QueryError extends MillpondError {
   constructor (message: string) {
@@ -263,7 +270,7 @@ export class QueryError extends MillpondError {
   }
 }
 
-/** No index answers any condition of a query, so the query would have to read every record. */
+/** No index covers any condition of a query, so the query would have to read every record. */
 export class NotIndexedError extends MillpondError {
   constructor (message: string) {
     super('NOT_INDEXED', message, REFUSED)
@@ -277,15 +284,14 @@ export class WriteConcernError extends MillpondError {
     readonly reached: number,
     readonly needed: number,
     readonly timeoutMs: number,
-    /** Why no copy counts, if the node that took the write is not in sync. */
+    /** Why no replica counts, if the node that accepted the write is not in sync. */
     readonly reason?: string
   ) {
     super(
       'WRITE_CONCERN',
       `write concern ${wanted} not reached within ${timeoutMs} ms: ${reached} of ${needed} ` +
-        `confirmed; the write stands and will replicate${
-          reason === undefined ? '' : `. ${reason}`
-        }`,
+        'confirmed; the write was applied and will still ' +
+        `replicate${reason === undefined ? '' : `. ${reason}`}`,
       { changed: 'yes', retryable: true }
     )
   }
@@ -305,15 +311,15 @@ export interface WritesFailedFacts extends ErrorFacts {
 }
 
 /**
- * Writes failed since the last flush. `changed` and `retryable` are about these writes: 'no' or
- * 'yes' where that is true of every one, and retryable where every one is.
+ * Some writes failed since the last `flush`. `changed` is 'no' or 'yes' only if that is true of all
+ * of them, and `retryable` is true only if all of them are retryable.
  */
 export class WritesFailedError extends MillpondError {
   /** How many writes failed. */
   readonly failed: number
-  /** How many of them with which code; failures without a code count as OTHER. */
+  /** The number of failures for each error code. Failures without a code count as OTHER. */
   readonly codes: { readonly [code: string]: number }
-  /** The first of them, at most limits.maxFailedKeys. */
+  /** The first failed writes, up to `limits.maxFailedKeys`. */
   readonly writes: readonly FailedWrite[]
 
   constructor ({ cache, failed, codes, writes, ...facts }: WritesFailedFacts) {
@@ -331,7 +337,7 @@ export class WritesFailedError extends MillpondError {
   }
 }
 
-/** No answer in time. Nothing changed where nobody was asked, or all who were asked refused. */
+/** No reply came in time. `changed` is 'no' if no node was asked, or all asked nodes refused. */
 export class TimeoutError extends MillpondError {
   constructor (what: string, timeoutMs: number, facts: Partial<ErrorFacts> = {}) {
     super('TIMEOUT', `${what}: no answer within ${timeoutMs} ms`, {
@@ -343,17 +349,21 @@ export class TimeoutError extends MillpondError {
 }
 
 /**
- * An increment was sent and no answer came. It counted once or not at all; called again, it could
- * count twice.
+ * An increment was sent, but no reply came. It counted once or not at all, so repeating it could
+ * count it twice.
  */
 export class OutcomeUnknownError extends MillpondError {
   constructor (key: string, cause: Error) {
     const message = `increment of ${JSON.stringify(key)}: ${cause.message}`
-    super('OUTCOME_UNKNOWN', `${message}; it may have taken effect`, {
-      changed: 'maybe',
-      retryable: false,
-      cause
-    })
+    super(
+      'OUTCOME_UNKNOWN',
+      `${message}; it may have been applied, so read the counter before you repeat it`,
+      {
+        changed: 'maybe',
+        retryable: false,
+        cause
+      }
+    )
   }
 }
 
@@ -374,14 +384,14 @@ export class BusyError extends MillpondError {
   }
 }
 
-/** A counter remembers the ids of as many increments as it may: it has room again in an hour. */
+/** A counter remembers the maximum number of increment ids. They expire in about an hour. */
 export class CounterFullError extends MillpondError {
   constructor (message: string) {
     super('COUNTER_FULL', message, { changed: 'no', retryable: false })
   }
 }
 
-/** The server could not be reached, or closed the connection for good. */
+/** The NATS server could not be reached, or closed the connection permanently. */
 export class ConnectionError extends MillpondError {
   constructor (message: string, cause?: unknown) {
     super('CONNECTION', message, { changed: 'no', retryable: true, cause })
@@ -394,9 +404,8 @@ export class PermissionError extends MillpondError {
     readonly operation: 'publish' | 'subscribe',
     readonly subject: string,
     changed: Changed = 'no',
-    reason =
-      'the user lacks the permission; see millpond permissions, and give the name that it has ' +
-      'and the consumer groups that it runs'
+    reason = 'the NATS user lacks this permission. Grant the output of millpond permissions for ' +
+      "this process's name and consumer groups"
   ) {
     super(
       'PERMISSION_DENIED',
@@ -414,7 +423,7 @@ export class StoreError extends MillpondError {
   }
 }
 
-/** The caller ended the call, by its AbortSignal. The signal's reason is the cause. */
+/** The call was aborted by its AbortSignal. `cause` is the signal's reason. */
 export class AbortedError extends MillpondError {
   constructor (changed: Changed, reason: unknown) {
     super('ABORTED', 'the call was aborted by its signal', {
@@ -427,13 +436,13 @@ export class AbortedError extends MillpondError {
 
 /** The node, client or consumer was closed. */
 export class ClosedError extends MillpondError {
-  /** @param changed whether something may have changed: what was sent before may take effect */
+  /** @param changed whether requests that were already sent may still take effect */
   constructor (what: string, changed: Changed = 'no') {
     super('CLOSED', `${what} is closed`, { ...REFUSED, changed })
   }
 }
 
-/** The remote side refused a request and said why. */
+/** An error from another node, with its original code, message, `changed` and `retryable`. */
 export class RemoteError extends MillpondError {
   constructor (code: string, message: string, facts: ErrorFacts) {
     super(code, message, facts)

@@ -5,7 +5,7 @@
 import type { NewerForm } from './errors.js'
 
 export type EngineEvent =
-  /** The log was packed: superseded entries were taken out of it. */
+  /** Overwritten entries were removed from the log of a shard. */
   | {
     readonly type: 'compacted',
     readonly shard: number,
@@ -20,9 +20,9 @@ export type EngineEvent =
     readonly detail: string
   }
   /**
-   * Updates were refused because of an entry that a newer release wrote, and that this one cannot
-   * read; the shard stays as it is until this node is upgraded. Told at once, and then once a
-   * minute for each code: `updates` were refused since.
+   * Updates were refused because a newer release wrote an entry that this one cannot read. The
+   * shard does not advance until this node is upgraded. Reported at once, and then once a minute
+   * for each code. `updates` counts the refusals since the last report.
    */
   | NewerForm & {
     readonly type: 'newer-release',
@@ -30,21 +30,23 @@ export type EngineEvent =
     readonly detail: string,
     readonly updates: number
   }
-  /** Yjs threw, which it never should. The log was made anew from the records; nothing was lost. */
+  /**
+   * Yjs threw an error, which is a bug. The log was rebuilt from the records, and nothing was lost.
+   */
   | { readonly type: 'log-rebuilt', readonly shard: number, readonly error: unknown }
   /**
-   * A peer holds entries under the incarnation id of this process that this process never wrote:
-   * two processes use one id.
+   * Another node has entries under this process's incarnation id that this process never wrote, so
+   * two processes use the same id.
    */
   | { readonly type: 'own-incarnation', readonly shard: number, readonly incarnation: number }
-  /** Entries were merged whose stamps lie more than limits.maxFutureMs ahead. */
+  /** Entries were merged whose timestamps are more than `limits.maxFutureMs` in the future. */
   | { readonly type: 'clock-ahead', readonly shard: number, readonly stamp: number }
   /**
-   * The shard has more records than it should; the cache needs more shards. Reported above
-   * limits.warnRecordsPerShard records and at each doubling.
+   * The shard is too large, so the cache needs more shards. Reported above
+   * `limits.warnRecordsPerShard` records, and again at each doubling.
    */
   | { readonly type: 'shard-large', readonly shard: number, readonly records: number }
-  /** Writers used one field as more than one kind; every replica gives up the same use. */
+  /** Writers used one field as different kinds. All replicas discard the same one of these uses. */
   | {
     readonly type: 'field-kind-conflict',
     readonly shard: number,
@@ -52,8 +54,8 @@ export type EngineEvent =
     readonly field: string
   }
   /**
-   * Tombstones were dropped; `forced` of them because of their age, before every replica and every
-   * consumer group had seen them.
+   * Tombstones were purged. `forced` counts those purged because of their age, before every replica
+   * and consumer group had seen them.
    */
   | {
     readonly type: 'tombstones-collected',
@@ -62,11 +64,11 @@ export type EngineEvent =
     readonly forced: number
   }
   /**
-   * This replica lay below a peer's floor and took over the peer's whole state. It dropped
-   * `dropped` entries that the peer no longer had.
+   * This replica had missed purged tombstones, so it did a full resync from another node. It
+   * removed `dropped` entries that the other node no longer had.
    */
   | { readonly type: 'shard-reset', readonly shard: number, readonly dropped: number }
-  /** Incarnations that own nothing live were taken out of the state vector. */
+  /** Ended node processes that have no live entries were removed from the shard's state vector. */
   | { readonly type: 'incarnations-retired', readonly shard: number, readonly count: number }
-  /** State vectors name some retired incarnations by one element from now on. */
+  /** Some retired writers were summarized in one element of the shard's state vector. */
   | { readonly type: 'era-closed', readonly shard: number }

@@ -22,27 +22,26 @@ const MIB = 1024 * KIB
 
 const usual = Object.freeze({
   /**
-   * Keys are held once per live record and travel with every entry; longer ones are almost always a
-   * mistake.
+   * Bytes of a key. A key is sent with every write, and longer ones are almost always a mistake.
    */
   maxKeyBytes: 512,
-  /** Field names travel with every message, once for all records in it that have the same. */
+  /** Bytes of a field name. Each message carries the field names that its records use. */
   maxFieldNameBytes: 128,
   /**
-   * Fields that one write sets, and as many that it unsets: admission compares them with those of
-   * the record one by one.
+   * Fields that one write may set, and as many that it may unset. Each is compared with the fields
+   * of the record.
    */
   maxFieldsPerWrite: 256,
-  /** Nested values are walked recursively when they are checked. */
+  /** Nesting levels of a value. Values are validated recursively. */
   maxValueDepth: 16,
-  /** Characters of an element of a set: it is repeated in each add and remove. */
+  /** Characters of a set element, which is repeated in each add and removal. */
   maxElementLength: 256,
   /**
-   * Claims of one entry, about counters, sets and the like. Where two entries have to do with each
-   * other, each claim of one is compared with each of the other.
+   * Operations on counters, sets and similar fields in one write. Merging two writes compares each
+   * operation of one with each of the other.
    */
   maxClaimsPerEntry: 128,
-  /** Bytes of the id of an operation: a hash of it is kept. */
+  /** Bytes of the `id` of an operation. Only a hash of it is stored. */
   maxIdBytes: 256,
   /**
    * How long the id of an increment is remembered: ten minutes longer than a call may take, with
@@ -50,9 +49,9 @@ const usual = Object.freeze({
    */
   idMemoryMs: 70 * 60_000,
   /**
-   * A holder remembers an operation for at least half of this time, in case that a reset arrives
-   * which is dated before it. Half of it is longer than messages take between nodes that hear each
-   * other. Longer saves more operations after a cut, and costs memory.
+   * A replica remembers an operation for at least half of this time, in case an older delete or
+   * unset of its field arrives. Half of it exceeds the message delay between connected nodes. A
+   * longer time preserves more operations after a partition, and costs memory.
    */
   recentOperationsMs: 10_000,
   /**
@@ -61,28 +60,27 @@ const usual = Object.freeze({
    */
   maxRecentOperations: 65_536,
   /**
-   * Records without nested values that one cache keeps decoded once they were read, over all its
-   * shards: with ten fields each, about 80 MB in all. Where more are read in turn, each is decoded
-   * anew, which takes seven times as long.
+   * Flat records that one cache keeps decoded after a read: about 80 MB with ten fields each. If
+   * more are read in rotation, each read decodes again, which takes seven times as long.
    */
   maxDecodedRecords: 131_072,
   /** Bytes of values of such a record: a larger one is decoded each time. */
   maxDecodedBytes: 1024,
   /**
-   * Increments whose ids one owner remembers in a counter. Each is a claim of its own, and is
-   * compared with every other claim of its counter.
+   * Increment ids that one replica remembers for a counter. Each is stored separately, and compared
+   * with all others of the counter.
    */
   maxIdsPerCounter: 1024,
-  /**
-   * Bytes of the values of sequenced fields in one entry. The bound leaves room for the other
-   * claims of the entry.
-   */
+  /** Bytes of sequenced values in one write. This leaves room for its other operations. */
   maxSequencedBytes: 64 * KIB,
-  /** One entry must fit into one delta, and one delta into one message, with room to spare. */
+  /**
+   * Bytes of one write. It must fit into one delta, and a delta into one message, with room to
+   * spare.
+   */
   maxEntryBytes: 256 * KIB,
   /**
-   * Bytes of a record, which is read in one piece (record/entry-size.ts). Holders that do not hear
-   * each other may each fill a record: a message holds twice as much.
+   * Bytes of a record, which is read in one piece. Partitioned replicas may each fill a record, so
+   * a message can hold twice as much.
    */
   maxRecordBytes: 40 * MIB,
   /** Entries that wait for the log of a shard. One more is logged without waiting for the timer. */
@@ -94,28 +92,26 @@ const usual = Object.freeze({
    * batch of so many small deltas that their framing takes more goes in a second part.
    */
   maxBatchOverheadBytes: 64 * KIB,
-  /**
-   * Runs in one update. A delta may have many small runs, but no honest peer sends more than this.
-   */
+  /** Runs of consecutive entries in one update. No correct node sends more. */
   maxRunsPerUpdate: 4_000_000,
   /**
-   * Incarnations (process lives) one shard may name in its state vector: as many as can be read
-   * back. Each costs 10 bytes in every cursor of the shard. With 4,096 a node that loses its
-   * connection once a minute had reached the end in three days.
+   * Incarnations (runs of a node process) in the state vector of one shard: as many as can be
+   * decoded. Each costs 10 bytes in every cursor of the shard. A limit of 4,096 would last only
+   * three days for a node that loses its connection once a minute.
    */
   maxIncarnationsPerShard: 65_536,
   /**
-   * The same with the retired ones that are in no era yet. Upkeep holds them to a few hundred.
+   * The same, including retired incarnations that are not summarized yet. Background tasks keep
+   * those to a few hundred.
    */
   maxKnownIncarnations: 65_536,
   /**
-   * Codes of unknown kinds of fields that a shard reports each by itself. A peer that makes up more
-   * of them gets no more attention.
+   * Unknown field kinds that a shard reports separately. Further ones from a faulty node are not.
    */
   maxUnknownCodes: 8,
   /**
-   * Bytes of an update that is decoded in one piece, and of the last answer of a transfer in
-   * blocks. It bounds what may change in a shard while that travels, and not the shard.
+   * Bytes of an update that is decoded in one piece, and of the last reply of a block transfer. It
+   * limits how much may change in a shard during its transfer, not the size of the shard.
    */
   maxUpdateBytes: 64 * MIB,
   /**
@@ -131,23 +127,23 @@ const usual = Object.freeze({
   /** ... but never for fewer holes than this. */
   minHolesToPack: 8,
   /**
-   * A shard of more records than this reports itself as large, and again at each doubling. A new
-   * replica merges it in one turn.
+   * A shard with more records emits `shard-large`, and again at each doubling. A new replica merges
+   * a shard in one turn of the event loop.
    */
   warnRecordsPerShard: 131_072,
   /**
-   * Keys in the first table of an index (large-map.ts). V8 makes it anew in about 20 ms. A
-   * further key takes two lookups.
+   * Keys in the first hash table of an index. V8 rebuilds it in about 20 ms. Further keys take two
+   * lookups.
    */
   maxKeysPerTable: 131_072,
   /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
   maxShards: 65_536,
   /**
-   * Merges in the life of a cache. Each doubles the ids that a vector can have of one process,
-   * and the ways on which the delta of a node that has missed them is parted (ADR 84).
+   * Merges in the lifetime of a cache. Each doubles the ids that a state vector can have for one
+   * process, and the work of routing a delta from a node that missed the merges.
    */
   maxMerges: 8,
-  /** A split or merge of a shard may take so much memory also where the budget is smaller. */
+  /** Memory that the split or merge of a shard may use even if the budget is smaller. */
   minSplitRoomBytes: 64 * MIB,
   /**
    * Placement groups per cache: each is listed in a whole heartbeat, which must fit one message.
@@ -158,67 +154,81 @@ const usual = Object.freeze({
   /** Caches of one node: their placement groups share one heartbeat message. */
   maxCaches: 16,
   /**
-   * Caches that a node has a store of and runs without, up to 84 bytes each in its heartbeats: four
-   * times as many as it can run. A node with more names none.
+   * Caches that a node has a store of but does not run, at up to 84 bytes each in its heartbeats. A
+   * node with more lists none.
    */
   maxShelvedCaches: 64,
   /**
-   * Stores that a cache is remembered to have had, in view or not: some 100 bytes each in memory
-   * and in the store, and more for those that have something. All members of a view have one, and
-   * as many may have gone.
+   * Stores that a cache remembers, whether reachable or not, at 100 bytes or more each in memory
+   * and on disk. That allows one for each node of a full cluster, and as many that have left.
    */
   maxRosterStores: 1024,
   /**
-   * Consumer groups whose cursors one shard remembers: all of them are looked at before a tombstone
-   * is dropped, and each costs a cursor in memory and on disk. Groups that nobody uses expire
-   * (timing.consumerGroupIdleMs), so only a program that makes up names comes to so many.
+   * Consumer groups whose cursors one shard stores. All are checked before a tombstone is purged,
+   * and each costs a cursor in memory and on disk. Unused groups expire
+   * (`timing.consumerGroupIdleMs`), so only a program that generates group names reaches this
+   * limit.
    */
   maxConsumerGroups: 4096,
-  /** Members of one consumer group. Each beats four times a second, and a quarter may have work. */
+  /** Members of one consumer group. Each sends four heartbeats a second. */
   maxGroupMembers: 1024,
-  /** Nodes that a member tells its beginning. Two have one in common, though one is silent. */
+  /**
+   * Nodes to which a member reports its start position. Two members then have one in common even if
+   * one node is down.
+   */
   maxBeginningNodes: 3,
-  /** Calls of a handler at a time, and attempts for one key. More is surely a mistake. */
+  /** Concurrent handler calls, and attempts for one key. A higher number is surely a mistake. */
   maxHandlerCalls: 10_000,
-  /** Calls for a failing key before a handling may give it up, by default: 1.5 s of retries. */
+  /** The default number of attempts before `handle` may give up on a key: 1.5 s of retries. */
   handlerAttempts: 5,
-  /** Enough for a failover. A cache that is not there must not hold a drain for ever. */
+  /**
+   * Retries of the write of a dead letter. They outlast a failover, but do not block a drain
+   * forever.
+   */
   maxDeadLetterRetries: 3,
-  /** Of the reason in a dead letter. An error may quote a whole record. */
+  /** Characters of the reason in a dead letter, since an error may quote a whole record. */
   maxReasonCharacters: 1000,
   /**
-   * Consumer groups that were forgotten or have expired, and of which one shard knows that: no
-   * replica that was away brings them back, and one that returns is told. 50 bytes each, and a row
-   * of the store. One more takes the place of the first.
+   * Removed or expired consumer groups that a shard remembers, so that a returning replica cannot
+   * revive them and a returning consumer gets a reset. Each costs 50 bytes and a row in the store.
+   * The oldest is dropped first.
    */
   maxForgottenGroups: 4096,
   /**
-   * Bytes of the name of a consumer group: it stands beside its cursor in each shard, in memory, on
-   * disk and in each commit.
+   * Bytes of a consumer group's name, which is stored with its cursor in each shard and sent with
+   * each commit.
    */
   maxConsumerGroupBytes: 256,
   /** Bytes of a node's zone, and of its host: each travels in every heartbeat. */
   maxZoneBytes: 256,
-  /** Other regions that a cache is linked to: each is sent every offer, and keeps a backlog. */
+  /** Other regions of a cache. Each is sent every change notification, and has its own backlog. */
   maxRegions: 8,
-  /** Bytes of diffs in one answer to another region: they are compressed in one turn (ADR 86). */
+  /** Bytes of diffs in one reply to another region. Compressing them blocks the event loop. */
   maxRegionAnswerBytes: 512 * KIB,
-  /** Questions of one other region that a node works on. Each of its nodes has four at most. */
+  /**
+   * Requests from one other region that a node handles at a time. Each node there sends up to four.
+   */
   maxRegionQuestions: 1024,
-  /** A shorter message to another region is not compressed: it would save a few bytes (ADR 86). */
+  /**
+   * A shorter message to another region is not compressed, because that would save only a few
+   * bytes.
+   */
   minCompressedBytes: 256,
-  /** A longer message to another region is not compressed: kilobytes could unfold without end. */
+  /**
+   * A longer message to another region is not compressed, which bounds the size after
+   * decompression.
+   */
   maxCompressedBytes: 1024 * KIB,
   /**
    * The largest weight of a node; the least is its inverse. Beside a node of weight 1, a node of
    * the least weight gets about one of 1,024 placement groups.
    */
   maxWeight: 1000,
-  /** A write whose version lies further ahead than this is refused where it enters (D2). */
+  /** How far in the future the timestamp of a write may be. A later one is refused. */
   maxFutureMs: 60_000,
   /**
-   * Versions that a clock borrows one by one from the future may go so far beyond maxFutureMs: a
-   * million writes. A clock that is further ahead was wrong, and begins anew.
+   * How far beyond `maxFutureMs` a clock may run by incrementing versions, which allows a million
+   * writes. A clock that is further ahead was wrong, and is reset.
    */
   maxBorrowedMs: 1000,
   /**
@@ -227,17 +237,18 @@ const usual = Object.freeze({
    */
   maxKeysAhead: 65_536,
   /**
-   * An event dated by the writer's clock is raised above the write before it. The last write of at
-   * least so many keys is remembered for that. Few, so they die young.
+   * An event timed by the writer's own clock is ordered after that writer's previous write to the
+   * key. For that, the last writes of at least this many keys are remembered. The number is small
+   * so that they are garbage-collected young.
    */
   minRecentWrites: 512,
   /** The same while the writer's clock is behind the versions of its writes: a few MB. */
   maxRecentWrites: 32_768,
-  /** Keys whose raises are remembered, and raises of each: at most about 5 MB. */
+  /** Keys whose raised timestamps are remembered, and raises for each: at most about 5 MB. */
   maxRaisedKeys: 4096,
   maxRaisesPerKey: 16,
 
-  /** Expired records one sweep writes down before it pauses: 3 ms, and more with indexes. */
+  /** Expired records that one sweep removes before it yields: 3 ms, and more with indexes. */
   maxExpiredPerSweep: 512,
 
   /**
@@ -246,8 +257,8 @@ const usual = Object.freeze({
    */
   maxPartBytes: 900 * KIB,
   /**
-   * Bytes of a message that a network takes, at the least: the largest answer must fit into
-   * maxParts of them.
+   * The smallest message size that a network must accept. The largest reply must fit into
+   * `maxParts` such messages.
    */
   minMessageBytes: 64 * KIB,
   /** Bytes of one logical message: an answer that ends with two full records, and some room. */
@@ -260,23 +271,23 @@ const usual = Object.freeze({
    */
   maxPartialMessages: 64,
   /**
-   * Requests one connection may have in flight; more fail with TOO_BUSY. Batches of writes do
-   * not count, because maxWritesInFlight bounds them, nor do questions for a few missing deltas.
+   * Requests in flight on one connection. Further ones fail with TOO_BUSY. Batches of writes do not
+   * count (see `maxWritesInFlight`), and neither do requests for a few missing deltas.
    */
   maxRequestsInFlight: 1024,
   /**
-   * Requests of readers that wait in a node for their turn of the event loop: a few seconds of
-   * work. More are refused at once, and tried elsewhere.
+   * Read requests queued on a node, which is a few seconds of work. Further ones are refused at
+   * once, and retried on another replica.
    */
   maxWaitingRequests: 4096,
   /**
-   * Consumers of one process and cache that ask at the same time. Thousands that one hint wakes
-   * would fill the queue of a node; these keep one busy that is near.
+   * Consumers of one process and cache that poll at the same time. Thousands woken by one
+   * notification would fill a node's queue, and this many keep a nearby node busy.
    */
   maxAskingConsumers: 32,
   /** The same where the round trip is long: an eighth of that queue. */
   maxFarAskingConsumers: 512,
-  /** Batches of writes that wait likewise: a few seconds of work. Further ones count as lost. */
+  /** Bytes of write batches queued on a node: a few seconds of work. Further ones are dropped. */
   maxWaitingWriteBytes: 64 * MIB,
   /**
    * Published delta batches one node keeps per placement group so that a peer can ask for a lost
@@ -286,9 +297,9 @@ const usual = Object.freeze({
   /** Bytes of those batches, over all placement groups of a cache. */
   maxResendBytes: 64 * MIB,
   /**
-   * Bytes of batches that came behind a gap and are kept until it is closed, over all peers and
-   * placement groups of a cache: some seconds of heavy writes. Beyond it the oldest are dropped,
-   * and fetched by further exchanges. Those end only where they are well faster than the writes.
+   * Bytes of batches that arrived after a missing one and are buffered until it is fetched, per
+   * cache: some seconds of heavy writes. Beyond that, the oldest are dropped and fetched by later
+   * repairs, which only catch up if they are much faster than the writes.
    */
   maxGapBufferBytes: 32 * MIB,
   /**
@@ -296,44 +307,51 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
-  /** A peer is asked for so many before its link was measured: under two seconds at 100 KB/s. */
+  /** Bytes requested from a node before its link is measured: under two seconds at 100 KB/s. */
   firstAnswerBytes: 128 * KIB,
-  /** And for no fewer than these, however slow its link is: about one block. */
+  /** The fewest bytes requested at a time, however slow the link: about one block. */
   minAnswerBytes: 32 * KIB,
   /**
-   * Memory for the decoded blocks of one transfer, about: a faulty peer could send for ever. That
-   * is eight million retail records in one shard. A larger shard gets no new replica.
+   * The approximate memory for the decoded blocks of one transfer, since a faulty node could send
+   * forever. That is eight million retail records in one shard. A larger shard cannot get a new
+   * replica.
    */
   maxTransferBytes: 2048 * MIB,
-  /** How often one exchange begins a transfer in blocks. Then it fails, and the next one tries. */
+  /** How often one repair starts a block transfer before it fails and leaves that to the next. */
   maxTransferStarts: 2,
-  /** Passes of a transfer in a row that gain nothing on the writers: fewer may be a burst. */
+  /**
+   * Passes in a row in which a transfer does not catch up with the writers. Fewer may be a burst.
+   */
   maxVainPasses: 4,
   /** A larger diff is fetched after the other placement groups, or beside their repairs. */
   maxPromptDiffBytes: 4 * MIB,
   /**
-   * Trips of one round for symbols of the sketch. Under heavy writes no number of them may do: the
-   * next trip asks for the value of each shard.
+   * Round trips that a repair spends on its sketch. Under heavy writes no number may be enough, so
+   * the next trip asks for the digest of each shard.
    */
   maxSymbolTrips: 3,
-  /** Elements of all state vectors that a peer tries to save a second trip: a millisecond. */
+  /**
+   * Elements of state vectors that a node tries out to save a round trip: a millisecond of work.
+   */
   maxGuessedVectorElements: 4096,
   /** The last repairs that the status of a cache lists. */
   maxRepairNotes: 16,
   /**
-   * Questions that wait for the limits of repair. A cache has about three for each peer that it
-   * lacks something of. A further one fails, and a later heartbeat has it asked again.
+   * Requests that wait for the repair rate limit. A cache has about three for each node that it is
+   * behind. A further one fails, and is repeated after a later heartbeat.
    */
   maxRepairWaiters: 4096,
-  /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
+  /** Interrupted transfers that are kept for resuming. Each may hold most of a shard. */
   maxBrokenTransfers: 4,
-  /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */
+  /**
+   * Bytes of small diffs or batches that a repair merges at once: a quarter of the largest delta.
+   */
   maxMergedAtOnceBytes: 128 * KIB,
-  /** ... and so many of them, since each may open a shard. */
+  /** Diffs or batches that a repair merges at once, since each may open a shard. */
   maxMergedAtOnce: 32,
-  /** Entries, claims or keys in one step of long work (steps.ts): a millisecond or two. */
+  /** Entries, field states or keys in one step of a long task: a millisecond or two. */
   maxItemsPerStep: 512,
-  /** Steps in one turn of the event loop, also where the clock stands still. */
+  /** Steps in one turn of the event loop, even if the clock does not advance. */
   maxStepsPerTurn: 256,
   /**
    * Items of one request between nodes or to one: shards, placement groups, committed cursors, keys
@@ -341,44 +359,55 @@ const usual = Object.freeze({
    */
   maxItemsPerRequest: 4096,
   /**
-   * Questions that are asked at a time to find nodes that are not heard. A search takes about 25
-   * for each node that is heard. More at a time end it sooner, and load the connection more.
+   * Concurrent probes for undiscovered nodes. A search takes about 25 for each known node. More at
+   * a time finish sooner, but load the connection more.
    */
   maxPresenceQuestions: 64,
   /**
-   * Cursors of one commit, and of one delta batch: whoever gets them joins them in one turn, in 5
-   * to 10 ms.
+   * Cursors in one commit or one delta batch. The receiver merges them in one turn of 5 to 10 ms.
    */
   maxCursorsPerCommit: 512,
-  /** Cursors of one call that are on their way at once. It has its usual time for each so many. */
+  /**
+   * Cursors of one call that are in flight at once. The call gets its default timeout for each such
+   * set.
+   */
   maxCursorsInFlight: 2048,
   /**
-   * Shards whose tombstones are looked at in one go: a request to each replica, then a walk over
-   * their records.
+   * Shards checked for purgeable tombstones at a time, with one request to each replica and one
+   * pass over their records.
    */
   maxShardsPerCollection: 64,
   /**
-   * Incarnations a shard may list before it looks for some that own nothing live. Each costs 10
+   * Incarnations that a shard lists before it retires those without live entries. Each costs 10
    * bytes in every cursor.
    */
   maxIdleIncarnations: 16,
   /**
-   * Incarnations a shard lists so that consumer groups which have not read them to their end need
-   * not start over. Above that they do: each costs every cursor of the shard 10 bytes.
+   * Incarnations that a shard keeps listing for consumer groups that have not read all their
+   * writes. Beyond that, those groups are reset, because each incarnation costs every cursor 10
+   * bytes.
    */
   maxWaitingIncarnations: 256,
   /**
-   * Ended incarnations that may own entries of a shard. Beyond, the smallest are taken over.
-   * Fewer make cursors shorter, and give consumers unchanged records more often.
+   * Ended incarnations that may have live entries in a shard. Beyond that, the entries of the
+   * smallest ones are rewritten. Fewer make cursors shorter, but redeliver unchanged records more
+   * often.
    */
   maxEndedIncarnations: 24,
-  /** The speed of the takeovers of a cache: a third of a slow link. */
+  /**
+   * The speed at which a cache rewrites the entries of ended incarnations: a third of a slow link.
+   */
   maxTakeoverBytesPerMs: 333,
-  /** Entries that the copies of one delta are held against: an element may have one per life. */
+  /**
+   * Entries that the rewritten entries of one delta are compared with. A set element may have one
+   * per incarnation.
+   */
   maxTakeoverMeetings: 4096,
   /** The speed of the scrub of a cache. An entry counts for 128 bytes more than it has. */
   maxScrubBytesPerMs: 16 * KIB,
-  /** Sums of one shard, of 8 bytes each. With more, fewer of them are spoilt by writes. */
+  /**
+   * Checksums of one shard in a scrub, 8 bytes each. With more, concurrent writes invalidate fewer.
+   */
   maxScrubBuckets: 16_384,
   /** Records that are written during one pass of the scrub: it looks at them in one turn. */
   maxScrubMovedKeys: 4096,
@@ -388,47 +417,54 @@ const usual = Object.freeze({
   maxCopiedKeys: 64,
   /** Records that the scrub replaces in one turn. */
   maxMendedRecords: 256,
-  /** So many retired incarnations become one element of state vectors, the last era among them. */
+  /**
+   * Retired incarnations that are summarized in one state vector element, counting the previous
+   * summary.
+   */
   membersPerEra: 17,
   /**
-   * Eras whose members a shard remembers: 8,192 incarnations, in 60 KB of its floor. A store that
-   * was away for longer brings its old entries as new ones, against which only graves hold.
+   * Summaries of retired writers whose members a shard remembers: 8,192 incarnations in 60 KB. The
+   * old entries of a store that was away for longer look new, and only compacted tombstones hide
+   * them.
    */
   maxEras: 512,
   /**
-   * Deleted names that a shard remembers after their tombstones were dropped, 31 bytes each with
-   * their share of the sketch. Each fold writes them all, and each collection copies them. An event
-   * that is older than a forgotten one may be refused (SPEC E28).
+   * Deletes that a shard remembers as compacted tombstones after the purge, at 31 bytes each. Each
+   * compaction writes them all, and each purge copies them. An event older than a delete that is no
+   * longer remembered may be refused with EVENT_TOO_OLD.
    */
   maxGravesPerShard: 16_384,
   /**
-   * So many of them stay whatever their age, where there is room. Only a grave holds against the
-   * writes of a node that returns, or of a salvage.
+   * Compacted tombstones that stay regardless of age, if there is room. Only they can hide the old
+   * writes of a returning node or a salvage.
    */
   minGravesPerShard: 1024,
-  /** Bytes of those, for all shards of a cache in equal shares: 577 names each of 30,000 shards. */
+  /** Bytes of compacted tombstones per cache, divided equally: 577 for each of 30,000 shards. */
   maxGraveBytes: 512 * MIB,
   /** Removals from sets that a shard remembers after they were dropped, about 20 bytes each. */
   maxRemovalGraves: 1024,
   /**
-   * Tombstones of a shard that wait for replicas and consumers which have not seen them, at 200 to
-   * 300 bytes each; four for each record where that is more. The oldest go first, and who has not
-   * seen them reads the shard anew. A consumer that was left for good, or a replica that never
-   * comes, would fill the memory with them.
+   * Tombstones that a shard keeps for replicas and consumers that have not seen them, at 200 to 300
+   * bytes each, or four per record if that is more. The oldest are purged first, and whoever missed
+   * them reads the shard again. Without a limit, an abandoned consumer or replica would fill the
+   * memory.
    */
   maxWaitingTombstones: 10_000,
-  /** Leaving placement groups one step of hand-over looks at: each costs its owners a request. */
+  /**
+   * Departing placement groups that one handover step checks. Each costs its new replicas a
+   * request.
+   */
   maxHandOversPerStep: 32,
   /**
-   * How often a holder is asked in one step for what it published while a placement group was
-   * fetched: each answer leaves what came during one trip. The next step goes on.
+   * How often one step asks a replica for the writes made while a placement group was fetched. Each
+   * reply leaves out those of one round trip. The next step continues.
    */
   maxCatchUpRounds: 5,
-  /** Holders that one work asks side by side: each may send maxDiffReplyBytes at once. */
+  /** Replicas that one task asks in parallel. Each may send `maxDiffReplyBytes` at once. */
   maxPeersAtOnce: 4,
   /**
-   * How often the owners of a placement group are asked for the same content before it is given up
-   * there: what they lack at first is on its way. The next step asks anew.
+   * How often one handover step asks the new replicas whether they have the data, which may still
+   * be in flight. The next step asks again.
    */
   maxHandOverTries: 4,
   /**
@@ -444,17 +480,16 @@ const usual = Object.freeze({
   /** An answer up to this size waits for no larger one: reads of single records are such. */
   maxSmallReplyBytes: 64 * KIB,
   /**
-   * Bytes of larger answers that one process hands to its connection before the last ones have
-   * left. A heartbeat waits behind so many: on a link of 1 MB/s for one second, of the three after
-   * which a node counts as gone.
+   * Bytes of large replies that a process has in its send buffer. A heartbeat waits behind them,
+   * which at 1 MB/s takes one of the three seconds of the failure timeout.
    */
   maxReplyAheadBytes: MIB,
   /**
-   * Bytes of answers that wait in one process for those before them: a dozen full pages of polls,
-   * or one answer of any size. Beyond that, whoever asks is told to ask again.
+   * Bytes of replies queued in one process: a dozen full poll pages, or one reply of any size.
+   * Beyond that, the client is told to retry.
    */
   maxWaitingReplyBytes: 64 * MIB,
-  /** How often a part of an answer is handed over before that is given up: others fill the room. */
+  /** Attempts to send one part of a reply while other messages fill the send buffer. */
   maxReplyTries: 10,
   /**
    * Bytes of one subject. A NATS command with two subjects must stay below the server's
@@ -467,55 +502,56 @@ const usual = Object.freeze({
    */
   maxRememberedSubjects: 4096,
   /**
-   * Members a view holds; heartbeats of more nodes than this are refused and counted. Every node
-   * hears each of them twice a second.
+   * Nodes in a cluster. Heartbeats of further nodes are refused and counted. Every node receives
+   * two heartbeats a second from each other node.
    */
   maxMembers: 512,
   /**
-   * Process lives whose last heartbeat is kept as the base of their next partial one: those of a
-   * full view, and as many that have just ended.
+   * Incarnations whose last heartbeat is kept for decoding their next partial one: those of a full
+   * cluster, and as many that have just ended.
    */
   maxBeatBases: 1024,
-  /** Nodes that an error names where it says whose time it goes by: a person reads it. */
+  /** Nodes that an error lists when it says whose clocks it compared. */
   maxNodesNamed: 8,
   /**
-   * Characters that a process keeps of a name which another one has taken from it. With the id of
-   * its process life behind them they are the name under which it hands over what it has.
+   * Characters that a process keeps of its name after another process took it. It appends its
+   * incarnation id, and hands over its data under that name.
    */
   maxLostNameChars: 50,
   /**
-   * Names of silent nodes of which a process knows when their last process began, about 100 bytes
-   * each. All members of a view may fall silent at once.
+   * Unreachable nodes whose last start time a process remembers, at about 100 bytes each. All nodes
+   * of a cluster may become unreachable at once.
    */
   maxSilentNames: 512,
   /**
-   * Names for which one heartbeat says when their last process began, up to 75 bytes each. Only
-   * those that are about to join are told: a few nodes are replaced at a time, and the heartbeat
-   * must stay one message. A hello asks so many nodes by name, or else all.
+   * Node names whose last start time one heartbeat lists, at up to 75 bytes each. Only joining
+   * nodes are listed, since few are replaced at a time and a heartbeat must fit one message. A
+   * hello also addresses up to this many nodes by name, or else all.
    */
   maxNamesTold: 64,
   /**
-   * Writes one cache of a process may have on their way to holders, waiting for an acknowledgement.
-   * Batches of them wait as long as replicas take, so they do not count as maxRequestsInFlight.
-   * A write that its caller gave up counts until its batch has ended.
+   * Unacknowledged writes per cache in one process. Their batches wait for replicas, so they do not
+   * count toward `maxRequestsInFlight`. An abandoned write counts until its batch has finished.
    */
   maxWritesInFlight: 16_384,
-  /** Of one putMany. They are checked in one turn, and four such calls can be on their way. */
+  /**
+   * Records in one `putMany`. They are validated in one turn, and four such calls fit in flight.
+   */
   maxRecordsPerCall: 4096,
   /**
-   * The bytes of these writes together: where each is small the number is the bound, and thousands
-   * of large ones must not fill the memory.
+   * Bytes of unacknowledged writes per cache in one process, so that large ones cannot fill the
+   * memory.
    */
   maxWriteBytesInFlight: 256 * MIB,
   /**
-   * Memory of the writes that wait for room behind those, in one cache of a process: a burst of
-   * nearly half a million small ones. Further writes reject with TOO_BUSY.
+   * Memory for writes queued behind those in flight, per cache in one process: a burst of nearly
+   * half a million small ones. Further writes reject with TOO_BUSY.
    */
   maxQueuedWriteBytes: 256 * MIB,
   /**
-   * Bytes of writes that one cache of a process has on their way; the others wait for answers.
-   * Heartbeats and other calls stand in line behind them, for less than a tenth of a second on one
-   * machine, and most of a second at 100 Mbit/s. One batch has some 100 kB.
+   * Bytes of writes that one cache of a process sends before it waits for replies. Heartbeats and
+   * other calls queue behind them, for under 0.1 s on one machine and nearly a second at 100
+   * Mbit/s. One batch has about 100 kB.
    */
   maxWriteBytesAhead: 8 * MIB,
   /**
@@ -524,62 +560,64 @@ const usual = Object.freeze({
    */
   maxFailedKeys: 16,
   /**
-   * Codes of failed writes that are told apart, by a flush and by warnings: there are about twenty,
-   * and a faulty node may send any others.
+   * Distinct error codes that a flush and the warnings track. There are about twenty, but a faulty
+   * node may send any others.
    */
   maxFailureCodes: 32,
   /**
-   * How often the removal of an element is dated anew because somebody added the element: once is
-   * enough where clocks differ, and others may add it all the time.
+   * How often the removal of a set element gets a later timestamp because someone added the
+   * element. Once is enough for clock skew, and others may keep adding it.
    */
   maxTimesAnew: 3,
   /** How often a put that would be refused waits for later ones to overwrite it: 310 ms in all. */
   maxWaitsBeforeRefusal: 5,
   /**
-   * Writes of one forwarded batch, and operations: its holder takes them in one turn, a few
-   * milliseconds long.
+   * Writes or operations in one batch. The replica applies them in one turn of a few milliseconds.
    */
   maxWritesPerBatch: 1024,
   /**
-   * Stamps that the answer to an overtaken delete names: a few megabytes for a batch at worst. A
-   * delete that more writes have passed is refused as OVERTAKEN.
+   * Newer timestamps that the reply to a stale delete lists: at worst a few megabytes per batch. A
+   * delete with more newer writes is refused with OVERTAKEN.
    */
   maxStampsAbove: 256,
   /**
-   * Batches of plain puts on their way, per cache. Each other write looks for its key in all of
-   * them. Further puts go the long way, as other writes do.
+   * Batches of plain puts in flight on the fast path, per cache. Every other write searches them
+   * for its key. Further puts take the normal path.
    */
   maxPutBatches: 64,
-  /** Feeds that take turns on a record, and still coalesce: each put looks back so far. */
+  /**
+   * Writers that can alternate on a record and still be coalesced. Each put looks back this far.
+   */
   maxCoalescedFeeds: 8,
   /**
-   * Contexts of traced writes that a holder keeps of one record, and so links of one delivery. The
-   * last ones stay: a hot key would otherwise fill the memory of all others.
+   * Trace contexts that a replica keeps per record, and so the links of one delivery. The latest
+   * are kept, so that a hot key cannot use up the memory.
    */
   maxTracesPerRecord: 8,
   /** The same for all records of a cache. At least the last half of them is there. */
   maxTraceNotes: 65_536,
-  /** Contexts that a holder takes between two flushes: they travel with one batch of deltas. */
+  /**
+   * Trace contexts that a replica accepts between two flushes. They are sent with one delta batch.
+   */
   maxTracesPerFlush: 8192,
   /** Contexts that a consumer remembers having given out, while it is behind in their shards. */
   maxGivenTraces: 16_384,
   /** Links of the span of a batch. The SDKs of OpenTelemetry keep as many by default. */
   maxLinksPerSpan: 128,
   /**
-   * A peer is asked a second time for missing batches of deltas, while no answer comes, only if
-   * they are at most so many: then a lost message is made up for soon, and a peer that is busy does
-   * not send much twice.
+   * An unanswered request for missing batches is repeated only if it asks for at most this many. A
+   * lost message is then recovered soon, and a busy node does not send much twice.
    */
   maxBatchesToRepeat: 16,
   /**
-   * Writers that a holder remembers, so that a copy of a batch does nothing; each cache of a
-   * process counts. Fewer write to one node within a minute. A further one gets no answer until
+   * Writers that a replica remembers in order to ignore duplicate batches. Each cache of a process
+   * counts as one. Fewer write to one node within a minute. A further writer gets no reply until
    * there is room.
    */
   maxRememberedWriters: 65_536,
   /**
-   * Writes of one process to one record, on their way, that an event is compared with. Where there
-   * are more, it waits for them without a comparison, which would take longer.
+   * In-flight writes of one process to one record that a new event is compared with. If there are
+   * more, the event just waits for them, which is faster.
    */
   maxComparedWrites: 64,
   /**
@@ -589,82 +627,104 @@ const usual = Object.freeze({
   maxAckWaiters: 65_536,
 
   /**
-   * Deltas a shard may have in its store before they are folded into a snapshot, whatever their
-   * size. A large shard may have more (storage/write-behind/tail-sizes.ts).
+   * Stored deltas of a shard before they are compacted into a snapshot, whatever their size. A
+   * large shard may have more.
    */
   maxStoredDeltas: 512,
   /**
-   * Deltas of a shard are folded into its snapshot when they outgrow it, but never for fewer bytes
-   * than this. Every shard may have so many bytes of deltas, and among many shards twice as many.
+   * A shard is compacted when its deltas outgrow its snapshot, but never for fewer bytes than this,
+   * or twice this among many shards.
    */
   minStoredDeltaBytes: 8 * KIB,
-  /** The same for a shard that only grows, by large deltas: its fold would drop nothing. */
+  /**
+   * The same for a shard that only grows, by large deltas, since compacting it would free nothing.
+   */
   minGrowingTailBytes: 512 * KIB,
   /**
-   * Bytes of deltas that are folded and still in a store. Beyond, they are at most twice those
-   * that are not: what is needed of the rows that hold them is copied together.
+   * Bytes of already compacted deltas that may stay in a store. Beyond that, they are kept below
+   * twice the live ones, by rewriting the rows that hold them.
    */
   minDeadDeltaBytes: 4 * MIB,
   /**
-   * Shards whose folds one flush works on: writers wait for the flush. With 8, the folds of 4,200
-   * shards fell behind their writers, and the file was twice as large.
+   * Shards that one flush compacts while writers wait. With 8, the compaction of 4,200 shards fell
+   * behind the writers, and the file was twice as large.
    */
   maxSnapshotsPerFlush: 32,
   /**
    * Bytes of a block of a snapshot; a larger entry is a block by itself. The driver reads no part
-   * of a blob, so a get from disk reads so many. A fold makes a block in about a millisecond.
+   * of a blob, so a get from disk reads this many. A compaction makes a block in about a
+   * millisecond.
    */
   maxBlockBytes: 64 * KIB,
-  /** Bytes waiting to be stored at which a fold waits too: durable writes stand behind them. */
+  /** Unstored bytes at which compaction pauses, because durable writes queue behind them. */
   maxFoldAheadBytes: MIB,
   /** Blocks and key pages after which a page of changes from disk ends: each takes up to 0.6 ms. */
   maxBlockLooksPerPage: 64,
   /**
-   * Records in an excerpt of a cold shard, and entries or claims of one of them. An excerpt is made
-   * in one turn, at about 3 µs for each. For more the shard is hydrated.
+   * Records in a partially loaded shard, and entries or field states of one record. They are loaded
+   * in one turn, at about 3 µs each. For more, the whole shard is loaded.
    */
   maxExcerptItems: 1024,
   /**
-   * A cold shard that takes up to so much in memory, or an eighth of the budget, is read whole for
-   * a scan or for upkeep. A larger one is read in passes, which take longer.
+   * A cold shard up to this size in memory, or an eighth of the budget, is loaded whole for a scan
+   * or a background task. A larger one is read in passes, which takes longer.
    */
   minGuestBytes: 4 * MIB,
-  /** Scans and exports of such larger shards at a time. A further one has its shard hydrated. */
+  /** Concurrent scans and exports of such larger shards. A further one loads its shard whole. */
   maxKeyWindows: 4,
   /** Calls and deltas of a cache that wait for cold shards: twice what a writer has under way. */
   maxColdWaits: 32_768,
-  /** Bytes of the deltas of peers among them. Others are left out, and are repaired later. */
+  /**
+   * Bytes of replicated deltas that wait for cold shards. Further ones are dropped and repaired
+   * later.
+   */
   maxColdWaitBytes: 16 * MIB,
   /**
-   * Excerpts that a cache reads at once for calls, and as many for each answer to a peer. A commit
-   * waits behind one read of each.
+   * Concurrent cold reads of a cache for calls, and as many for each reply to another node. A
+   * commit waits behind one read of each.
    */
   maxColdReads: 16,
-  /** Shards that a cache hydrates at once. Half of the places are kept for callers that wait ... */
+  /** Shards that a cache loads at once. Half of the slots are reserved for waiting callers. */
   maxHydrations: 16,
-  /** ... and none begins beside others of so many bytes in memory: no budget has seen them yet. */
+  /**
+   * No load starts while the running ones take this much memory, which the budget does not count
+   * yet.
+   */
   maxHydratingBytes: 16 * MIB,
   /**
-   * Deltas in the tail of a cold shard, or one for each KiB of its snapshot. A get reads the row of
-   * each, in about 30 µs.
+   * Uncompacted deltas of a cold shard, or one per KiB of its snapshot. A get reads each in about
+   * 30 µs.
    */
   maxColdDeltas: 32,
-  /** Tail or late blocks with which a shard is spilled: its first get reads them, in 10 ms. */
+  /**
+   * Bytes of uncompacted deltas or late blocks with which a shard may be evicted. Its first get
+   * reads them in 10 ms.
+   */
   maxLeavingTailBytes: 256 * KIB,
-  /** A shard of more is not spilled for being idle: the next scan or query would time out. */
+  /**
+   * A larger shard is not evicted for being idle, because the next scan or query would time out.
+   */
   maxIdleShardBytes: 64 * MIB,
-  /** Deltas in all tails from which a calm node folds them: a start takes 10 µs for each. */
+  /**
+   * Uncompacted deltas at which an idle node compacts them, since a restart takes 10 µs for each.
+   */
   maxCalmDeltas: 8192,
-  /** Tails that a node looks at each second. To fold so many small shards takes most of it. */
+  /**
+   * Shards whose delta logs a node checks each second. Compacting that many small shards takes most
+   * of a second.
+   */
   maxSweptTails: 2048,
-  /** A start checks and reads all of a store up to this size, in about a second. Else rows only. */
+  /**
+   * Startup verifies and reads a whole store up to this size, in about a second. Of a larger one it
+   * reads only shard metadata.
+   */
   maxCheckedStoreBytes: 8 * MIB,
   /**
    * Bytes beyond the memory budget, or a tenth of that, at which writers are slowed. At eight times
    * as many, writes are refused while the store fails.
    */
   minPressureBytes: 4 * MIB,
-  /** Fields with claims that a snapshot names. With more it says that any field may have some. */
+  /** Non-register fields that a snapshot lists. With more, it marks every field as possibly one. */
   maxClaimedFields: 64,
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
   maxUnstoredBytes: 64 * MIB,
@@ -699,13 +759,13 @@ const usual = Object.freeze({
    */
   maxStoreCacheBytes: 2 * MIB,
   /**
-   * Bytes on its disk that a store keeps free for the roster: that has to be written down also when
-   * nothing else can be. It has hundreds of kilobytes in the largest cluster (maxRosterStores).
+   * Disk space that a store reserves for the list of known stores, which must be written even on a
+   * full disk. The list has hundreds of kilobytes in the largest cluster (`maxRosterStores`).
    */
   spareDiskBytes: MIB,
   /**
-   * The list of the pages that changed during a backup (ADR 58): a million of them, or 2 to 4 GiB.
-   * A store removes a longer one, because the backup may have been killed.
+   * The list of the pages that changed during a backup: a million of them, or 2 to 4 GiB. A store
+   * removes a longer one, because the backup may have been killed.
    */
   maxTrailBytes: 8 * MIB,
   /** Passes in which a backup catches up with its node. One that is faster needs a few. */
@@ -714,16 +774,21 @@ const usual = Object.freeze({
   maxWholeCopies: 4,
   /** Bytes of a pass between two fsyncs. One fsync of 1 GB kept the node's commits for 0.7 s. */
   maxUnsyncedCopyBytes: 32 * MIB,
-  /** Longest tails, or findings, that a `store` command lists for a cache: they fit a screen. */
+  /**
+   * Items that a `store` command lists per cache, such as findings, so that they fit on a screen.
+   */
   maxStoreReportItems: 10,
 
   /** Records one poll returns at most: the consumer has them all in memory at once. */
   maxPollLimit: 10_000,
   /** Shards one poll or scan names: enough to fill a batch from many nearly quiet shards. */
   maxShardsPerPoll: 256,
-  /** Shards of an unproven holder that a consumer asks for again at any hint: one short poll. */
+  /**
+   * Shards read from a syncing replica that a consumer polls again at any notification: one short
+   * poll.
+   */
   maxUnsureAtHint: 16,
-  /** Bytes of cursors in one poll request: to read them takes its holder 20 ms at most. */
+  /** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
   maxPollCursorBytes: 128 * KIB,
   /** Bytes of records in one poll reply: it ends early rather than growing past this. */
   maxPollReplyBytes: 4 * MIB,
@@ -732,7 +797,9 @@ const usual = Object.freeze({
    * at least: some hundred records.
    */
   minPollReplyBytes: 64 * KIB,
-  /** A larger record has a poll reply of its own: no others wait for its way, or fail with it. */
+  /**
+   * A larger record gets its own poll reply, so that no other records wait for it or fail with it.
+   */
   largeRecordBytes: 512 * KIB,
   /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
   firstReplyBytes: 256 * KIB,
@@ -742,11 +809,11 @@ const usual = Object.freeze({
    */
   maxPassedPerPoll: 20_000,
   /**
-   * The newest waiting entries of a shard that are hashed and sorted for a page of a slow reader
-   * (SPEC C5), and as many from elsewhere: a few milliseconds. The walk still comes to the others.
+   * The newest unread entries of a shard that are hashed and sorted for a page of a slow consumer,
+   * and as many older ones: a few milliseconds. The others are still read later.
    */
   maxRotatedEntries: 4096,
-  /** Lookups of known keys (SPEC C35). Together they outlast the replacement of a holder. */
+  /** Attempts to look up the keys of `knownKeys`. Together they outlast a failover. */
   maxGoneKeyAttempts: 3,
   /** Keys one call may read: all the records are in memory at once. */
   maxKeysPerRead: 10_000,
@@ -787,13 +854,13 @@ const usual = Object.freeze({
    */
   maxQueryCandidates: 2500,
   /**
-   * Records that a query looks at before other work has a turn. The shard in which it comes to so
-   * many is its last one in that turn, and may add maxQueryCandidates and maxUnindexedKeys.
+   * Records that a query checks before it yields to other work. It finishes the current shard
+   * first, which may add `maxQueryCandidates` and `maxUnindexedKeys`.
    */
   maxQueryRecordsPerTurn: 500,
   /**
-   * Keys of one shard that a page goes through, in a millisecond or two. Beyond so many they are
-   * put in order for all pages (query/key-order.ts).
+   * Keys of one shard that a page goes through, in a millisecond or two. Beyond that, the keys are
+   * sorted once for all pages.
    */
   maxKeysPerPage: 8192,
   /** Takes the place of maxQueryCandidates where keys are in order: more pages cost little. */
@@ -809,8 +876,8 @@ const usual = Object.freeze({
    */
   maxStatusItems: 256,
   /**
-   * After a look at the lag of consumer groups, a node rests so many times as long as the look
-   * took. So looks are under way for a twentieth of the time at most, however much waits.
+   * After measuring consumer group lag, a node pauses this many times as long as the measurement
+   * took. So it measures for at most a twentieth of the time, however large the lag.
    */
   lagRestFactor: 19,
   /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
@@ -822,8 +889,8 @@ const usual = Object.freeze({
   /** Reads of records and actions that a dashboard has under way. Each may load a cold shard. */
   maxDashboardCalls: 8,
   /**
-   * As lagRestFactor, for the looks of a dashboard. A person waits for these, and they end when
-   * that person leaves.
+   * Like `lagRestFactor`, for a dashboard's measurements. A person waits for these, and they stop
+   * when the page is closed.
    */
   dashboardRestFactor: 9,
   /** Records that a dashboard follows at a time. Each is a watch, and keeps a connection. */
@@ -844,7 +911,7 @@ const usual = Object.freeze({
   maxWriterNames: 1024,
   /** Records on one page of a dashboard: a person reads them. */
   maxDashboardRecords: 50,
-  /** Questions to holders for one such page. Empty shards would else keep it waiting. */
+  /** Requests to replicas for one such page. Empty shards would otherwise keep it waiting. */
   maxDashboardScans: 64,
   /** Fields of a record that a dashboard shows. A list of records has a tenth of them. */
   maxDashboardFields: 200,
@@ -855,8 +922,8 @@ const usual = Object.freeze({
   /** Points of its coarse history: a day of minutes. */
   maxDayPoints: 1440,
   /**
-   * Incarnations of one import, 10 bytes each in every cursor: enough for three consumer groups
-   * that each stand elsewhere. Beyond them, groups are given records again that they had seen.
+   * Incarnations of one import, 10 bytes each in every cursor. That is enough for three consumer
+   * groups at different positions. Further groups get records again that they had already seen.
    */
   maxImportLives: 8,
   /** Shards named in one hint, about 3 bytes each; more make several hints. */
@@ -893,13 +960,16 @@ const usual = Object.freeze({
   maxCaptureWarnings: 10_000,
   /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
   maxCopyTimes: 65_536,
-  /** A Source sends a mark behind so many, by default. A database sink holds them all at once. */
+  /**
+   * The default number of records after which a Source sends a mark. A database sink holds them all
+   * at once.
+   */
   maxRecordsPerMark: 10_000,
-  /** A database sink begins with transactions of so many records, and shrinks none below that. */
+  /** The initial and smallest number of records in a transaction of a database sink. */
   minRecordsPerTransaction: 16,
-  /** A database sink that holds more takes it that a step of its pipeline drops the marks. */
+  /** A database sink that holds more items assumes that a step of its pipeline drops the marks. */
   maxItemsWithoutMark: 2_000_000,
-  /** Items that an AsyncMap works on at once, by default: four full questions to a holder. */
+  /** Items that an AsyncMap works on at once, by default: four full requests to a replica. */
   maxOpenItems: 1024,
   /** Requests of one requester that wait for their answers. Each begins with a write. */
   maxOpenRequests: 8192,
@@ -918,19 +988,19 @@ const SHARE = 'maxHoleShare'
 /** The bounds that are whole numbers. */
 const COUNTS = Object.keys(usual).filter(name => name !== SHARE)
 
-/** The bounds of every node, client and tool that is given no others; frozen. */
+/** The default limits of every node, client and tool. The object is frozen. */
 export const limits: Limits = Object.freeze(usual)
 assertLimits(limits)
 
 /**
- * The usual bounds with some of them replaced. Use the same ones for all nodes and clients of a
- * cluster: a node refuses what another one wrote under larger bounds.
- * @param overrides whole numbers from 1 up; maxHoleShare lies between 0 and 1
- * @throws TypeError naming the bound that cannot be, or the relations that would be broken
+ * The default limits with some of them replaced. Use the same limits on all nodes and clients of a
+ * cluster, because a node refuses what another one wrote under larger limits.
+ * @param overrides whole numbers from 1 up, except `maxHoleShare`, which is between 0 and 1
+ * @throws TypeError that names the invalid limit, or the limits that contradict each other
  */
 export function limitsWith (overrides: Partial<Limits>): Limits {
   if (!isPlainObject(overrides)) {
-    throw new TypeError(`limitsWith takes an object of bounds, got ${describe(overrides)}`)
+    throw new TypeError(`limitsWith takes an object of limits, got ${describe(overrides)}`)
   }
   const chosen = { ...limits, ...overrides }
   assertLimits(chosen)
@@ -944,58 +1014,62 @@ export function limitsWith (overrides: Partial<Limits>): Limits {
 export function assertLimits (l: Limits): void {
   assertBounds(l, COUNTS)
   for (const name of Object.keys(l)) {
-    if (!Object.hasOwn(usual, name)) throw new TypeError(`limits.${shortened(name)} is not a bound`)
+    if (!Object.hasOwn(usual, name)) {
+      throw new TypeError(`limits.${shortened(name)} is not a known limit`)
+    }
   }
   const broken = [
     [l.maxHoleShare > 0 && l.maxHoleShare < 1 && l.maxSlotsPerChunk >= 2,
-      'a chunk must have room for entries, and holes in it an end'],
+      'maxHoleShare must be between 0 and 1, and maxSlotsPerChunk at least 2'],
     [
       maxOverheadBytes(l) + l.maxSequencedBytes +
         l.maxClaimsPerEntry * (l.maxElementLength * 3 + l.maxFieldNameBytes + 64) <=
       l.maxEntryBytes,
-      'an entry must hold its key, and as many claims as it may make'
+      'maxEntryBytes must cover a key, maxSequencedBytes and maxClaimsPerEntry set elements'
     ],
-    [l.maxEntryBytes * 2 <= l.maxDeltaBytes, 'a delta must hold an entry of the largest size'],
+    [l.maxEntryBytes * 2 <= l.maxDeltaBytes, 'maxDeltaBytes must be at least twice maxEntryBytes'],
     [l.maxDeltaBytes + l.maxBatchOverheadBytes <= l.maxPartBytes,
-      'a delta and what its batch adds must fit into one part of a message'],
+      'maxPartBytes must be at least maxDeltaBytes + maxBatchOverheadBytes'],
     [l.maxUpdateBytes + l.maxDiffReplyBytes <= l.maxWholeMessageBytes,
-      'the largest update must fit into one message'],
-    [l.maxEntryBytes * 4 <= l.maxRecordBytes, 'a record must hold several entries'],
+      'maxWholeMessageBytes must be at least maxUpdateBytes + maxDiffReplyBytes'],
+    [l.maxEntryBytes * 4 <= l.maxRecordBytes,
+      'maxRecordBytes must be at least 4 times maxEntryBytes'],
     [l.maxRecordBytes * 2 + l.maxPollReplyBytes <= l.maxWholeMessageBytes,
-      'an answer must hold a record that two holders have filled'],
-    [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'a key must be small beside its entry'],
-    [l.maxPartialBytes >= l.maxWholeMessageBytes, 'the parts of one message must find room'],
-    [l.maxBeatBases > l.maxMembers, 'each member and the node itself need a base for heartbeats'],
-    [l.maxGroups <= l.maxShards, 'a placement group must hold at least one shard'],
-    [l.maxEntryBytes * 2 <= l.maxRowBytes,
-      'a row must hold an entry of the largest size, with every character of it a doubled quote'],
-    [l.maxEntryBytes <= l.maxPollReplyBytes, 'a poll reply must hold at least one record'],
-    [l.maxKeysPerGet <= l.maxItemsPerRequest,
-      'a request must have room for all the keys it may ask for'],
+      'maxWholeMessageBytes must be at least twice maxRecordBytes + maxPollReplyBytes'],
+    [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'maxEntryBytes must be at least 8 times maxKeyBytes'],
+    [l.maxPartialBytes >= l.maxWholeMessageBytes,
+      'maxPartialBytes must be at least maxWholeMessageBytes'],
+    [l.maxBeatBases > l.maxMembers, 'maxBeatBases must be more than maxMembers'],
+    [l.maxGroups <= l.maxShards, 'maxShards must be at least maxGroups'],
+    [l.maxEntryBytes * 2 <= l.maxRowBytes, 'maxRowBytes must be at least twice maxEntryBytes'],
+    [l.maxEntryBytes <= l.maxPollReplyBytes, 'maxPollReplyBytes must be at least maxEntryBytes'],
+    [l.maxKeysPerGet <= l.maxItemsPerRequest, 'maxItemsPerRequest must be at least maxKeysPerGet'],
     [l.maxShardsPerCollection <= l.maxItemsPerRequest,
-      'a request must have room for all the shards of a collection'],
+      'maxItemsPerRequest must be at least maxShardsPerCollection'],
     [l.maxCursorsPerCommit <= l.maxItemsPerRequest,
-      'a request must have room for all the cursors of a commit'],
-    [l.maxQueryBytes < l.maxPartBytes, 'a query must fit into one part of a message'],
+      'maxItemsPerRequest must be at least maxCursorsPerCommit'],
+    [l.maxQueryBytes < l.maxPartBytes, 'maxPartBytes must be more than maxQueryBytes'],
     [l.maxIncarnationsPerShard <= l.maxKnownIncarnations,
-      'a shard has seen every incarnation that it lists'],
+      'maxKnownIncarnations must be at least maxIncarnationsPerShard'],
     [l.membersPerEra >= 2 && l.membersPerEra * 32 <= l.maxDeltaBytes,
-      'an era must shorten a state vector, and fit into a delta'],
+      'membersPerEra must be from 2 to maxDeltaBytes / 32'],
     [l.maxQuarantinedBlobs > l.maxStoredDeltas,
-      'the quarantine must hold everything a small shard has stored'],
+      'maxQuarantinedBlobs must be more than maxStoredDeltas'],
     [l.idMemoryMs > intervals.maxCallTimeoutMs,
-      'an id must be remembered for longer than a call may take'],
+      'idMemoryMs must be longer than the longest timeout of a call'],
     [l.maxWriteBytesAhead + l.maxReplyAheadBytes <= l.maxUnflushedBytes / 2,
-      'writes and answers must leave a connection room for heartbeats'],
-    [l.maxRosterStores > l.maxMembers, 'every member of a view has a store on the roster'],
-    [l.maxSilentNames >= l.maxMembers, 'all members of a view may fall silent at once'],
+      'maxUnflushedBytes must be at least twice the sum of maxWriteBytesAhead and ' +
+      'maxReplyAheadBytes'],
+    [l.maxRosterStores > l.maxMembers, 'maxRosterStores must be more than maxMembers'],
+    [l.maxSilentNames >= l.maxMembers, 'maxSilentNames must be at least maxMembers'],
     [l.maxLostNameChars + 1 + LIFE_CHARS <= MAX_NAME_CHARS,
-      'a part of a name, with the id of a process life behind it, must be a name'],
-    [l.maxResendBatches >= 2, 'the resend ring must hold the batch before the last one'],
+      'maxLostNameChars must leave room in a node name for an incarnation id'],
+    [l.maxResendBatches >= 2, 'maxResendBatches must be at least 2'],
     [
       l.minMessageBytes <= l.maxPartBytes && l.maxParts < 2 ** 16 &&
       l.maxWholeMessageBytes * 1.01 <= l.minMessageBytes * l.maxParts,
-      'the largest message must fit into as many of the smallest ones as it may be cut into'
+      'minMessageBytes must not exceed maxPartBytes, maxParts must be below 65536, and ' +
+      'minMessageBytes * maxParts must exceed maxWholeMessageBytes by 1%'
     ]
   ].filter(([holds]) => holds !== true).map(([, rule]) => rule)
   if (broken.length > 0) throw new TypeError(`limits contradict each other: ${broken.join('; ')}`)

@@ -6,19 +6,19 @@
 
 export interface Clock {
   /**
-   * Wall-clock time, milliseconds since 1970, with fractions, read anew each time: it jumps either
-   * way, and goes on over a time in which the machine was suspended. For versions and expiry, never
-   * for an interval.
+   * Wall-clock time in milliseconds since 1970, with fractions. It may jump in either direction,
+   * and includes time in which the machine was suspended. Used for versions and expiry, never for
+   * intervals.
    */
   wallMs(): number
   /**
-   * A clock that never goes back, milliseconds since an arbitrary start. For measuring and for
-   * timeouts. It may stand still while the machine is suspended.
+   * Milliseconds since an arbitrary start, which never decrease. Used for durations and timeouts.
+   * It may stop while the machine is suspended.
    */
   monotonicMs(): number
   /**
-   * For how long the machine was suspended while the monotonic clock stood still, as far as that is
-   * known. Default: never.
+   * The total time in which the machine was suspended and the monotonic clock stopped, as far as
+   * known. Default: 0.
    */
   suspendedMs?(): number
 }

@@ -1,5 +1,5 @@
 /**
- * A shard: one CRDT map of records, kept as a log that packs itself (D1).
+ * A shard: one CRDT map of records, kept as a log that packs itself.
  *
  *            put, delete                                merge(update)
  *                |                                           |

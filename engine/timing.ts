@@ -54,139 +54,142 @@ const MERGED_WITHIN_MS = 50
 /** The `timing` of a node's or client's configuration. All values are milliseconds. */
 export const TimingConfig = v.strictObject({
   /**
-   * How long writes gather after a flush before they are logged and published, 0 to 200. The
-   * first write after quiet is flushed at once. Longer coalesces more
-   * writes of one record, shorter replicates sooner; 1 to 50 is sensible. Have the same on every
-   * node: each takes the others to publish as soon as it does itself. On a client: how long writes
-   * gather before they are sent, at most 2. Default 5.
+   * How long writes are batched after a flush before they are logged and replicated, from 0 to 200.
+   * The first write after an idle period is flushed at once. A longer interval coalesces more
+   * writes to one record, and a shorter one replicates sooner; 1 to 50 is sensible. Use the same
+   * value on every node, because each assumes that the others flush as often. On a client it is how
+   * long writes are batched before they are sent, at most 2. Default: 5.
    */
   flushIntervalMs: v.optional(interval(0, MAX_FLUSH_INTERVAL_MS), 5),
   /**
-   * How long changes gather before consumers are told, 0 to 3,600,000. Longer saves messages and
-   * polls, shorter delivers sooner; 1 to 1,000 is sensible. The first change after quiet is told
-   * at once. Below 128 changes in an interval it is up to 9.4 ms shorter: set 20 or more for many
-   * consumers. Default 10.
+   * How long changes are batched before consumers are notified, from 0 to 3,600,000. A longer
+   * interval saves messages and polls, and a shorter one delivers sooner; 1 to 1,000 is sensible.
+   * The first change after an idle period is announced at once. With fewer than 128 changes per
+   * interval, the interval is up to 9.4 ms shorter, so set 20 or more for many consumers. Default:
+   * 10.
    */
   hintIntervalMs: v.optional(interval(0), 10),
   /**
-   * The longest a write waits for its way to disk when no caller asks for it, 0 to 3,600,000: what
-   * a crash may lose here. Longer commits less often; 5 to 1,000 is sensible. Default 20.
+   * The longest that a write stays in memory before it is stored, if no caller waits for that, from
+   * 0 to 3,600,000. A crash may lose such writes on this node. A longer interval commits less
+   * often; 5 to 1,000 is sensible. Default: 20.
    */
   storeIntervalMs: v.optional(interval(0), 20),
   /**
-   * How often a node says that it is there and what it holds, 10 to 60,000. Shorter finds lost
-   * messages and dead nodes sooner, and costs every node a message per interval and node; 100 to
-   * 5,000 is sensible. A client sends none, and adopts the interval of its cluster; a value that
-   * the client sets is the least by which it judges nodes. Default 500.
+   * The interval of a node's heartbeats, from 10 to 60,000. A shorter one detects lost messages and
+   * dead nodes sooner, but every node receives every heartbeat; 100 to 5,000 is sensible. A client
+   * sends no heartbeats and adopts the cluster's interval, so on a client this is only a minimum.
+   * Default: 500.
    */
   heartbeatMs: v.optional(interval(...RANGES.heartbeatMs)),
   /**
-   * Silence after which a node counts as gone, 30 to 600,000 and at least three heartbeats. Shorter
-   * moves its data and its writers elsewhere sooner, longer forgives pauses and lost heartbeats; 4
-   * to 20 heartbeats are sensible. On a client only the least, as heartbeatMs. Default: six
+   * The silence after which a node counts as down, from 30 to 600,000 and at least three
+   * heartbeats. A shorter one fails over sooner, and a longer one tolerates pauses and lost
+   * heartbeats; 4 to 20 heartbeats are sensible. On a client this is only a minimum. Default: six
    * heartbeats.
    */
   failureTimeoutMs: v.optional(interval(...RANGES.failureTimeoutMs)),
   /**
-   * How long a node listens for others before it takes part, 0 to 3,600,000. A node that listens
-   * for less than a heartbeat may overlook that its name is taken. Where it hears a node with a
-   * longer heartbeat than its own, it listens for at least 1.4 of that one's, whatever is set here.
-   * Default: 1.4 heartbeats, and at least 700.
+   * How long a starting node listens for others before it joins, from 0 to 3,600,000. With less
+   * than one heartbeat it may not notice that its name is taken. If it finds a node with a longer
+   * heartbeat interval, it listens for at least 1.4 times that interval. Default: 1.4 heartbeats,
+   * and at least 700.
    */
   joinWaitMs: v.optional(interval(0)),
   /**
-   * The pause between the two times that a node asks whether another one is there, 0 to 3,600,000:
-   * only after both it takes itself for the first holder of its placement groups. It must be longer
-   * than clients take to find another NATS server when theirs has died. Shorter has a first node
-   * ready sooner; 1,200 to 10,000 is sensible. Within one process the node asks once. Default 1500.
+   * The pause between a starting node's two probes for other nodes, from 0 to 3,600,000. Only if
+   * neither finds one does it consider itself the first replica of its placement groups. The pause
+   * must be longer than a failover to another NATS server takes. A shorter one makes the first node
+   * ready sooner; 1,200 to 10,000 is sensible. An in-process network needs only one probe. Default:
+   * 1500.
    */
   settleMs: v.optional(interval(0), 1500),
   /**
-   * How long a store in memory may be away before it is declared lost, 0 to 366 days. Until then a
-   * placement group without a proven holder waits for it. Absences that follow closely on each
-   * other add up, unless the store was ready in between (SPEC R22).
-   * Longer forgives longer outages of the network, shorter serves again sooner; 10 seconds to 10
-   * minutes are sensible. Default one minute.
+   * How long a node without a disk may be unreachable before its data is declared lost, from 0 to
+   * 366 days. Until then, a placement group without an in-sync replica waits for it. Absences in
+   * quick succession add up, unless the node was ready in between. A longer time tolerates longer
+   * network outages, and a shorter one resumes service sooner; 10 seconds to 10 minutes are
+   * sensible. Default: one minute.
    */
   memoryLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 60_000),
   /**
-   * How long a store on disk may be away before the placement groups that are served without it
-   * stop counting it as a replica, 0 to 366 days. Until then the status names its node as away, and
-   * a salvage waits for it. This gives no data up: a group that no in-sync replica serves waits for
-   * the store until it returns or `forget` is called.
-   * 5 minutes to a day are sensible. Default 10 minutes.
+   * How long a node with a disk may be unreachable before the placement groups that are served
+   * without it stop counting it as a replica, from 0 to 366 days. Until then the status lists it as
+   * away, and a salvage waits for it. No data is given up: a placement group without an in-sync
+   * replica waits until the node returns or `forget` is called. 5 minutes to a day are sensible.
+   * Default: 10 minutes.
    */
   diskLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**
-   * How long a node that is closed waits for others to take over its placement groups, 0 to
-   * 3,600,000. Supervisors kill what takes longer than their grace period, often 10 or 30 s. With 0
-   * it leaves at once, and what it alone had is gone until it is back. Default 8000.
+   * How long a closing node waits for others to take over its placement groups, from 0 to
+   * 3,600,000. Keep it below your supervisor's grace period, which is often 10 or 30 s. With 0 the
+   * node leaves at once, and data that only it has is unavailable until it returns. Default: 8000.
    */
   drainTimeoutMs: v.optional(interval(0), 8000),
   /**
-   * How often replicas look for tombstones that no replica or consumer needs any more, 10 to
-   * 3,600,000. Shorter frees memory sooner, each look costs messages. Default one minute.
+   * How often replicas check for tombstones that can be purged, from 10 to 3,600,000. A shorter
+   * interval frees memory sooner, but each check costs messages. Default: one minute.
    */
   collectIntervalMs: v.optional(interval(10), 60_000),
   /**
-   * How long a shard stays in memory without being used, 10 ms to 366 days, on a node with a
-   * `dataDir`. Longer spares the next query a wait for the disk, and keeps memory that the budget
-   * allows. Default one hour.
+   * How long an unused shard stays in memory on a node with a `dataDir`, from 10 ms to 366 days. A
+   * longer time spares the next query a disk read, but uses more of the memory budget. Default: one
+   * hour.
    */
   shardIdleMs: v.optional(interval(10, 366 * DAY_MS), HOUR_MS),
   /**
-   * How long the tombstone of a delete stays at least, up to 366 days. Longer forgives replicas
-   * that take longer to hear of each other's writes, and costs memory. Default 10 minutes.
+   * The least time that a tombstone is kept, up to 366 days. A longer time tolerates slower
+   * replication, but costs memory. Default: 10 minutes.
    */
   tombstoneMinAgeMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**
-   * Tombstones older than this are dropped even where a replica or consumer has not seen them;
-   * these are reset. Longer spares slow consumers a restart, shorter frees memory. Up to 366 days,
-   * and not less than tombstoneMinAgeMs. Default 7 days.
+   * The age at which a tombstone is purged even if a replica or consumer has not seen it, which is
+   * then reset. A longer time spares slow consumers a reset, and a shorter one frees memory. From
+   * `tombstoneMinAgeMs` to 366 days. Default: 7 days.
    */
   tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
-   * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
-   * key then has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD, and sooner
-   * beyond limits.maxGravesPerShard or limits.maxGraveBytes. The removal of a sequenced field stays
-   * as long at least, and then hides nothing. Longer lets older events be
-   * replayed, shorter frees memory. Default 7 days.
+   * The least time that a shard remembers each delete, up to 366 days. During it, an older event of
+   * that key has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD. That
+   * happens sooner beyond `limits.maxGravesPerShard` or `limits.maxGraveBytes`. The removal of a
+   * sequenced field is kept at least as long, and afterwards hides nothing. A longer time lets you
+   * replay older events, and a shorter one frees memory. Default: 7 days.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
-   * A consumer group of which no consumer has run for so long expires, as by `forgetGroup`, or up
-   * to half of it later. One that returns reads everything again, and is told so in `resets`. From
-   * a second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a
-   * new start, shorter frees their cursors. Default 30 days.
-   * Below a minute, a restart of nodes may end groups that run.
+   * A consumer group expires, as if by `forgetGroup`, when none of its consumers has run for this
+   * long, or up to 50% later. If it returns, it reads everything again, with the shards listed in
+   * `resets`. From a second to 3,660 days; use the same value on every node. Raise it for jobs that
+   * run rarely. Below a minute, a restart of nodes may expire running groups. Default: 30 days.
    */
   consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
   /**
-   * Tombstones stop waiting for a consumer group of which no consumer has run for so long, or up to
-   * an eighth of it and an hour later. One that returns reads the shards again in which it missed a
-   * delete, and is told so in `resets`. From a second up to 3,660 days; have the same on every
-   * node. Longer spares jobs that run seldom a new start, shorter frees memory. Default 3 days.
+   * Tombstones are no longer kept for a consumer group when none of its consumers has run for this
+   * long, or up to an eighth of it plus an hour later. If it returns, it rereads the shards in
+   * which it missed a delete, which are listed in `resets`. From a second to 3,660 days; use the
+   * same value on every node. Raise it for jobs that run rarely, or lower it to free memory.
+   * Default: 3 days.
    */
   consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS), 3 * DAY_MS),
   /**
-   * A node compares each of its shards with the other holders and with its store once in so long,
-   * and mends what the majority has otherwise (docs/scrub.md). Up to 366 days; 0 turns that off,
-   * and the node still answers others. Shorter finds damage sooner, longer spares processor and
-   * disk. Default 1 day.
+   * How often a node compares each of its shards with the other replicas and with its own store,
+   * and repairs what differs from the majority. Up to 366 days. With 0 it starts no comparisons,
+   * but still answers those of others. A shorter period finds damage sooner, but uses more CPU and
+   * disk. Default: 1 day.
    */
   scrubPeriodMs: v.optional(interval(0, 366 * DAY_MS), DAY_MS),
   /**
-   * How long another node may take to answer one question, or to take a write that others could
-   * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
-   * time. Also the time of a read, commit or status whose caller gives no
-   * `timeoutMs`, with all its attempts. Shorter tries the next node sooner, longer gets large
-   * answers over slow links; 500 to 30,000 is sensible. Default 3000.
+   * How long a node may take to answer one request, or to accept a write that another replica could
+   * take, from 10 to 3,600,000. Then the next replica is tried, or the same one with twice the
+   * time. It is also the default `timeoutMs` of a read, commit or status call, with all its
+   * attempts. A shorter time fails over sooner, and a longer one allows large replies over slow
+   * links; 500 to 30,000 is sensible. Default: 3000.
    */
   requestTimeoutMs: v.optional(interval(10), 3000)
 })
 type GivenTiming = v.InferOutput<typeof TimingConfig>
 
-/** How often nodes are heard, and which silence means that one is gone. */
+/** The heartbeat interval, and the silence after which a node counts as down. */
 export interface Pace {
   readonly heartbeatMs: number
   readonly failureTimeoutMs: number
@@ -207,10 +210,10 @@ export function timingOf (given: GivenTiming): Timing {
   if (failureTimeoutMs < heartbeatMs * MIN_BEATS_UNTIL_GONE) {
     const most = Math.floor(failureTimeoutMs / MIN_BEATS_UNTIL_GONE)
     throw new ConfigError(
-      `failureTimeoutMs ${failureTimeoutMs} is less than three times heartbeatMs ${heartbeatMs}` +
-        `${given.heartbeatMs === undefined ? ' (the default)' : ''}: one lost heartbeat would ` +
-        `look like a dead node; set heartbeatMs to at most ${most} too, or failureTimeoutMs to ` +
-        `at least ${heartbeatMs * MIN_BEATS_UNTIL_GONE}`
+      `failureTimeoutMs ${failureTimeoutMs} is less than three times heartbeatMs ` +
+        `${heartbeatMs}${given.heartbeatMs === undefined ? ' (the default)' : ''}, so one lost ` +
+        `heartbeat would look like a dead node. Set heartbeatMs to at most ${most} too, or ` +
+        `failureTimeoutMs to at least ${heartbeatMs * MIN_BEATS_UNTIL_GONE}`
     )
   }
   return {
@@ -559,7 +562,7 @@ export const intervals = Object.freeze({
   drainLookMs: 50,
   /** Between two steps of a split, each of a few milliseconds: others have their turns. */
   splitRestMs: 4,
-  /** A split rests so many times as long as other work has kept its timer waiting (ADR 88) ... */
+  /** A split rests so many times as long as other work has kept its timer waiting ... */
   splitYieldFactor: 16,
   /** ... and this long at most: it ends also on a node that is never idle. */
   maxSplitYieldMs: 100,
@@ -924,7 +927,7 @@ export const intervals = Object.freeze({
   /**
    * A commit to SQLite that takes longer stops the event loop until it is done, so that the others
    * take the node for gone. They do so this much later than for a process that is stopped. A disk
-   * that is only slow must stay below it: its node would leave and join with each commit (ADR 28).
+   * that is only slow must stay below it: its node would leave and join with each commit.
    */
   storeStallMs: 10_000,
   /** A commit or setting that waits longer for SQLite is told of: healthy ones take a few ms. */

@@ -18,7 +18,7 @@
  *
  * Messages that arrive have no budget. Where they make a turn long, one budget is a fiftieth of the
  * time, and a recovery takes as many turns as it has pieces. So after a long turn the work that
- * goes ahead has credit: half the time for which it had to wait (ADR 31).
+ * goes ahead has credit: half the time for which it had to wait.
  *
  * A piece is never cut: the longest turn is the budget or the credit, and one piece, whose size has
  * bounds of its own (limits.ts).

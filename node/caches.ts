@@ -36,9 +36,9 @@ import type { Asked } from '../pubsub/requests/request-protocol.js'
 
 export interface StatusOptions extends CallOptions {
   /**
-   * The numbers of records and entries may have been counted up to so many milliseconds ago; all
-   * else is as of now. A count walks all records in one turn of the node's event loop, so a program
-   * that asks often should give this. A whole number from 0. Default 0: they are counted now.
+   * Allows counts of records and entries that are up to this many milliseconds old. The rest of the
+   * status is always current. Counting goes through all records and blocks the node's event loop,
+   * so set this if you poll often. A whole number from 0. Default: 0, which counts now.
    */
   readonly maxCountAgeMs?: number
 }
@@ -51,7 +51,7 @@ export interface CachesNode {
   readonly answer: (request: unknown) => unknown
 }
 
-/** A store that nothing waits for any more. */
+/** A store that `forget` gave up, so that the cluster no longer waits for it. */
 export interface ForgottenStore {
   readonly cache: string
   readonly id: string
@@ -158,7 +158,7 @@ export class Caches {
     assertCacheName(cache)
     checkCallOptions(options, how)
     if (!Number.isSafeInteger(shards) || shards < 1) {
-      throw new TypeError(`${how} takes the number of shards after it, got ${describe(shards)}`)
+      throw new TypeError(`${how} takes the new number of shards, got ${describe(shards)}`)
     }
     const changing = this.#changeShards({ how, asked: { cache, shards } }, options)
     return turnsOf(this.#context.ports).atEnd(changing)
@@ -206,9 +206,9 @@ export class Caches {
       )
     )
     if (asked.length === 0) {
-      throw new UnavailableError('forget: no node that runs a cache is in view')
+      throw new UnavailableError('forget: no node that runs a cache is reachable')
     }
-    const given = await allOf(asked, 'other nodes gave the store up')
+    const given = await allOf(asked, 'other nodes have already given up the store')
     return [...new Map(given.flat().map(each => [`${each.cache} ${each.id}`, each])).values()]
   }
 

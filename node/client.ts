@@ -26,84 +26,85 @@ import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 export interface MillpondClient {
   /** The caches that the nodes of the cluster run, sorted by name. */
   readonly caches: readonly string[]
-  /** The nodes that are alive as far as this client has heard, sorted by name. */
+  /** The nodes that this client knows to be running, sorted by name. */
   readonly nodes: readonly string[]
   /**
-   * How often nodes are heard and after which silence one is taken for gone: the largest that one
-   * of them is configured with, and not less than this client's own `timing`, if it has one.
+   * The heartbeat interval and failure timeout in effect: the largest that any node is configured
+   * with, and at least this client's own `timing`.
    */
   readonly timing: Pace
   /**
-   * As on a node (MillpondNode). Where no node that runs a cache of this name was heard of yet, as
-   * while it is being added, calls wait for one as long as they may take, and consumers for as long
-   * as it takes.
-   * @throws TypeError on a name that is no text; ConfigError when no cache can have this name, or
-   *   the schema contradicts an earlier one
+   * Returns a cache, like `cache` of a node. If no node that runs it has been found yet, for
+   * example while it is being added, calls wait for one until their timeout, and consumers wait
+   * indefinitely.
+   * @throws TypeError if the name is not a string; ConfigError if the name is invalid, or the
+   *   schema contradicts an earlier one
    */
   cache<const S extends Schema = Schema>(name: string, schema?: S): Cache<S>
   /** The consumers of this client that run right now, the longest running first. */
   readonly consumers: readonly ConsumerStatus[]
   /**
-   * The status of a node. It does not know this client's consumers.
+   * Fetches the status of a node. It does not list this client's consumers.
    * @throws TypeError at once; rejects with TimeoutError, UnavailableError
    */
   statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
-   * Says that a store will not come back: placement groups that wait for it begin without it, and
-   * what it alone had is lost (event `data-lost`). A store that runs is left alone. One that comes
-   * back all the same is merged, and counts again.
-   * @param store its id, or the name of its node
-   * @returns the stores that were given up; none where nobody had waited for one of this name
-   * @throws TypeError at once; rejects with TimeoutError, UnavailableError where a node did not
-   *   answer: others may have given the store up, and forget can be called again
+   * Declares that a node's store will not come back. Placement groups that were waiting for it
+   * continue without it, and data that only this store had is lost (event `data-lost`). The store
+   * of a running node is not affected. If the store does come back, its data is merged and it
+   * counts as a replica again.
+   * @param store the id of the store, or the name of its node
+   * @returns the stores that were given up. Empty if nothing was waiting for such a store
+   * @throws TypeError at once. Rejects with TimeoutError or UnavailableError if a node did not
+   *   answer. Other nodes may have given up the store by then, and the call can be repeated
    */
   forget(store: string, options?: CallOptions): Promise<ForgottenStore[]>
   /**
    * Changes the weight, zone or host of a running node, or drains it. It resolves before any data
-   * has moved; `held` in the status of the node shows the rest. The node keeps the change in its
-   * stores: it holds after a restart, unless that setting was changed (docs/runbook.md, "Resize").
-   * @param change an empty one only asks
-   * @returns the place of the node as it is now
-   * @throws TypeError, ConfigError at once; rejects with TimeoutError or UnavailableError, after
-   *   which the call can be repeated; with RemoteError where the node refuses, with nothing changed
+   * has moved; follow the progress in `held` of the node's status. The node stores the change, so
+   * it survives a restart unless that setting was changed in the configuration.
+   * @param change an empty object only returns the current settings
+   * @returns the node's placement settings after the change
+   * @throws TypeError, ConfigError at once. Rejects with TimeoutError or UnavailableError, after
+   *   which the call can be repeated, or with RemoteError if the node refuses, with nothing changed
    */
   place(node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace>
   /**
    * Changes the number of replicas of a running cache. It resolves once one node has stored the
-   * change; the others follow within a heartbeat, and then data moves. From now on the number
-   * counts in place of the setting `replicas`, also after restarts (docs/runbook.md, "Resize").
-   * @param replicas 1 to limits.maxReplicas; more than before only up to the nodes that there are
-   * @throws TypeError at once; rejects with TimeoutError or UnavailableError, after which the call
-   *   can be repeated; with RemoteError where the node refuses, with nothing changed
+   * change. The others follow within a heartbeat, and then data moves. From then on this number
+   * overrides the setting `replicas`, also after restarts.
+   * @param replicas from 1 to `limits.maxReplicas`. An increase may not exceed the number of nodes
+   * @throws TypeError at once. Rejects with TimeoutError or UnavailableError, after which the call
+   *   can be repeated, or with RemoteError if the node refuses, with nothing changed
    */
   setReplicas(cache: string, replicas: number, options?: CallOptions): Promise<void>
   /**
-   * Doubles the shards of a running cache. It resolves once one node has stored that. The
-   * others follow within a heartbeat, and each then splits its records: `parentsLeft` in its status
-   * counts down. The setting `shards` stays as it is (docs/splitting.md).
-   * @param shards twice the present number. With the present number the call does nothing, so it
+   * Doubles the shards of a running cache. It resolves once one node has stored the change. The
+   * others follow within a heartbeat, and each then splits its records while `parentsLeft` in its
+   * status counts down. Leave the setting `shards` unchanged.
+   * @param shards twice the current number. With the current number the call does nothing, so it
    *   can be repeated
-   * @throws TypeError at once; rejects with TimeoutError or UnavailableError, after which the call
-   *   can be repeated; with RemoteError where the node refuses, with nothing changed
+   * @throws TypeError at once. Rejects with TimeoutError or UnavailableError, after which the call
+   *   can be repeated, or with RemoteError if the node refuses, with nothing changed
    */
   split(cache: string, shards: number, options?: CallOptions): Promise<void>
   /**
-   * Halves the shards of a running cache that was split, in the same way. It needs the consent
-   * of all nodes. It is refused while a node is away, and for a cache that regions share. Where a
-   * split is asked for at the same time, one of the two calls is refused.
-   * @param shards half the present number. With the present number the call does nothing
-   * @throws as `split`
+   * Undoes a `split` by halving the shards of a running cache. All nodes must agree, so it is
+   * refused while a node is down. It is also refused for a cache that regions share. If a split is
+   * requested at the same time, one of the two calls is refused.
+   * @param shards half the current number. With the current number the call does nothing
+   * @throws the errors of `split`
    */
   merge(cache: string, shards: number, options?: CallOptions): Promise<void>
-  /** Waits for writes on their way, then disconnects. A second call waits for the first. */
+  /** Waits for writes in flight, then disconnects. A second call waits for the first. */
   close(none?: never): Promise<void>
 }
 
 /**
- * Connects to a cluster and waits until every placement group of its caches has a proven holder, or
- * connectTimeoutMs is over.
- * @throws ConfigError, ConnectionError, PermissionError; UnavailableError when no node answers
- *   within connectTimeoutMs
+ * Connects a client to a cluster. It waits until every placement group of every cache has an
+ * in-sync replica, or until `connectTimeoutMs` has passed.
+ * @throws ConfigError, ConnectionError, PermissionError; UnavailableError if no node answers within
+ *   `connectTimeoutMs`
  */
 export async function connect (config: ClientConfig, wiring: Wiring = {}): Promise<MillpondClient> {
   const surroundings = surroundingsOf(wiring, 'connect')
@@ -147,8 +148,8 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     if (membership.members.size === 0) {
       throw new UnavailableError(
         messenger.otherRelease() ??
-          `no node of cluster ${cluster} answered within ${connectTimeoutMs} ms: start one with ` +
-            'this cluster name on the same server'
+          `no node of cluster ${cluster} answered within ${connectTimeoutMs} ms. Start a ` +
+            'node with this cluster name on the same NATS server'
       )
     }
     vitalsOf.set(client, clientVitals({ messenger, membership, caches }, () => client.isClosed))

@@ -29,45 +29,45 @@ const wholeNumber = (min: number, max: number) =>
 const cacheConfig = (limits: Limits) =>
   v.strictObject({
     /**
-     * Shards that the records are spread over, 1 to limits.maxShards (65,536). A shard is stored,
-     * sent and compared as one piece, so more shards make smaller pieces; each costs some kilobytes
-     * of memory and a cursor per consumer. Aim for 1,000 to 10,000 records in each. A split doubles
-     * them later, and this setting stays the number that the cache began with. Default 64.
+     * The number of shards, from 1 to `limits.maxShards` (65,536). A shard is stored, sent and
+     * compared as one piece, so more shards make smaller pieces. Each costs some kilobytes of
+     * memory, and one cursor per consumer. Aim for 1,000 to 10,000 records per shard. A split can
+     * double the shards later; this setting then keeps the initial number. Default: 64.
      */
     shards: v.optional(wholeNumber(1, limits.maxShards), usualSettings.shards),
     /**
-     * Copies of each record, on as many nodes, as far as there are so many: 1 to
-     * limits.maxReplicas (16). More survive more lost nodes, and let more nodes
-     * read from their own memory; each costs memory, disk and a message per batch. Once
-     * `setReplicas` has changed the number, this setting no longer counts. Default 2.
+     * How many nodes keep a copy of each record, if there are that many: 1 to `limits.maxReplicas`
+     * (16). More replicas survive more failures, and let more nodes read from their own memory.
+     * Each costs memory, disk and one message per batch. Once `setReplicas` has changed the number,
+     * this setting is ignored. Default: 2.
      */
     replicas: v.optional(wholeNumber(1, limits.maxReplicas), usualSettings.replicas),
     /**
-     * Placement groups: bundles of shards that are placed and replicated together, 1 to
-     * limits.maxGroups (1,024) and at most as many as shards; fixed for the life of the cache.
-     * More spread the data evenly over more nodes; each costs 40 bytes in every heartbeat. Default:
-     * one per shard, at most 64.
+     * The number of placement groups, which are bundles of shards that are placed and replicated
+     * together. From 1 to `limits.maxGroups` (1,024), and at most `shards`. It cannot be changed
+     * later. More groups spread the data evenly over more nodes, and each costs 40 bytes in every
+     * heartbeat. Default: one per shard, at most 64.
      */
     groups: v.optional(wholeNumber(1, limits.maxGroups)),
     /**
-     * Fields that `query` can look records up by: 'equality' answers eq and in, 'range' every
-     * operator with numbers and strings. At most limits.maxIndexes (16); each costs about 100 bytes
-     * per record that has the field. Declare the same on every node of the cache, because any
-     * holder of a record may be asked. Default: none.
+     * The fields that `query` can search by, at most `limits.maxIndexes` (16). An 'equality' index
+     * covers `eq`, `in` and `contains`, and a 'range' index covers every comparison with numbers
+     * and strings. Each costs about 100 bytes per record that has the field. Declare the same
+     * indexes on every node of the cache, because any replica may be asked. Default: none.
      */
     indexes: v.optional(v.record(v.string(), v.picklist(['equality', 'range'])))
   })
 
 const Nats = v.strictObject({
   /**
-   * `nats://host:port` of one server, or of several of one NATS cluster: one that is down is passed
-   * over. The login is given apart from it.
+   * One or more servers of one NATS cluster, as `nats://host:port`. A server that is down is
+   * skipped. Do not put the login in the URL.
    */
   servers: v.union([v.string(), v.pipe(v.array(v.string()), v.minLength(1))]),
   /**
-   * The login, one of these (docs/security.md): `user` with `pass` or `passFile`; `token` or
-   * `tokenFile`; the seed of an nkey; a JWT with its seed; a function. `credsFile` can go with a
-   * token. Files are read anew for each dial. Default: none.
+   * The login, which is one of: `user` with `pass` or `passFile`; `token` or `tokenFile`;
+   * `nkeyFile`; `credsFile`; `authenticator`. `credsFile` can be combined with a token. Files are
+   * read again for each connection attempt. See docs/security.md. Default: none.
    */
   user: v.optional(v.string()),
   pass: v.optional(v.string()),
@@ -78,9 +78,9 @@ const Nats = v.strictObject({
   credsFile: v.optional(v.string()),
   authenticator: v.optional(v.custom<NatsAuthenticator>(given => typeof given === 'function')),
   /**
-   * Insists on TLS, also as {}. Paths of files in PEM: the authorities to trust (default: those of
-   * Node), and a certificate with its key (default: none). Default: TLS where the server demands
-   * it.
+   * Set this, even to `{}`, to require TLS. The paths are of PEM files: the certificate authorities
+   * to trust (default: those of Node), and a client certificate with its key (default: none).
+   * Default: TLS only if the server requires it.
    */
   tls: v.optional(
     v.strictObject({
@@ -98,18 +98,19 @@ const ConnectTimeout = v.pipe(v.number(), v.minValue(10), v.maxValue(3_600_000))
 export const nodeConfig = (limits: Limits) =>
   v.strictObject({
     /**
-     * The cluster to join: 1 to 64 letters, digits, '-' and '_', as every name here. Clusters on
-     * one NATS server are told apart by it.
+     * The name of the cluster to join, which separates clusters on one NATS server. Like every name
+     * here, it has 1 to 64 letters, digits, '-' and '_'.
      */
     cluster: v.string(),
     /**
-     * The node's name, unique in the cluster. Keep it over restarts: placement goes by names, so a
-     * new one moves data. Default: the name that it last had in its `dataDir`, else a random one.
+     * The node's name, unique in the cluster. Keep it across restarts, because placement depends on
+     * names and a new name moves data. Default: the name stored in its `dataDir`, or else a random
+     * one.
      */
     name: v.optional(v.string()),
     /**
-     * The caches that the node runs, by name: 1 to limits.maxCaches (16). Each has shards, files
-     * and messages of its own.
+     * The caches that the node runs, by name: 1 to `limits.maxCaches` (16). Each has its own
+     * shards, files and subjects.
      */
     caches: v.pipe(
       v.record(v.string(), cacheConfig(limits)),
@@ -119,19 +120,20 @@ export const nodeConfig = (limits: Limits) =>
       )
     ),
     /**
-     * The servers that connect the cluster. Default: the `network` of the second argument, else the
-     * node is alone.
+     * The NATS servers of the cluster. Default: `network` of the second argument. Without either,
+     * the node runs alone.
      */
     nats: v.optional(Nats),
     /**
-     * The total time for the first connection to NATS, 10 to 3,600,000 ms; it gets 3 s at least.
-     * A refused login or certificate fails at once. Default: no limit. The node waits for a server
-     * that is not up yet or is full, and reports that with the event `waiting-for-nats`.
+     * The total time allowed for the first connection to NATS, from 10 to 3,600,000 ms. Values
+     * below 3 s count as 3 s. A refused login or certificate fails at once. Default: no limit. The
+     * node then waits for a server that is down or at its connection limit, and emits
+     * `waiting-for-nats`.
      */
     connectTimeoutMs: v.optional(ConnectTimeout),
     /**
-     * Directory for the caches' SQLite files, made if it is missing. Without one, the data stays
-     * in memory and ends with the process.
+     * The directory for the caches' SQLite files, created if it is missing. Without it, the data is
+     * only in memory and is lost when the process ends.
      */
     dataDir: v.optional(
       v.pipe(
@@ -143,27 +145,28 @@ export const nodeConfig = (limits: Limits) =>
       )
     ),
     /**
-     * 'sync': stored writes survive a power cut, at the price of an fsync per commit. 'async': they
-     * survive only a killed process. Default 'sync'.
+     * With 'sync' (default), stored writes survive a power cut, at the cost of one fsync per
+     * commit. With 'async', they survive only a crash of the process.
      */
     durability: v.optional(v.picklist(['async', 'sync']), usualSettings.durability),
     /**
-     * Bytes of heap that the records and indexes of all caches may take, from 1,024 up. Beyond, the
-     * least used shards are in the store only. Less makes more calls wait for the disk. The largest
-     * shard has to fit into the process all the same. It needs a `dataDir`, or a store with `cold`.
-     * Default: half of the cgroup's limit, else of RAM, and at most half of V8's heap limit.
+     * The heap that the records and indexes of all caches may use, in bytes from 1,024 up. Beyond
+     * it, the least used shards are evicted to disk, so a smaller budget makes more calls wait for
+     * the disk. The largest shard must still fit into the process. It needs a `dataDir`, or a store
+     * with `cold`. Default: half of the cgroup's memory limit, or else of RAM, and at most half of
+     * V8's heap limit.
      */
     memoryBudgetBytes: v.optional(wholeNumber(1024, Number.MAX_SAFE_INTEGER)),
     /**
-     * Where the node runs, a text of at most limits.maxZoneBytes (256): replicas are spread over
-     * distinct zones first, at the price of less even shares where zones differ in size. Default:
-     * none.
+     * The node's availability zone, a string of at most `limits.maxZoneBytes` (256) bytes. Replicas
+     * are spread over different zones first, so data is spread less evenly if zones differ in size.
+     * Default: none.
      */
     zone: v.optional(v.string()),
     /**
-     * Its machine, bounded as `zone`: replicas that have to share a zone are spread over distinct
-     * hosts. A change moves data. A node asks holders on its host first, then those in its zone.
-     * Default: none, and the node counts as a host of its own.
+     * The node's machine, with the same limit as `zone`. Replicas that have to share a zone are
+     * spread over different hosts. Changing it moves data. A node prefers replicas on its own host,
+     * then those in its zone. Default: none, and the node counts as a separate host.
      */
     host: v.optional(v.string()),
     /**
@@ -172,64 +175,70 @@ export const nodeConfig = (limits: Limits) =>
      */
     weight: v.optional(weightWithin(limits), 1),
     /**
-     * Nodes with the cache that must be in view, this one included, before a new placement group
-     * begins empty: one that no known store has ever had. 1 to limits.maxMembers (512). With the
-     * number of nodes that run the cache, a new node does not begin anew while all the others are
-     * down, and a cache that is added by rolling restarts begins with the last of them. With more
-     * than there ever are, a new placement group never becomes ready. Default: with `nats`, the
-     * `replicas` of each cache, so a single node needs 1 here or there; without `nats`, 1.
+     * How many nodes must run a cache, including this one, before a placement group that no known
+     * store has ever had is created empty. From 1 to `limits.maxMembers` (512).
+     *
+     * Set it to the number of nodes that run the cache. A new node then does not start an empty
+     * cache while all others are down, and a cache added by a rolling restart starts with the last
+     * node. If there are never that many nodes, a new cache never becomes ready.
+     *
+     * Default: with `nats`, the `replicas` of each cache, so a single node needs 1 here or in
+     * `replicas`. Without `nats`, 1.
      */
     expectNodes: v.optional(wholeNumber(1, limits.maxMembers)),
     /**
-     * Bytes per second that this node fetches to join and to repair, over all its caches, from
-     * limits.minAnswerBytes (32,768) up. Less leaves more of a link to others, and leaves records
-     * with fewer copies for longer. Live deltas do not count, and the limits give way where a
-     * caller would fail (docs/operations.md). Default: no limit.
+     * Rate limits for the data that this node fetches to join and to repair, in bytes per second
+     * over all its caches, from `limits.minAnswerBytes` (32,768) up. A lower limit leaves more
+     * bandwidth to others, but leaves records with fewer replicas for longer. Live replication does
+     * not count, and the limits are bypassed if a call would otherwise fail. Default: no limit.
      */
     repair: v.optional(v.strictObject({
-      /** From each peer. */
+      /** The limit for each other node. */
       peerBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER)),
-      /** From all peers of one other zone together. A host without a zone is a zone of its own. */
+      /**
+       * The limit for all nodes of one other zone together. A host without a zone counts as its own
+       * zone.
+       */
       zoneBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER))
     })),
     /**
-     * Other clusters that share caches with this one (docs/regions.md). This cluster then applies
-     * their writes too, and its tombstones wait for them. Default: none.
+     * Other clusters that share caches with this one. This cluster then applies their writes too,
+     * and keeps tombstones until they have seen them. See docs/regions.md. Default: none.
      */
     regions: v.optional(RegionSettings),
-    /** Intervals, all with a default (engine/timing.ts). */
+    /** Intervals and timeouts. Each has a default. */
     timing: v.optional(TimingConfig, {})
   })
 
 export const ClientConfig = v.strictObject({
-  /** The cluster to use, by the name its nodes are given. */
+  /** The name of the cluster to connect to. */
   cluster: v.string(),
   /**
-   * The servers that connect the cluster. Default: the `network` of the second argument; a client
-   * needs one of the two.
+   * The NATS servers of the cluster. Default: `network` of the second argument. A client needs one
+   * of the two.
    */
   nats: v.optional(Nats),
   /**
-   * The name of this connection at the NATS server, 1 to 64 letters, digits, '-' and '_'. Its
-   * answers come on subjects of that name, which permissions can name. Default: a random one.
+   * The name of this connection on the NATS server: 1 to 64 letters, digits, '-' and '_'. Replies
+   * arrive on subjects with that name, so NATS permissions can refer to it. Default: a random name.
    */
   name: v.optional(v.string()),
   /**
-   * Where the client runs, in the words that the nodes were given, each of at most
-   * limits.maxZoneBytes (256). Calls and consumers ask a ready holder on this host first, then one
-   * in this zone. Default: none, and all nodes share the calls.
+   * The client's `zone` and `host`, named as on the nodes, each of at most `limits.maxZoneBytes`
+   * (256) bytes. Calls and consumers prefer an in-sync replica on this host, then one in this zone.
+   * Default: none, and calls are spread over all nodes.
    */
   zone: v.optional(v.string()),
   host: v.optional(v.string()),
   /**
-   * The total time for the first connection (3 s at least over NATS), and then again the time to
-   * find the cluster's nodes, 10 to 3,600,000 ms. Longer waits for a server or a cluster that is
-   * being started. A refused login or certificate fails at once. Default 3000.
+   * The time allowed for the first connection (at least 3 s over NATS), and once more for finding
+   * the cluster's nodes, from 10 to 3,600,000 ms. Raise it to wait for a server or cluster that is
+   * starting. A refused login or certificate fails at once. Default: 3000.
    */
   connectTimeoutMs: v.optional(ConnectTimeout, intervals.connectTimeoutMs),
   /**
-   * Intervals (engine/timing.ts). Of them a client uses flushIntervalMs, requestTimeoutMs,
-   * heartbeatMs and failureTimeoutMs; the others are of nodes.
+   * Intervals and timeouts. A client uses only `flushIntervalMs`, `requestTimeoutMs`, `heartbeatMs`
+   * and `failureTimeoutMs`.
    */
   timing: v.optional(TimingConfig, {})
 })
@@ -258,7 +267,7 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
     checkIndexes(name, Object.keys(indexes), limits)
     if (groups !== undefined && groups > shards) {
       throw new ConfigError(
-        `cache ${name}: groups ${groups} is more than shards ${shards}; use at most as many`
+        `cache ${name}: groups (${groups}) must not be more than shards (${shards})`
       )
     }
   }
@@ -314,7 +323,7 @@ export function assertUsableCacheName (name: string): void {
 function refuseUnusable (config: unknown): void {
   const caches = partOf(config, 'caches')
   if (Array.isArray(caches)) {
-    throw new ConfigError('caches must be an object of caches by their names, got an array')
+    throw new ConfigError('caches must be an object with cache names as keys, got an array')
   }
   for (const cache of Object.keys(Object(caches) as object)) {
     assertUsableCacheName(cache)

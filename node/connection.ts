@@ -100,8 +100,8 @@ async function openTransport (
   }
   if (network === undefined) {
     throw new ConfigError(
-      'nothing to connect to: give nats.servers in the configuration, or the network of the ' +
-        'nodes as Wiring.network, in the second argument'
+      'there is nothing to connect to. Set nats.servers in the configuration, or pass the ' +
+        "nodes' network as Wiring.network in the second argument"
     )
   }
   return await connectOver(network, connectTimeoutMs || Infinity, {

@@ -9,20 +9,20 @@ export type MillpondEvent =
   | PersisterEvent & { readonly cache: string }
   /** A write to the file of this cache has waited for the disk for more than a second. */
   | { readonly type: 'store-slow', readonly cache: string }
-  /** The connection to the servers was lost, or is there again. The first one is not reported. */
+  /** The connection to NATS was lost or restored. The first connection is not reported. */
   | {
     readonly type: 'connection',
     readonly connected: boolean,
-    /** Over NATS: the server that was lost, or reached. */
+    /** With NATS, the server that was lost or reached. */
     readonly server?: string,
-    /** Over NATS: how the connection was lost, in words. */
+    /** With NATS, why the connection was lost. */
     readonly reason?: string
   }
-  /** A node that starts has reached no server yet. It repeats this while it waits. */
+  /** A starting node has not reached a NATS server yet. Repeated while it waits. */
   | { readonly type: 'waiting-for-nats', readonly forMs: number, readonly reason: string }
-  /** A trouble of the connection that no call reports: a refused permission, a failed login. */
+  /** A connection problem that no call reports, such as a denied permission or a failed login. */
   | { readonly type: 'connection-problem', readonly error: unknown }
-  /** The server takes a subscription again that it had refused for a missing permission. */
+  /** The server now accepts a subscription that it had refused for a missing permission. */
   | { readonly type: 'subscription-allowed', readonly subject: string }
   /** A write failed after its call had returned, whether or not its promise is awaited. */
   | {

@@ -7,20 +7,20 @@ import type { Transport } from '../replication/transport/transport.js'
 import { systemPorts } from './system-ports.js'
 
 /**
- * Connects nodes and clients in place of NATS: createNetwork() within one process, or a Transport
- * of one's own (millpond/adapters), dialled in `connect`.
+ * Connects nodes and clients without NATS. Use `createNetwork()` within one process, or return your
+ * own Transport (see `millpond/adapters`) from `connect`.
  */
 export interface Network {
   /**
-   * A new connection, which its node or client closes. `name` is that of the node or client;
-   * `onProblem` hears of exceptions in message handlers, and of troubles that no call reports.
-   * No limits are handed over: the program that makes the network gives it the same ones
-   * as `limits` of the wiring (createNetwork's second argument), of which it keeps maxPartBytes,
-   * maxUnflushedBytes and maxSubjectBytes.
-   * @throws ConfigConflictError when the name is taken; ConnectionError when it cannot connect.
-   *   openNode and connect pass an error with a code and a TypeError on as they are, and any other
-   *   as the cause of a ConnectionError. So it is with every call of the Transport, but for publish
-   *   (see there). connect gives up after connectTimeoutMs; openNode waits
+   * Opens a connection, which its node or client closes. `name` is the name of that node or client.
+   * `onProblem` receives exceptions of message handlers, and problems that no call reports. Limits
+   * are not passed here: give the network the same ones as `Wiring.limits` (the second argument of
+   * `createNetwork`). It uses maxPartBytes, maxUnflushedBytes and maxSubjectBytes.
+   *
+   * `openNode` and `connect` rethrow a TypeError or an error with a `code`, and wrap any other
+   * error in a ConnectionError. The same applies to every call of the Transport except `publish`.
+   * `connect` gives up after `connectTimeoutMs`, while `openNode` waits.
+   * @throws ConfigConflictError if the name is taken; ConnectionError if it cannot connect
    */
   connect(
     name: string,
@@ -29,10 +29,12 @@ export interface Network {
 }
 
 /**
- * Pass it as `network` to every openNode and connect that should see each other.
- * @param ports default: the system's; timers deliver, chance decides faults
- * @param limits default: the usual ones; of a message maxPartBytes, of a sender maxUnflushedBytes
- * @throws TypeError naming the part that cannot be
+ * Creates a network within this process. Pass it as `network` to every `openNode` and `connect`
+ * that should see each other.
+ * @param ports its timers deliver messages, and its randomness decides faults. Default: those of
+ *   the system
+ * @param limits maxPartBytes limits a message, and maxUnflushedBytes a sender. Default: `limits`
+ * @throws TypeError that names the invalid argument
  */
 export function createNetwork (
   ports: Pick<Ports, 'timers' | 'random'> = systemPorts,

@@ -21,10 +21,11 @@ import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 
 /**
- * Opens a node and joins the cluster. Without `connectTimeoutMs` it waits for NATS until a server
- * is there, or `wiring.signal` is aborted.
- * @throws ConfigError, ConfigConflictError (settings against the cluster's or the data directory's;
- *   the name is taken), ConnectionError, PermissionError, StoreError, AbortedError
+ * Opens a node and joins the cluster. Without `connectTimeoutMs` it waits until a NATS server is
+ * reachable, or `wiring.signal` is aborted.
+ * @throws ConfigError; ConfigConflictError if the settings contradict those of the cluster or the
+ *   data directory, or the name is taken; ConnectionError, PermissionError, StoreError,
+ *   AbortedError
  */
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
   const surroundings = surroundingsOf(wiring, 'openNode')
@@ -95,8 +96,8 @@ function assertOneStore (config: NodeConfig): void {
   for (const setting of ['dataDir', 'durability'] as const) {
     if (config[setting] === undefined) continue
     throw new ConfigError(
-      `${setting} and Wiring.openStore are both given, and a node has one kind of store: leave ` +
-        'one of them out'
+      `${setting} and Wiring.openStore are both set, but a node can have only one kind of ` +
+        'store. Remove one of them'
     )
   }
 }
@@ -105,8 +106,8 @@ function assertOneStore (config: NodeConfig): void {
 function assertSpills ({ store, identity }: OpenedStore): void {
   if (identity.durable && store.cold !== undefined) return
   throw new ConfigError(
-    'memoryBudgetBytes is given, and shards have no place but memory: give the node a dataDir, ' +
-      'or a store with `cold`, or leave the budget out'
+    'memoryBudgetBytes is set, but the node has no disk to evict shards to. Give the node a ' +
+      'dataDir or a store with `cold`, or remove the budget'
   )
 }
 

@@ -47,7 +47,7 @@ export function parseSettings<T extends v.GenericSchema> (
   }
   const allowed = inWords(setting)
   if (issue.input === undefined && keys.length > 0) {
-    throw new ConfigError(`${name} is missing: give ${allowed}`)
+    throw new ConfigError(`${name} is missing; it must be ${allowed}`)
   }
   throw new ConfigError(
     `${name} must be ${allowed}, got ${
@@ -106,7 +106,7 @@ function inWords (schema: Described): string {
     case 'custom':
       return 'a function'
     case 'record':
-      return 'an object with a name for each'
+      return 'an object with names as keys'
     case 'picklist':
       return options.map(option => JSON.stringify(option)).join(' or ')
     case 'union':

@@ -1,7 +1,7 @@
 /**
- * Has V8 collect its old generation sooner, and compact it (ADR 57). By itself it lets that grow to
- * four times its live bytes, and shards that were spilled are all old garbage. New entries lie
- * scattered among it, so that no page becomes free.
+ * Has V8 collect its old generation sooner, and compact it. By itself it lets that grow to four
+ * times its live bytes, and shards that were spilled are all old garbage. New entries lie scattered
+ * among it, so that no page becomes free.
  *
  * The settings hold for the whole process. So commands call this, and the library never does.
  */

@@ -28,57 +28,59 @@ export interface Surroundings {
   readonly metering?: Metering
 }
 
-/** The parts of a node or client that tests and embedders may replace. */
+/**
+ * The second argument of `openNode` and `connect`: event listeners, metrics and replaceable parts.
+ */
 export interface Wiring {
   /**
-   * Connects nodes and clients without NATS: createNetwork(), or a transport of one's own. Not used
-   * where the configuration has `nats`. Default: for a node a network of its own; a client needs
-   * one or the other.
+   * Connects nodes and clients without NATS: `createNetwork()`, or your own transport. Ignored if
+   * the configuration has `nats`. Default: a node gets a private network, and a client needs
+   * `nats`.
    */
   readonly network?: Network
   /**
-   * Time, timers and chance. One that cannot be is a TypeError of openNode or connect; the first
-   * failure of each afterwards is a warning of the process, and the system's stands in. Default:
-   * those of the system. With others SQLite runs on the event loop, not on a thread (SPEC S8).
+   * The clock, timers and randomness. An invalid port makes `openNode` or `connect` throw a
+   * TypeError. If a port fails later, the system's is used instead, with one process warning.
+   * Default: those of the system. With custom ports, SQLite runs on the event loop instead of a
+   * worker thread.
    */
   readonly ports?: Ports
   /**
-   * The bounds of everything in the node or client (limitsWith): the same for all of a cluster, for
-   * a node refuses what another one wrote under larger bounds. Default: `limits`. A value that
-   * cannot be is a TypeError of openNode or connect.
+   * The limits of the node or client, from `limitsWith`. Use the same in the whole cluster, because
+   * a node refuses what another one wrote under larger limits. An invalid value makes `openNode` or
+   * `connect` throw a TypeError. Default: `limits`.
    */
   readonly limits?: Limits
   /**
-   * Opens the store of a cache, which the node closes; a client opens none. Not together with
-   * `dataDir` or `durability`. An error fails openNode: as it is with a code (StoreError), else as
-   * the cause of a StoreError; a TypeError stays one. Default: SQLite in `dataDir`, or memory
-   * without one.
+   * Opens the store of a cache. The node closes it, and a client opens none. Cannot be combined
+   * with `dataDir` or `durability`. If it throws, `openNode` fails: a TypeError or an error with a
+   * `code` is rethrown, and any other is wrapped in a StoreError. Default: SQLite in `dataDir`, or
+   * memory without one.
    */
   readonly openStore?: (cache: string) => Store
   /**
-   * Hears everything the node or client reports, in order, each in a microtask of its own. It may
-   * call the node and its caches. A mistake in it, an exception or a promise that rejects, is told
-   * once as a warning of the process and changes nothing else. Default: the first write that fails
-   * with a code is told as a warning of the process, and nothing else listens.
+   * Receives every event of the node or client, in order, each in its own microtask. It may call
+   * the node and its caches. If it throws or rejects, that is reported once as a process warning
+   * and has no other effect. Default: no listener, and the first failed write of each error code is
+   * reported as a process warning.
    */
   readonly onEvent?: OnMillpondEvent
   /**
-   * Whether writes and deliveries have spans, by the OpenTelemetry SDK that the program has
-   * registered (docs/tracing.md). A node passes contexts on without it. Default: false.
+   * Whether to create spans for writes and deliveries, with the OpenTelemetry SDK that your program
+   * has registered. A node passes trace contexts on even without it. Default: false.
    */
   readonly tracing?: boolean
   /**
-   * From createMetrics(): they count the events of the node or client, measure its work and show
-   * its status (docs/operations.md). A TypeError while another one that is open has them. Default:
-   * nothing is measured.
+   * Metrics from `createMetrics()`, which then cover this node or client. It is a TypeError if
+   * another open node or client uses them. Default: nothing is measured.
    */
   readonly metrics?: Metrics
   /**
-   * Ends the wait for the first connection to NATS: openNode or connect rejects with AbortedError.
-   * It has no effect once there is a connection.
+   * Aborts the wait for the first connection to NATS, so that `openNode` or `connect` rejects with
+   * AbortedError. It has no effect once there is a connection.
    */
   readonly signal?: AbortSignal
-  /** Is handed the parts of the node or client before it joins: for simulations and tests. */
+  /** Receives the internals of the node or client before it joins. For simulations and tests. */
   readonly onInside?: (inside: Inside) => void
 }
 
@@ -149,7 +151,8 @@ function guardedListener (onEvent: OnMillpondEvent): OnMillpondEvent {
     if (hasWarned) return
     hasWarned = true
     warn(
-      `onEvent failed at an event ${type}: ${messageOf(thrown)}; later failures of it are not told`
+      `onEvent threw at the event ${type}: ${messageOf(thrown)}; further failures of it are ` +
+        'not reported'
     )
   }
   const tell: OnMillpondEvent = event => {

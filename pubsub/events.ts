@@ -1,16 +1,16 @@
 /**
- * Events between nodes and consumers, to be counted, logged or acted on. Events about a consumer
- * are raised in the process it runs in: a node hears nothing of consumers that read from it.
+ * Events about consumers and the notifications that nodes send them. A consumer's events are
+ * emitted in the process that runs it, not on the nodes that it reads from.
  */
 export type PubsubEvent =
   /**
-   * The transport took no more messages, and so many hints of this node were dropped within a
-   * second. Consumers find the changes by digests instead, some heartbeats later.
+   * The send buffer was full, so this node dropped `count` change notifications within a second.
+   * Consumers find the changes through heartbeats instead, a little later.
    */
   | { readonly type: 'hint-dropped', readonly cache: string, readonly count: number }
   | ConsumerEvent & { readonly cache: string, readonly consumerGroup: string }
 
-/** The shards of an event: the first limits.maxStatusItems of them, and how many more there are. */
+/** The shards of an event: the first `limits.maxStatusItems`, and the number of further ones. */
 export interface ShardList {
   readonly shards: readonly number[]
   readonly unlistedShards: number
@@ -18,33 +18,33 @@ export interface ShardList {
 
 export type ConsumerEvent =
   /**
-   * A consumer knows where to begin in its first `shards`: in `committedShards` of them at
-   * the cursors its group has committed, in the others at their start. It may have read some
-   * placement groups already, while others had no proven holder.
+   * A consumer has its start position in its first `shards` shards: the group's committed cursor in
+   * `committedShards` of them, and the start of the shard in the others. It may already have read
+   * some placement groups while others had no in-sync replica.
    */
   | { readonly type: 'consumer-started', readonly shards: number, readonly committedShards: number }
   /**
-   * No holder of these shards has seen as much as the consumer's cursors: a node that had is gone
-   * or out of reach. Each shard is told once until it can be read again; `forMs` is how long that
-   * has been so for the first of them.
+   * Every reachable replica of these shards is behind the consumer's cursor, because a node that
+   * had more is gone or unreachable. Each shard is reported once until it is readable again.
+   * `forMs` is how long the first of them has been behind.
    */
   | ShardList & { readonly type: 'consumer-behind', readonly forMs: number }
   /**
-   * No node in view holds these placement groups: their nodes are gone, or the connection is. Each
-   * placement group is told once until it has a holder again. `groups` has the first
-   * limits.maxStatusItems of them, and `unlistedGroups` counts the others.
+   * These placement groups have no reachable replica, because their nodes or the connection are
+   * down. Each is reported once until it has a replica again. `groups` lists the first
+   * `limits.maxStatusItems`, and `unlistedGroups` counts the rest.
    */
   | {
     readonly type: 'consumer-unheld',
     readonly groups: readonly number[],
     readonly unlistedGroups: number
   }
-  /** Every placement group has a holder again; `forMs` is how long that was not so. */
+  /** Every placement group has a reachable replica again. `forMs` is how long the outage lasted. */
   | { readonly type: 'consumer-held', readonly forMs: number }
   /**
-   * The consumer goes on after an error with this code, and tries again: `times` it did since that
-   * was last told, at most once a second per code. `error` and `shards` are of the last time; there
-   * are no shards where the error is about none in particular.
+   * The consumer got an error with this code and is retrying. Reported at most once a second per
+   * code, with `times` counting the retries since the last report. `error` and `shards` are from
+   * the latest failure. `shards` is empty if the error concerns no particular shard.
    */
   | ShardList & {
     readonly type: 'consumer-retrying',
@@ -54,9 +54,9 @@ export type ConsumerEvent =
   }
   /** These shards are read again from the start. */
   | ShardList & { readonly type: 'consumer-reset', readonly why: ResetReason }
-  /** The group's cursors of these shards were not all committed. The program gets the error too. */
+  /** Committing the cursors of these shards failed, at least in part. `commit` rejects too. */
   | ShardList & { readonly type: 'commit-failed', readonly error: unknown }
-  /** A member of a group reads other shards from now on, and so many in all. */
+  /** The shards of a member have changed. `shards` is its new total. */
   | {
     readonly type: 'consumer-assigned',
     readonly member: string,
@@ -64,9 +64,9 @@ export type ConsumerEvent =
     readonly lost: ShardList,
     readonly shards: number
   }
-  /** A commit came too late for these shards: the member that has them now is given the records. */
+  /** A commit came too late for these shards. Their new member gets the records again. */
   | ShardList & { readonly type: 'commit-fenced' }
-  /** The function of `handle` has thrown for a key, for the `attempt`th time in a row. */
+  /** The handler of `handle` threw for a key. `attempt` counts its failures in a row. */
   | {
     readonly type: 'handler-threw',
     readonly key: string,
@@ -74,22 +74,30 @@ export type ConsumerEvent =
     readonly outcome: 'retry' | 'dead-letter' | 'stop',
     readonly error: unknown
   }
-  /** A consumer will give out nothing more. `error` is there when that is why. */
+  /** A consumer has ended. `error` is set if `why` is 'error'. */
   | { readonly type: 'consumer-ended', readonly why: EndReason, readonly error?: unknown }
 
 /**
- * `floor`: tombstones were dropped that the consumer had not come to, or that its group may have
- * missed (SPEC C15). `patience`: for too long no replica could continue the consumer's cursor,
- * because entries it had seen were lost. `group`: another consumer of the group had started the
- * shards over, or the group was forgotten, so the last commit did not count there. The next one
- * does. The program has nothing to forget, and `resets` does not name them.
+ * Why shards are read again from the start.
+ *
+ * - `floor`: tombstones were purged that the consumer had not read, or that its group may have
+ *   missed.
+ * - `patience`: for too long no replica could continue from the consumer's cursor, because writes
+ *   that it had read were lost.
+ * - `group`: another consumer of the group had reset the shards, or the group was removed, so the
+ *   last commit had no effect there. The next commit will. Your copy needs no cleanup, and `resets`
+ *   does not list these shards.
  */
 export type ResetReason = 'floor' | 'patience' | 'group'
 
 /**
- * `stopped`: the program left the loop or aborted its signal. `idle`: nothing new came for
- * stopWhenIdleMs. `stalled`: the same, but shards are unread, for which no holder answers.
- * `closed`: the node or client closed. `error`: see the event's error.
+ * Why a consumer ended.
+ *
+ * - `stopped`: the program left the loop or aborted its signal.
+ * - `idle`: no change arrived for `stopWhenIdleMs`.
+ * - `stalled`: as `idle`, but there are unread shards for which no replica answers.
+ * - `closed`: the node or client was closed.
+ * - `error`: see the `error` of the event.
  */
 export type EndReason = 'stopped' | 'idle' | 'stalled' | 'closed' | 'error'
 

@@ -2,7 +2,7 @@
 import type { ShardSetEvent } from '../storage/shard-set-context.js'
 import type { Phase } from './membership/phase-names.js'
 
-/** Nodes with the same timing. */
+/** Nodes that have the same heartbeat settings. */
 export interface TimingOfNodes {
   readonly heartbeatMs: number
   readonly failureTimeoutMs: number
@@ -10,19 +10,22 @@ export interface TimingOfNodes {
 }
 
 /**
- * `outvoted`: a majority agrees against this node, which mends itself. `peer-outvoted`: the same of
- * another node. `no-majority`: nothing is changed. `store`: this node has one thing in memory and
- * another in its store.
+ * What the scrub concluded from a difference between replicas.
+ *
+ * - `outvoted`: a majority disagrees with this node, which repairs itself.
+ * - `peer-outvoted`: a majority disagrees with another node.
+ * - `no-majority`: there is no majority, so nothing is changed.
+ * - `store`: this node's memory and its store differ.
  */
 export type ScrubVerdict = 'outvoted' | 'peer-outvoted' | 'no-majority' | 'store'
 
 export type ReplicationEvent =
   | ShardSetEvent & { readonly cache: string }
-  /** A message was not understood: damaged, of another version, or not shaped as it should be. */
+  /** A message was dropped because it is damaged, malformed or from another release. */
   | { readonly type: 'message-refused', readonly subject: string, readonly reason: string }
   /**
-   * Code of this library threw while it took or sent a message, which is dropped: a bug. Or a
-   * transport refused to listen on the subject, which is tried again with each heartbeat.
+   * Millpond threw while it received or sent a message, and dropped the message. That is a bug.
+   * Also reported if the transport refused a subscription, which is retried with each heartbeat.
    */
   | { readonly type: 'handler-failed', readonly subject: string, readonly error: unknown }
   | { readonly type: 'member-joined', readonly node: string, readonly incarnation: number }
@@ -33,8 +36,8 @@ export type ReplicationEvent =
     readonly why: 'goodbye' | 'silent' | 'replaced'
   }
   /**
-   * Nodes are configured with different timing, as in a rolling change: all of them are judged by
-   * the largest heartbeat and failure timeout, given here.
+   * Nodes have different heartbeat settings, as during a rolling change. The largest heartbeat
+   * interval and failure timeout, given here, apply to all of them.
    */
   | {
     readonly type: 'timing-differs',
@@ -42,25 +45,24 @@ export type ReplicationEvent =
     readonly failureTimeoutMs: number,
     readonly timings: readonly TimingOfNodes[]
   }
-  /** All nodes in view have the same timing again. */
+  /** All reachable nodes have the same heartbeat settings again. */
   | {
     readonly type: 'timing-agrees',
     readonly heartbeatMs: number,
     readonly failureTimeoutMs: number
   }
   /**
-   * The wall clock of this process is more than clockDiffersMs (10 s) ahead of the time that the
-   * nodes agree on, or behind it (below 0). Writes go on; correct the clock before a second one is
-   * wrong.
+   * The wall clock of this process differs from the cluster's time by more than 10 s. `aheadMs` is
+   * negative if it is behind. Writes go on, but correct the clock before a second one goes wrong.
    */
   | { readonly type: 'clock-differs', readonly aheadMs: number, readonly from: string }
-  /** It is right again. */
+  /** The wall clock of this process agrees with the cluster's time again. */
   | { readonly type: 'clock-agrees', readonly aheadMs: number, readonly from: string }
   /** Another process runs under this node's name. */
   | { readonly type: 'name-taken', readonly node: string, readonly incarnation: number }
-  /** A process that began later has the name of this node: this one hands over, and closes. */
+  /** A newer process has taken this node's name, so this node hands over its data and closes. */
   | { readonly type: 'name-lost', readonly node: string, readonly incarnation: number }
-  /** A member runs this cache with other settings; the two do not replicate. */
+  /** Another node runs this cache with different settings, so the two do not replicate. */
   | {
     readonly type: 'config-conflict',
     readonly cache: string,
@@ -74,9 +76,9 @@ export type ReplicationEvent =
     readonly phase: Phase | 'dropped'
   }
   /**
-   * Placement groups began without stores that had held them, of these nodes: each was gone for too
-   * long, or its node came back with another one, or an operator gave it up. Writes that such a
-   * store alone had are lost, unless it comes back after all.
+   * Placement groups went on without the stores of these nodes, which had their data. Each store
+   * was gone for too long, was replaced by a different one, or was given up by an operator. Writes
+   * that only such a store had are lost, unless it comes back.
    */
   | {
     readonly type: 'data-lost',
@@ -84,7 +86,7 @@ export type ReplicationEvent =
     readonly groups: readonly number[],
     readonly nodes: readonly string[]
   }
-  /** A new cache does not begin before `expectNodes` nodes run it. Reported once. */
+  /** A new cache is not created until `expectNodes` nodes run it. Reported once. */
   | { readonly type: 'waiting-for-nodes', readonly cache: string, readonly reason: string }
   /**
    * The store of this node has lost records of these placement groups, or may have. They are not
@@ -92,25 +94,25 @@ export type ReplicationEvent =
    */
   | { readonly type: 'store-damaged', readonly cache: string, readonly groups: readonly number[] }
   /**
-   * This node leaves, and the time for it is up (timing.drainTimeoutMs): the others may not have
-   * all of these placement groups. They wait for this node's store, unless it was in memory.
+   * This node is stopping, and `timing.drainTimeoutMs` passed before other nodes had all data of
+   * these placement groups. They wait for this node to return, unless it kept its data in memory.
    */
   | { readonly type: 'drain-ended', readonly cache: string, readonly groups: readonly number[] }
-  /** This node goes by another number of replicas. At a start, `before` is that of its settings. */
+  /** This node applied a new number of replicas. At startup, `before` is the configured number. */
   | {
     readonly type: 'replicas-changed',
     readonly cache: string,
     readonly replicas: number,
     readonly before: number
   }
-  /** This node goes by other shards: it follows a split or a merge, or several that it missed. */
+  /** This node applied a split or merge, or several that it had missed. */
   | {
     readonly type: 'shards-changed',
     readonly cache: string,
     readonly shards: number,
     readonly before: number
   }
-  /** The place of this node was changed while it runs. This is how it stands now. */
+  /** The placement settings of this running node were changed. These are the new values. */
   | {
     readonly type: 'place-changed',
     readonly weight: number,
@@ -119,18 +121,18 @@ export type ReplicationEvent =
     readonly isDrained: boolean
   }
   /**
-   * The transport took no more messages, and so many confirmations were dropped within a second.
-   * Writes that wait for them are confirmed by equal digests in a heartbeat instead.
+   * The send buffer was full, so `count` write acknowledgments were dropped within a second. The
+   * writes that wait for them are confirmed through heartbeats instead.
    */
   | { readonly type: 'confirmation-dropped', readonly cache: string, readonly count: number }
-  /** A peer's batches were missing, were asked for again, and so many of them were merged. */
+  /** Batches from `node` were missing and were fetched again. `batches` is the number merged. */
   | {
     readonly type: 'gap-repaired',
     readonly cache: string,
     readonly node: string,
     readonly batches: number
   }
-  /** States differed where no gap had shown, and were exchanged. */
+  /** Replicas differed although no batch was known to be missing, and were repaired. */
   | {
     readonly type: 'digest-repaired',
     readonly cache: string,
@@ -138,11 +140,11 @@ export type ReplicationEvent =
     readonly shards: number
   }
   /**
-   * A difference was not mended, placement groups were not fetched, or one was not handed over; it
-   * is tried again. Or a holder takes nothing of what this node had in its store, which waits for
-   * it no longer: the error says so. `node` is the peer that was asked, and this node itself where
-   * a hand-over failed, which asks all holders. Not told where a peer had left or the connection
-   * was away.
+   * A repair, fetch or handover of placement groups failed, and will be retried. Also reported if
+   * another replica does not accept data that this node recovered from its disk, and this node
+   * stops waiting for it; the error says so. `node` is the other node, or this node if a handover
+   * failed, since that involves all replicas. Not reported if the cause is a node that left or a
+   * lost connection.
    */
   | {
     readonly type: 'repair-failed',
@@ -151,8 +153,8 @@ export type ReplicationEvent =
     readonly error: unknown
   }
   /**
-   * No consumer of this group has run for timing.consumerGroupIdleMs. It is forgotten in so many
-   * placement groups; other nodes tell of the others.
+   * No consumer of this group has run for `timing.consumerGroupIdleMs`. This node removed it from
+   * `groups` placement groups. Other nodes report the rest.
    */
   | {
     readonly type: 'consumer-group-expired',
@@ -161,11 +163,15 @@ export type ReplicationEvent =
     readonly groups: number
   }
   /**
-   * Work that a node does on its own shards failed, and is tried with the next round: `expiry`
-   * unsets what has expired, `tombstones` drops what no replica or consumer needs any more,
-   * `roster` writes down which stores hold what, `groups` forgets idle consumer groups,
-   * `incarnations` takes ended ones out of state vectors, `scrub` compares contents,
-   * `split` puts heirs in the place of their parents.
+   * A background task failed, and will be retried in its next run. `work` names the task:
+   *
+   * - `expiry` unsets expired fields.
+   * - `tombstones` purges tombstones that no replica or consumer needs any more.
+   * - `roster` saves which stores have which placement groups.
+   * - `groups` removes idle consumer groups.
+   * - `incarnations` removes ended node processes from state vectors.
+   * - `scrub` compares replicas.
+   * - `split` replaces old shards after a split or merge.
    */
   | {
     readonly type: 'upkeep-failed',
@@ -181,8 +187,8 @@ export type ReplicationEvent =
     readonly error: unknown
   }
   /**
-   * Replicas that have seen the same writes have other contents (docs/scrub.md). `nodes` are those
-   * that are outvoted, or all that were compared where there is no majority.
+   * Replicas that have received the same writes have different contents. `nodes` lists those that
+   * were outvoted, or all compared nodes if there is no majority.
    */
   | {
     readonly type: 'scrub-differs',
@@ -192,8 +198,8 @@ export type ReplicationEvent =
     readonly nodes: readonly string[]
   }
   /**
-   * So many records were taken from `node`, and are stored. Where that is this node, its store was
-   * written anew from its memory, and no record has changed.
+   * The scrub copied `records` records from `node` and stored them. If `node` is this node, it
+   * rewrote its store from memory, and no record has changed.
    */
   | {
     readonly type: 'scrub-repaired',
@@ -201,12 +207,13 @@ export type ReplicationEvent =
     readonly shard: number,
     readonly node: string,
     readonly records: number,
-    /** Whether consumers are given these records again. */
+    /** Whether these records are delivered to consumers again. */
     readonly isDeliveredAgain: boolean
   }
   /**
-   * Offers of another region are heard (`linked`), are not (`silent`), or cannot be followed
-   * (`refused`, and `detail` says why). This region goes on in each case (docs/regions.md).
+   * The link to another region changed its state. Change notifications from there arrive
+   * (`linked`), do not arrive (`silent`), or cannot be applied (`refused`, with the reason in
+   * `detail`). This region keeps working in every state.
    */
   | {
     readonly type: 'region-link',
@@ -215,14 +222,19 @@ export type ReplicationEvent =
     readonly state: 'linked' | 'silent' | 'refused',
     readonly detail?: string
   }
-  /** Another region did not answer, or its answer was refused. It is asked again after a rest. */
+  /**
+   * Another region did not reply, or its reply was refused. The request is retried after a pause.
+   */
   | {
     readonly type: 'region-failed',
     readonly cache: string,
     readonly region: string,
     readonly error: unknown
   }
-  /** Entries of ended incarnations were copied. Consumers are given their records again. */
+  /**
+   * Entries written by ended node processes were rewritten, to keep cursors short. Their records
+   * are delivered to consumers again.
+   */
   | {
     readonly type: 'entries-taken-over',
     readonly cache: string,

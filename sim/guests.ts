@@ -57,12 +57,17 @@ export class GuestWatch {
         if (typeof member !== 'function') return member
         return (...args: unknown[]): unknown => {
           this.callers.add(program)
-          if (READS.has(name)) this.note('work', `${program} still reads`)
-          else this.note('unrest', `${program} still writes, and has to heed isOver()`)
+          if (READS.has(name)) this.note('work', `${program} is still reading`)
+          else {
+            this.note(
+              'unrest',
+              `${program} is still writing; it must stop when isOver() returns true`
+            )
+          }
           const { nowMs } = world.scheduler
           if (moment.atMs !== nowMs) moment = { atMs: nowMs, calls: 0 }
           if (++moment.calls <= MOST_CALLS_AT_ONCE) return Reflect.apply(member, target, args)
-          world.fail(`${program} lets time pass`, `put a sleep into its loop of ${String(name)}`)
+          world.fail(`${program} must let time pass`, `add a sleep to its loop of ${String(name)}`)
           return new Promise(() => {}) // the loop might catch an error
         }
       }
@@ -94,9 +99,9 @@ export async function supervised (
     } catch (error) {
       if (!(error instanceof MillpondError)) throw error
       if (isRefusedForGood(error)) {
-        throw new Error(`no restart mends ${error.code}: ${error.message}`, { cause: error })
+        throw new Error(`a restart cannot fix ${error.code}: ${error.message}`, { cause: error })
       }
-      watch.note('unrest', `${host.name} still fails with ${error.code}: ${error.message}`)
+      watch.note('unrest', `${host.name} is still failing with ${error.code}: ${error.message}`)
       await host.process?.sleep(RESTART_MS)
     }
   }

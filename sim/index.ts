@@ -1,5 +1,5 @@
 /**
- * millpond/sim: programs of one's own under simulated faults, in a test of one's own.
+ * millpond/sim: test your own programs under simulated faults.
  * examples/simulated.ts shows how.
  */
 export { simulate, SimulationError, type SimulatedProcess,

@@ -92,7 +92,7 @@ export class Model {
 
   /**
    * Notes that a node is alone while its clock is far ahead. Its writes are events of the future.
-   * Later ones may lose to them, where their holder has not heard of these (docs/reliability.md).
+   * Later ones may lose to them, where their holder has not heard of these (docs/failures.md).
    */
   isAhead (place: string, nowMs: number): void {
     this.#ahead.set(place, { fromMs: this.#ahead.get(place)?.fromMs ?? nowMs, toMs: nowMs })

@@ -20,7 +20,8 @@ export class SimRandom implements Random {
   }
 
   /**
-   * Another stream, which depends on the seed of this one and the name only, not on earlier draws.
+   * An independent stream of random numbers. It depends only on this one's seed and the name, not
+   * on earlier draws.
    */
   fork (name: string): SimRandom {
     return new SimRandom(checksum32(utf8.encode(`${this.#seed}/${name}`)))
@@ -45,18 +46,21 @@ export class SimRandom implements Random {
     return min + this.fraction() * (max - min)
   }
 
-  /** Draws nothing when the answer is certain. */
+  /** True with this probability. It draws no number if the probability is 0 or 1. */
   chance (probability: number): boolean {
     return probability > 0 && (probability >= 1 || this.fraction() < probability)
   }
 
-  /** @throws TypeError when there is nothing to pick from */
+  /**
+   * Picks one item at random.
+   * @throws TypeError if the list is empty
+   */
   pick<T> (items: readonly T[]): T {
     if (items.length === 0) throw new TypeError('nothing to pick from')
     return items[this.int(0, items.length - 1)] as T
   }
 
-  /** The items that win a toss of their own. */
+  /** Selects each item independently with this probability. */
   some<T> (items: readonly T[], probability: number): T[] {
     return items.filter(() => this.chance(probability))
   }

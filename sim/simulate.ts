@@ -18,40 +18,42 @@ import type { SimRandom } from './random.js'
 import { runPrograms } from './run/run-programs.js'
 import { stackOf } from './violation.js'
 
-/** The process that a program runs in: time and chance come from it, and from nowhere else. */
+/** The simulated process that a program runs in. Take time and randomness only from here. */
 export interface SimulatedProcess {
   readonly cache: Cache
-  /** Chance from the seed. */
+  /** Random numbers derived from the seed. */
   readonly random: SimRandom
-  /** 1 for the first process of this program; a process that was killed is followed by another. */
+  /** 1 for the first process of this program, and one more after each kill and restart. */
   readonly life: number
   /** Resolves after so many milliseconds of virtual time. */
   readonly sleep: (ms: number) => Promise<void>
-  /** Whether the faults are over. A program that writes for ever has to stop then. */
+  /** Whether the faults are over. A program that writes in an endless loop must stop then. */
   readonly isOver: () => boolean
 }
 
 export interface SimulationOptions extends WorldShape {
   /**
-   * How many seeds to run, one after the other, from 1 up. Each is another order of events: a rare
-   * fault takes hundreds, a test that runs often has time for a few. Default: 10.
+   * How many seeds to run in sequence, from 1 up. Each seed gives a different order of events. A
+   * rare failure may take hundreds; a test that runs often has time for a few. Default: 10.
    */
   readonly seeds?: number
-  /** The first seed, from 0 up. An error names the one that repeats it. Default: 1. */
+  /** The first seed, from 0 up. An error names the seed that reproduces it. Default: 1. */
   readonly from?: number
-  /** Awaited before each seed: clears what outlives processes, such as a database. */
+  /**
+   * Awaited before each seed. Use it to clear state that outlives processes, such as a database.
+   */
   readonly begin?: () => unknown
   /**
-   * The programs by name, in lower case. Each runs in a process of its own, which every seed kills,
-   * and which may be cut off or stand still. One that rejects with an error of the library is
-   * called again in the same process and life, unless its call was refused for good: loops that it
-   * had begun go on. At least one; each has to use its cache.
+   * The programs, by lower-case name. There must be at least one, and each must use its cache. Each
+   * runs in its own simulated process, which is killed in every seed and may be partitioned or
+   * paused. If a program rejects with a MillpondError, it is called again in the same process,
+   * where loops that it had started keep running. That does not apply to a permanent refusal.
    */
   readonly programs: Readonly<Record<string, (process: SimulatedProcess) => Promise<void>>>
   /**
-   * The promise: awaited once for each seed, with the final records (see `settleMs`). A check that
-   * throws does not hold.
-   * @returns the mistake in words; undefined when there is none
+   * Checks your invariant. It is awaited once for each seed, with the final records (see
+   * `settleMs`). Throwing counts as a failure.
+   * @returns a description of the failure, or undefined if the invariant holds
    */
   readonly check: (
     records: ReadonlyMap<string, Fields>
@@ -65,7 +67,7 @@ const MOST_NODES = 20
 /** A day of virtual time. */
 const MOST_PHASE_MS = 86_400_000
 
-/** A promise was broken, and the seed says how to see it again. */
+/** A simulation failed. Its `seed` reproduces the failure. */
 export class SimulationError extends Error {
   constructor (readonly seed: number, readonly problem: string, faults: readonly string[]) {
     super(
@@ -107,7 +109,9 @@ function assertFunctions ({ programs, check, begin = () => {} }: Partial<Simulat
   }
   const [taken] = named.find(([name]) => NODE_NAMES.test(name)) ?? []
   if (taken !== undefined) {
-    throw new TypeError(`programs of simulate has ${taken}, the name of a node: give it another`)
+    throw new TypeError(
+      `programs of simulate has ${taken}, which is the name of a node. Rename that program`
+    )
   }
   for (const [name, given] of [...named, ...Object.entries({ check, begin })]) {
     if (typeof given === 'function') continue
@@ -127,16 +131,17 @@ async function mistakeOf (
   }
   if (answer === undefined || (typeof answer === 'string' && answer !== '')) return answer
   throw new TypeError(
-    `check of simulate must return a mistake in words or undefined, got ${describe(answer)}`
+    'check of simulate must return undefined or a string that describes the failure, got ' +
+      describe(answer)
   )
 }
 
 /**
- * Runs programs under simulated faults. They must not wait for anything but calls of their cache
- * and `sleep`: real timers and files know nothing of the virtual time.
- * @throws SimulationError with the seed, when the check does not hold, nothing is written in any
- *   seed, or a program throws an error of its own, is refused for good, still writes or fails after
- *   `settleMs`, or calls its cache in no seed; TypeError on options and values that cannot be
+ * Runs programs under simulated faults. They must wait only for calls of their cache and for
+ * `sleep`, because real timers and files do not follow the virtual time.
+ * @throws SimulationError with the seed if the check fails, if no seed writes anything, or if a
+ *   program throws its own error, is permanently refused, still writes or fails after `settleMs`,
+ *   or never uses its cache. TypeError for invalid options or return values
  */
 export async function simulate (options: SimulationOptions): Promise<void> {
   assertOptions(options)
@@ -157,13 +162,13 @@ export async function simulate (options: SimulationOptions): Promise<void> {
           random: world.random.fork(`program ${host.name} ${host.life}`),
           life: host.life,
           sleep: ms => {
-            watch.note('work', `${host.name} still works`)
+            watch.note('work', `${host.name} is still running`)
             return process.sleep(ms)
           },
           isOver: () => world.winding
         }
         void supervised(host, watch, () => program(given)).catch((error: unknown) =>
-          world.fail(`${host.name} goes on`, messageOf(error))
+          world.fail(`${host.name} must not throw`, messageOf(error))
         )
       }
     }))
@@ -178,7 +183,8 @@ export async function simulate (options: SimulationOptions): Promise<void> {
   const [name] = idle
   if (name === undefined && wasWritten) return
   const lack = name === undefined ? 'no program wrote a record' : `${name} never used its cache`
-  const problem = `${lack}, so the check proves nothing: wait with sleep instead of real timers ` +
-    'or files, and give the programs time with faultsMs'
+  const problem =
+    `${lack}, so the check proves nothing. Wait with sleep instead of real timers or ` +
+    'files, and give the programs more time with faultsMs'
   throw new SimulationError(from, problem, [])
 }

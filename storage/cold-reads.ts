@@ -6,24 +6,27 @@
  * `mend` and `cursors` set any aside. Each fails with a StoreError.
  */
 
-/** Blobs that lie behind each other: tens of thousands of objects would take longer than a read. */
+/**
+ * Many blobs concatenated in one buffer. Creating tens of thousands of objects would take longer
+ * than reading them.
+ */
 export interface PackedBlobs {
   readonly bytes: Uint8Array
-  /** The shard and the length of each. */
+  /** Two numbers for each blob: its shard and its length. */
   readonly places: Uint32Array
 }
 
 export type RowPage =
-  /** All snapshots come before all deltas. The deltas of a tail may come in any order. */
+  /** All snapshots come before all deltas. The deltas of a shard may come in any order. */
   | { readonly kind: 'snapshots' | 'deltas', readonly blobs: PackedBlobs }
   /** Shards that have committed cursors. */
   | { readonly kind: 'cursors', readonly shards: readonly number[] }
-  /** The last page, and the others do not count: read them again after `mend`. */
+  /** Damage was found. This is the last page, and all pages must be read again after `mend`. */
   | { readonly kind: 'damaged' }
 
 export interface StoredTail {
   readonly snapshot: Uint8Array | null
-  /** The block of a snapshot that has only one. It may be left out. */
+  /** The block of a snapshot that has exactly one. A store may leave it out. */
   readonly onlyBlock?: Uint8Array | undefined
   /** In the order in which they were committed. */
   readonly deltas: PackedBlobs
@@ -31,38 +34,49 @@ export interface StoredTail {
 
 export interface ShardDamage {
   readonly shard: number
-  /** As StoredShard.damaged. */
+  /** The number of damaged blobs, as in `StoredShard.damaged`. */
   readonly blobs: number
 }
 
 export interface StoredCursors {
   readonly cursors: ReadonlyArray<{ shard: number, consumerGroup: string, cursor: Uint8Array }>
   readonly damaged: readonly ShardDamage[]
-  /** Of how many of the shards, from the first on, these are all: one at least. */
+  /** How many of the requested shards this result covers, counted from the first. At least 1. */
   readonly shards: number
 }
 
 export interface ColdReads {
-  /** The size of the whole store. */
+  /** The size of the whole store in bytes. */
   bytes(): Promise<number>
   /**
-   * For a start: all of the store but its blocks and cursors. Nothing is committed meanwhile.
-   * @param page 0 to begin, then 1, 2, ...
-   * @returns null behind the last page
+   * Reads everything except blocks and cursors, page by page, at startup. No commit happens
+   * meanwhile.
+   * @param page 0 for the first page, then 1, 2, ...
+   * @returns null after the last page
    */
   rows(page: number): Promise<RowPage | null>
-  /** @returns undefined where the snapshot or a delta is damaged or missing */
+  /**
+   * Reads a shard's snapshot and the deltas after it.
+   * @returns undefined if the snapshot or a delta is damaged or missing
+   */
   tail(shard: number): Promise<StoredTail | undefined>
-  /** @returns undefined where they cannot be read before a `mend` */
+  /**
+   * Reads the committed cursors of the given shards.
+   * @returns undefined if they cannot be read until `mend` has run
+   */
   cursors(shards: readonly number[]): Promise<StoredCursors | undefined>
   /**
-   * Sets damage aside as `Store.shards` does: of one shard or of all, and any that a call has met.
-   * @returns the shards that may have lost something
+   * Quarantines damaged blobs, as `Store.shards` does: those of one shard or of all shards, and any
+   * that an earlier call found.
+   * @returns the shards that may have lost data
    */
   mend(shard?: number | 'all'): Promise<readonly ShardDamage[]>
-  /** The last bytes that were saved; undefined for none, or damaged ones. */
+  /** The bytes last passed to `saveHotSet`. Undefined if there are none, or they are damaged. */
   hotSet(): Promise<Uint8Array | undefined>
-  /** They need not be durable: a node without them is only slower after its start. */
+  /**
+   * Saves the list of shards to load after a restart. It need not be durable: without it a node is
+   * only slower after it starts.
+   */
   saveHotSet(bytes: Uint8Array): Promise<void>
 }
 

@@ -1,6 +1,6 @@
 /**
- * A collection of tombstones, and its way to the store (SPEC S13, ADR 53). Each step is stored as a
- * burial. The shard is stored anew only where that frees enough.
+ * A collection of tombstones, and its way to the store (SPEC S13). Each step is stored as a burial.
+ * The shard is stored anew only where that frees enough.
  *
  *   invariants   no fold of the shard is under way during a collection
  */

@@ -5,7 +5,7 @@
  * (engine/cursor.ts): changes that only the other one had seen are delivered again.
  *
  * Of a consumer group that is forgotten a mark stays in the place of its cursor, for replicas that
- * missed it (docs/adr/0024). It travels and rests as any cursor does, and holds back no tombstone.
+ * missed it. It travels and rests as any cursor does, and holds back no tombstone.
  */
 import { hash32 } from '../engine/base/hash.js'
 import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/cursor.js'
@@ -185,10 +185,10 @@ export class CommittedCursors {
     if (ofShard === undefined || ofShard.live < maxConsumerGroups) return
     if (isLive(ofShard.get(consumerGroup)?.cursor)) return
     throw new LimitError(
-      `shard ${shard} remembers ${ofShard.live} consumer groups, ` +
-        `at most ${maxConsumerGroups} are allowed; ` +
-        `${JSON.stringify(consumerGroup)} is one too many: forget one that nobody uses ` +
-        '(forgetGroup of the cache, or millpond forget-group; millpond groups lists them)'
+      `cannot add consumer group ${JSON.stringify(consumerGroup)}: shard ${shard} already ` +
+        `has ${ofShard.live} groups, and at most ${maxConsumerGroups} are allowed. List them ` +
+        'with millpond groups, and remove an unused one with millpond forget-group or ' +
+        'cache.forgetGroup'
     )
   }
 

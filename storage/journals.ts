@@ -1,7 +1,7 @@
 /**
- * The answers of a long transfer, kept for the next life of the node (SPEC R31, ADR 45). They rest
- * among the deltas of their shard, and are never merged from there. A fold would delete them, so
- * the shard is folded only once its journal has ended.
+ * The answers of a long transfer, kept for the next life of the node (SPEC R31). They rest among
+ * the deltas of their shard, and are never merged from there. A fold would delete them, so the
+ * shard is folded only once its journal has ended.
  *
  *   invariants   a shard has one open journal at most
  */

@@ -4,8 +4,8 @@
  *
  * A damaged shard comes back as far as it is whole. The missing rest is fetched from peers like
  * anything else that is missing. Intact bytes that this node cannot read end the start: a newer
- * release wrote them (ADR 12), or a node with larger bounds. The next snapshot would take their
- * place on disk.
+ * release wrote them, or a node with larger bounds. The next snapshot would take their place on
+ * disk.
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
 import { DugFloors } from '../engine/collection/burials.js'
@@ -114,14 +114,16 @@ function* loadSnapshot (
   target: LoadTarget
 ): Generator<null, void, undefined> {
   const snapshot = decodeSnapshot(bytes, limits)
-  if (snapshot === null) throw new Unreadable('its snapshot is not one of this release')
+  if (snapshot === null) {
+    throw new Unreadable('its snapshot has a format that this release cannot read')
+  }
   for (const [index, checksum] of snapshot.checksums.entries()) {
     if (isKeyPage(snapshot, index)) continue
     if (index > 0) yield null
     const block = blocks[index]
     const isMerged = block !== undefined && checksum32(block) === checksum &&
       merge(shard, decodeBlock(block).update, target) !== 'gap'
-    if (!isMerged) throw new Unreadable(`the store did not give block ${index} of its snapshot`)
+    if (!isMerged) throw new Unreadable(`the store did not return block ${index} of its snapshot`)
   }
   target.open(shard).restoreFloor(snapshot.floor)
 }
@@ -156,9 +158,9 @@ class Unreadable extends Error {}
 export function unreadableShard (shard: number, why: string, setAside: number): StoreError {
   const changed = setAside === 0
     ? 'nothing was changed'
-    : `nothing was changed but that damaged blobs (${setAside}) were set aside`
+    : `nothing was changed, except that damaged data was quarantined (blobs: ${setAside})`
   return new StoreError(
-    `shard ${shard} cannot be read back: ${why}; ${changed}. Start it with the release ` +
+    `shard ${shard} cannot be loaded: ${why}; ${changed}. Start the node with the release ` +
       'and the limits that wrote it, or give the node an empty data directory',
     undefined,
     { changed: 'no', retryable: false }

@@ -9,7 +9,10 @@ import type { IndexDeclaration } from '../engine/query/query.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { Persister } from './write-behind/persister.js'
 
-/** A shard left memory, or came back. A spill takes its time from the decision on. */
+/**
+ * A shard was evicted from memory (spilled) or loaded (hydrated). For a spill, `tookMs` counts from
+ * the decision to evict.
+ */
 interface ShardMove<Type> {
   readonly type: Type
   readonly shard: number
@@ -20,13 +23,16 @@ interface ShardMove<Type> {
 export type ShardSetEvent =
   | EngineEvent
   /**
-   * So many `blobs` of a stored shard were damaged or missing. Deltas behind one are set aside with
-   * it, and not counted.
+   * `blobs` blobs of a stored shard were damaged or missing. Later deltas are quarantined with
+   * them, but not counted.
    */
   | { readonly type: 'shard-damaged', readonly shard: number, readonly blobs: number }
   | ShardMove<'shard-spilled'>
   | ShardMove<'shard-hydrated'>
-  /** Work on cold shards failed. It is told once a second at most, and is tried again. */
+  /**
+   * Work on shards that are only on disk failed, and will be retried. Reported at most once a
+   * second.
+   */
   | { readonly type: 'cold-work-failed', readonly error: unknown }
 
 export interface ShardSetContext {

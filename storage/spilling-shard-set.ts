@@ -1,6 +1,6 @@
 /**
- * The shards of a cache whose store can be read while the node runs: some of them are cold (D17,
- * ADR 57). A write or a delta comes to a cold shard in the first of these ways that will do:
+ * The shards of a cache whose store can be read while the node runs: some of them are cold. A
+ * write or a delta comes to a cold shard in the first of these ways that will do:
  *
  *   blind      the row alone tells that nothing follows from it (engine/cold/blind-writes.ts)
  *   excerpt    a visit reads its records, and ShardSet works on these as on a whole shard

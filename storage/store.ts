@@ -57,22 +57,23 @@ export interface MigratedStore {
   readonly leastGroups: number
 }
 
-/** The changes of one commit. Every blob is the caller's again once commit has returned. */
+/** The changes of one commit. The caller may reuse every blob once `commit` has returned. */
 export interface StoreBatch {
-  /** Deltas to append behind the shard's stored ones, in this order. */
+  /** Deltas to append after the shard's stored deltas, in this order. */
   readonly deltas: ReadonlyArray<{ readonly shard: number, readonly delta: Uint8Array }>
   /**
-   * Blocks for the next snapshot of a shard, before the snapshots of this batch. Each shard has a
-   * list of given blocks: a block cuts that list to `index` blocks, and is appended. After a drop,
-   * and after the store was opened, the first index is 0. The stored snapshot keeps its own blocks.
-   * Others need not be durable: a store that is nearly full had better keep them in memory.
+   * Blocks for the next snapshot of a shard, applied before the snapshots of this batch. The store
+   * keeps a list of pending blocks for each shard. A block truncates that list to `index` blocks
+   * and is then appended. After a drop, and after the store was opened, the first index is 0. The
+   * stored snapshot keeps its own blocks. Pending blocks need not be durable, and a store that is
+   * nearly full should keep them in memory.
    */
   readonly blocks: ReadonlyArray<
     { readonly shard: number, readonly index: number, readonly block: Uint8Array }
   >
   /**
-   * Snapshots that replace a shard's snapshot and all deltas it has, including those of this batch.
-   * The blocks of each are a copy of the shard's list of given blocks, which stays as it is.
+   * Snapshots that replace a shard's snapshot and all its deltas, including those of this batch.
+   * Each gets a copy of the shard's list of pending blocks. That list stays unchanged.
    */
   readonly snapshots: ReadonlyArray<{ readonly shard: number, readonly snapshot: Uint8Array }>
   /**
@@ -83,25 +84,28 @@ export interface StoreBatch {
     { readonly shard: number, readonly consumerGroup: string, readonly cursor: Uint8Array | null }
   >
   /**
-   * Shards to forget: snapshot, blocks, deltas and cursors. Applied before all else in the batch.
+   * Shards to delete, with their snapshot, blocks, deltas and cursors. Applied before the rest of
+   * the batch.
    */
   readonly drops: readonly number[]
 }
 
-/** Everything a store has of one shard. Blobs are plain Uint8Arrays with memory of their own. */
+/** Everything a store has of one shard. Blobs are plain Uint8Arrays that share no memory. */
 export interface StoredShard {
-  /** Its number, which a shard of the cache has or had: another one fails openNode. */
+  /**
+   * The number of a current or former shard of the cache. Any other number makes `openNode` fail.
+   */
   readonly shard: number
   readonly snapshot: Uint8Array | null
-  /** Of the snapshot, by their index; none without a snapshot. */
+  /** The blocks of the snapshot, by index. Empty if there is no snapshot. */
   readonly blocks: readonly Uint8Array[]
   /** The deltas since the snapshot, in the order in which they were committed. */
   readonly deltas: readonly Uint8Array[]
   readonly cursors: ReadonlyArray<{ readonly consumerGroup: string, readonly cursor: Uint8Array }>
   /**
-   * Blobs that failed their checksum and were left out. A damaged snapshot leaves out the deltas
-   * behind it as well, a damaged delta those after it: the blobs handed out are always a prefix of
-   * the blobs stored. A damaged block counts as a damaged snapshot.
+   * The number of blobs that failed their checksum and were left out. Everything after a damaged
+   * snapshot or delta is left out too, so the returned blobs are always a prefix of the stored
+   * ones. A damaged block counts as a damaged snapshot.
    */
   readonly damaged: number
 }
@@ -113,7 +117,7 @@ export interface IntactBlob {
   readonly bytes: Uint8Array
 }
 
-/** A snapshot that was left out comes without its bytes, before its blocks and deltas. */
+/** A quarantined snapshot is listed without its bytes, before its blocks and deltas. */
 export type QuarantinedBlob = IntactBlob | { readonly shard: number, readonly kind: 'snapshot' }
 
 export interface QuarantinePage {
@@ -123,48 +127,57 @@ export interface QuarantinePage {
 }
 
 /**
- * An open store. Its place can be open once at a time: opening it again is a StoreError whose
- * message says "open". Once closed, every call but close fails with a StoreError whose message says
- * "closed", also a `shards` that is being read. The contract suite matches these two words. A node
- * makes any error without a code the cause of a StoreError, and refuses what no call may give with
+ * An open store, which holds one cache of one node. Its data can be open only once at a time:
+ * opening it again throws a StoreError whose message contains "open". After `close`, every other
+ * call fails with a StoreError whose message contains "closed", including an iteration of `shards`
+ * that is in progress. The contract suite checks for these two words.
+ *
+ * A node wraps any error without a `code` in a StoreError, and rejects an invalid return value with
  * a TypeError.
  */
 export interface Store {
   /**
-   * A setting kept beside the data, or undefined. Five are short and written once: cluster, cache,
-   * shards, groups, and the store's own id (`store`). `opened` says when the store was last opened,
-   * and is rewritten at every start. `roster` lists the stores that have each placement group:
-   * hundreds of kilobytes in the largest cluster, and rewritten while nodes come and go, up to ten
-   * times a second. A store that knows that the last roster was not kept gives '' for it: then the
-   * node waits for stores that it has no name for. `copied` is a few names of nodes, and is
-   * rewritten a few times a day. `place` is short, and is there once an operator has changed it.
+   * Returns a metadata value, or undefined if it is not set. The names include:
+   *
+   * - `cluster`, `cache`, `shards`, `groups` and `store` (the store's id): short, and written once.
+   * - `opened`: when the store was last opened. It is rewritten at every start.
+   * - `roster`: the stores that have each placement group. In the largest cluster it has hundreds
+   *   of kilobytes, and is rewritten up to ten times a second while nodes join and leave. A store
+   *   that knows it lost the last roster returns ''. The node then waits for stores it cannot name.
+   * - `copied`: a few node names, rewritten a few times a day.
+   * - `place`: short, and set once an operator has changed the node's placement settings.
    */
   getMeta(name: string): string | undefined
   /**
-   * Keeps a setting; durable when it returns, on a disk against a power cut too. The event loop
-   * waits meanwhile. A store on disk had better have some room for `roster` when that is full.
+   * Sets a metadata value synchronously, blocking the event loop. It must be durable on return,
+   * which on a disk includes surviving a power cut. A store on disk should reserve space so that it
+   * can write `roster` when the disk is full.
    */
   setMeta(name: string, value: string): void
   /**
-   * Every stored shard, in ascending order, one at a time; null where reading takes longer than a
-   * turn of the event loop should, so that the caller can end its own. A caller may stop early, and
-   * must not commit in between.
-   * @throws StoreError when the store cannot be read
+   * Yields every stored shard in ascending order. Yield null during a long read, so that the caller
+   * can let the event loop run. The caller may stop early, and must not commit during the
+   * iteration.
+   * @throws StoreError if the store cannot be read
    */
   shards(): Iterable<StoredShard | null>
   /**
-   * One block of a shard's snapshot; undefined when there is none of that index, or it is damaged.
-   * @throws StoreError when the store cannot be read
+   * Reads one block of a shard's snapshot. Undefined if there is no block with that index, or it is
+   * damaged.
+   * @throws StoreError if the store cannot be read
    */
   readBlock(shard: number, index: number): Promise<Uint8Array | undefined>
   /**
-   * Blobs that `shards` has left out, the oldest first, for MillpondNode.salvage. A node asks only
-   * the files of its `dataDir`, so a store of a program's own needs no such method.
+   * Lists the blobs that `shards` left out, oldest first, for `MillpondNode.salvage`. A node calls
+   * this only on the stores in its `dataDir`, so a custom store does not need it.
    * @param after 0 for the first page
-   * @throws StoreError when the store cannot be read
+   * @throws StoreError if the store cannot be read
    */
   quarantined?(after: number): Promise<QuarantinePage>
-  /** Without it every shard stays in memory, and a start reads all of them. */
+  /**
+   * Reads for shards that are not in memory. Without it, every shard stays in memory and all are
+   * loaded at startup.
+   */
   readonly cold?: ColdReads | undefined
   /**
    * Makes a batch durable; resolves when it is. Batches become durable in the order of the calls.

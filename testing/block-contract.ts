@@ -24,23 +24,26 @@ async function assertBlocks (store: Store, ...bytes: number[]): Promise<void> {
 }
 
 export function blockContract (contract: DeclareDuty): void {
-  contract('blocks count from the commit of their snapshot on, and not before', async store => {
-    await store.commit(batch({ blocks: from(0, 1, 2, 3), snapshots }))
-    await store.commit(batch({ blocks: from(0, 4), deltas: [{ shard: 1, delta: bytesOf(9) }] }))
-    await assertBlocks(store, 1, 2, 3)
-    assert.deepEqual(readAll(store)[0]?.deltas, [bytesOf(9)])
-    await store.commit(batch({ blocks: from(1, 5), snapshots }))
-    await assertBlocks(store, 4, 5)
-    assert.equal(await store.readBlock(2, 0), undefined)
-  })
+  contract(
+    'blocks become visible with the commit of their snapshot, and not before',
+    async store => {
+      await store.commit(batch({ blocks: from(0, 1, 2, 3), snapshots }))
+      await store.commit(batch({ blocks: from(0, 4), deltas: [{ shard: 1, delta: bytesOf(9) }] }))
+      await assertBlocks(store, 1, 2, 3)
+      assert.deepEqual(readAll(store)[0]?.deltas, [bytesOf(9)])
+      await store.commit(batch({ blocks: from(1, 5), snapshots }))
+      await assertBlocks(store, 4, 5)
+      assert.equal(await store.readBlock(2, 0), undefined)
+    }
+  )
 
-  contract('a block takes the place of all that were given from its index on', async store => {
+  contract('a block replaces all pending blocks from its index on', async store => {
     await store.commit(batch({ blocks: from(0, 1, 2, 3) }))
     await store.commit(batch({ blocks: [...from(0, 4, 5, 6), ...from(1, 7)], snapshots }))
     await assertBlocks(store, 4, 7)
   })
 
-  contract('the last commit of a snapshot may come twice', async store => {
+  contract('the last commit of a snapshot may be repeated', async store => {
     await store.commit(batch({ blocks: from(0, 1, 2) }))
     for (let i = 0; i < 2; i++) await store.commit(batch({ blocks: from(2, 3), snapshots }))
     await assertBlocks(store, 1, 2, 3)

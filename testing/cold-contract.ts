@@ -40,11 +40,11 @@ export function coldContract (declare: DeclareDuty): void {
     title: string,
     run: (store: Store, cold: ColdReads, open: () => Store) => Promise<void>
   ): void =>
-    declare(`where it has cold reads: ${title}`, async (store, place) => {
+    declare(`with cold reads: ${title}`, async (store, place) => {
       if (store.cold !== undefined) await run(store, store.cold, () => place.open())
     })
 
-  contract('a tail has the deltas behind the snapshot, in order', async (store, cold) => {
+  contract('tail returns the deltas after the snapshot, in order', async (store, cold) => {
     assert.deepEqual(await tailOf(cold, 1), [undefined])
     await store.commit(batch({ deltas: [delta(1, 1), delta(2, 2), delta(1, 3)] }))
     assert.deepEqual(await tailOf(cold, 1), [undefined, 1, 3])
@@ -59,35 +59,41 @@ export function coldContract (declare: DeclareDuty): void {
     )
   })
 
-  contract('a start needs the rows alone, and commits go on from them', async (store, _, open) => {
-    await store.commit(batch({ deltas: [delta(1, 1), delta(0, 2), delta(4, 7)] }))
-    await store.commit(
-      batch({
-        ...FOLDED,
-        drops: [4],
-        cursors: [{ shard: 3, consumerGroup: 'g', cursor: bytesOf(1) }]
-      })
-    )
-    await store.commit(
-      batch({ deltas: [delta(1, 3)], blocks: [{ shard: 2, index: 0, block: bytesOf(7) }] })
-    )
-    await store.close()
-    const again = open()
-    const cold = again.cold as ColdReads
-    const rows = await rowsOf(cold)
-    assert.ok(rows.indexOf('snapshots 1 9') < rows.findIndex(row => row.startsWith('deltas')))
-    assert.deepEqual(rows.sort(), ['cursors 3', 'deltas 0 2', 'deltas 1 3', 'snapshots 1 9'])
-    assert.ok(await cold.bytes() > 0)
-    for (const byte of [4, 5]) {
-      await again.commit(
-        batch({ deltas: [delta(1, byte)], blocks: [{ shard: 5, index: 0, block: bytesOf(byte) }] })
+  contract(
+    'startup needs only rows, and later commits continue from them',
+    async (store, _, open) => {
+      await store.commit(batch({ deltas: [delta(1, 1), delta(0, 2), delta(4, 7)] }))
+      await store.commit(
+        batch({
+          ...FOLDED,
+          drops: [4],
+          cursors: [{ shard: 3, consumerGroup: 'g', cursor: bytesOf(1) }]
+        })
       )
+      await store.commit(
+        batch({ deltas: [delta(1, 3)], blocks: [{ shard: 2, index: 0, block: bytesOf(7) }] })
+      )
+      await store.close()
+      const again = open()
+      const cold = again.cold as ColdReads
+      const rows = await rowsOf(cold)
+      assert.ok(rows.indexOf('snapshots 1 9') < rows.findIndex(row => row.startsWith('deltas')))
+      assert.deepEqual(rows.sort(), ['cursors 3', 'deltas 0 2', 'deltas 1 3', 'snapshots 1 9'])
+      assert.ok(await cold.bytes() > 0)
+      for (const byte of [4, 5]) {
+        await again.commit(
+          batch({
+            deltas: [delta(1, byte)],
+            blocks: [{ shard: 5, index: 0, block: bytesOf(byte) }]
+          })
+        )
+      }
+      assert.deepEqual(await tailOf(cold, 1), [9, 3, 4, 5])
+      assert.deepEqual(await again.readBlock(1, 0), bytesOf(8))
     }
-    assert.deepEqual(await tailOf(cold, 1), [9, 3, 4, 5])
-    assert.deepEqual(await again.readBlock(1, 0), bytesOf(8))
-  })
+  )
 
-  contract('cursors come by whole shards', async (store, cold) => {
+  contract('cursors returns whole shards', async (store, cold) => {
     const cursors = Array.from(
       { length: 1500 },
       (_, i) => ({ shard: i % 3, consumerGroup: `g${i}`, cursor: bytesOf(i % 256) })
@@ -106,7 +112,7 @@ export function coldContract (declare: DeclareDuty): void {
     )
   })
 
-  contract('the hot set outlasts a close, and calls fail after it', async (store, cold, open) => {
+  contract('the hot set survives a close, and calls fail after it', async (store, cold, open) => {
     assert.equal(await cold.hotSet(), undefined)
     for (const byte of [1, 2]) await cold.saveHotSet(bytesOf(byte))
     await store.close()

@@ -7,9 +7,9 @@
  *
  *   storeContract({ test, name: 'my store', createPlace: () => new MyPlace() })
  *
- * The suites show the behaviour of calls. Crashes, damaged or full disks, lost connections, senders
- * that must drop and names that are taken are left to the tests of each adapter: the headings of
- * store-contract.ts and transport-contract.ts list them.
+ * The suites check the behaviour of calls. Test crashes, damaged or full disks, lost connections,
+ * full send buffers and duplicate names yourself. The headings of store-contract.ts and
+ * transport-contract.ts list these cases.
  */
 export type { DeclareTest } from './runner.js'
 export { storeContract, type StoreContractOptions, type StorePlace } from './store-contract.js'

@@ -33,7 +33,7 @@ export class Patience {
     const over = new AbortController()
     const late = sleep(ms, undefined, { signal: over.signal }).then(() => {
       this.#ms = this.#laterMs
-      throw new Error(`waited ${ms} ms in vain for ${what}`)
+      throw new Error(`timed out after ${ms} ms waiting for ${what}`)
     })
     late.catch(() => undefined)
     try {

@@ -6,10 +6,12 @@
  */
 
 /**
- * Declares one test: `test` of node:test and of Vitest, `it` of Mocha and of Jest as they are. AVA
- * wants an assertion of its own:
+ * Declares one test. Pass `test` of node:test or Vitest, or `it` of Mocha or Jest. AVA needs an
+ * assertion of its own:
  *
- *   declare: (title, run) => test(title, async t => { await run(); t.pass() })
+ * ```ts
+ * test: (title, run) => test(title, async t => { await run(); t.pass() })
+ * ```
  *
  * The tests of a suite share nothing and may run at the same time.
  */

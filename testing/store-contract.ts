@@ -17,9 +17,10 @@ import { coldContract } from './cold-contract.js'
 /** Where data outlives a Store: a directory, a file, a MemoryDisk. */
 export interface StorePlace {
   /**
-   * Opens the store that keeps its data here; the suite closes each that it opens.
-   * @throws StoreError while another store has the place open, with "open" in its message, as a
-   *   closed store has "closed" in its own: the suite matches these words
+   * Opens the store whose data is here. The suite closes every store that it opens.
+   * @throws StoreError while another store has this place open. Its message must contain "open",
+   *   and the errors of a closed store must contain "closed", because the suite checks for these
+   *   words
    */
   open(): Store
   /** Removes the place once its test is over. Default: nothing is removed. */
@@ -28,9 +29,9 @@ export interface StorePlace {
 
 export interface StoreContractOptions {
   readonly test: DeclareTest
-  /** Stands before each title, so that several stores can be told apart in one report. */
+  /** A prefix for each test title, which tells several stores apart in one report. */
   readonly name: string
-  /** Makes an empty place; called once per test. */
+  /** Creates an empty place. Called once per test. */
   readonly createPlace: () => StorePlace | Promise<StorePlace>
 }
 
@@ -38,8 +39,8 @@ export interface StoreContractOptions {
 const EMPTY = { snapshot: null, blocks: [], deltas: [], cursors: [], damaged: 0 }
 
 /**
- * Declares about 20 tests of a Store: what it keeps, in which order, for how long, and how it
- * refuses. Each takes well under a second and a few megabytes.
+ * Declares about 20 tests of a Store: what it keeps, in which order and for how long, and which
+ * errors it throws. Each takes well under a second and a few megabytes.
  */
 export function storeContract ({ test, name, createPlace }: StoreContractOptions): void {
   function contract (
@@ -69,7 +70,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
     assert.equal(store.getMeta('shardCount'), undefined)
   })
 
-  contract('a setting reads back as it was last kept', async store => {
+  contract('a setting reads back as it was last set', async store => {
     store.setMeta('shardCount', '256')
     store.setMeta('name', 'prices \u{1f4c8}')
     store.setMeta('shardCount', '512')
@@ -170,7 +171,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
     }])
   })
 
-  contract('a dropped shard is forgotten with everything it had', async store => {
+  contract('a dropped shard is removed with all its data', async store => {
     await store.commit(batch({
       deltas: [{ shard: 1, delta: bytesOf(1) }, { shard: 2, delta: bytesOf(2) }],
       cursors: [{ shard: 1, consumerGroup: 'etl', cursor: bytesOf(3) }]
@@ -311,7 +312,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
     await again.close()
   })
 
-  contract('only one store at a time has a place open', async (store, place) => {
+  contract('only one store at a time can have the same data open', async (store, place) => {
     assert.throws(() => place.open(), refusedBecause(/open/))
     await store.close()
     await place.open().close()

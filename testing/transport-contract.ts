@@ -19,8 +19,8 @@ import { Patience } from './patience.js'
 /** One network, and the connections to it that a test opens. */
 export interface TransportHarness {
   /**
-   * A new connection to the network. `name` is unique within the harness; `onProblem` must be told
-   * of exceptions in message handlers.
+   * Opens a connection to the network. `name` is unique within the harness. Exceptions in message
+   * handlers must be passed to `onProblem`.
    */
   connect(
     name: string,
@@ -32,7 +32,7 @@ export interface TransportHarness {
 
 export interface TransportContractOptions {
   readonly test: DeclareTest
-  /** Stands before each title, so that several transports can be told apart in one report. */
+  /** A prefix for each test title, which tells several transports apart in one report. */
   readonly name: string
   /** Called once per test; several harnesses may share one server. */
   readonly open: () => Promise<TransportHarness>
@@ -53,9 +53,9 @@ const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
 const textOf = (bytes: Uint8Array): string => new TextDecoder().decode(bytes)
 
 /**
- * Declares about 17 tests of a Transport: patterns, order, ownership of bytes, inboxes, refusals
- * and closing. A test waits up to 5 s for a message before it fails, and 1 s once another one has
- * waited in vain.
+ * Declares about 17 tests of a Transport: patterns, order, ownership of bytes, inboxes, errors and
+ * closing. A test waits up to 5 s for a message before it fails, or 1 s once another test has timed
+ * out.
  */
 export function transportContract ({ test, name, open }: TransportContractOptions): void {
   let tests = 0
@@ -111,7 +111,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a star stands for one token and a greater-than sign for the rest',
+    '* matches one token, and > matches the rest',
     async ({ a, b, at }) => {
       const star = await collect(b, `${at}.*.x`)
       const rest = await collect(b, `${at}.>`)
@@ -134,7 +134,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a star at the end of a pattern stands for one token as well, and not for several',
+    '* at the end of a pattern also matches exactly one token',
     async ({ a, b, at }) => {
       const star = await collect(b, `${at}.*`)
       const rest = await collect(b, `${at}.>`)
@@ -147,7 +147,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'of several subscriptions to one pattern each gets every message until it is closed',
+    'each of several subscriptions to one pattern gets every message until it is closed',
     async ({ a, b, at }) => {
       const counts = [0, 0, 0]
       const subscriptions = counts.map((_, i) =>
@@ -231,7 +231,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a request that reaches no subscriber is told so at once',
+    'a request that reaches no subscriber gets a no-responders notice at once',
     async ({ a, at }) => {
       const answers = await collect(a, `${a.inbox}.*`)
       a.publish(at, bytesOf('anyone'), `${a.inbox}.1`)
@@ -245,7 +245,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a message that is too large is refused, and the connection is none the worse',
+    'a message that is too large is refused, and the connection keeps working',
     async ({ a, b, at }) => {
       const messages = await collect(b, at)
       assert.throws(() => a.publish(at, new Uint8Array(a.maxMessageBytes + 1)), {
@@ -260,7 +260,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a subject that is not well formed is refused before it does harm',
+    'a malformed subject is refused before it is sent',
     async ({ a, b, at }) => {
       const messages = await collect(b, `${at}.>`)
       for (
@@ -358,7 +358,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   })
 
   check(
-    'after close everything throws, closing again does nothing, and what was sent has left',
+    'after close every call throws, a second close does nothing, and earlier messages are sent',
     async ({ a, b, at }) => {
       const messages = await collect(b, at)
       const own = await collect(a, `${at}.own`)
@@ -379,7 +379,7 @@ export function transportContract ({ test, name, open }: TransportContractOption
   )
 
   check(
-    'a connection that is closed by its own side tells no listener of it',
+    'closing a connection does not call its listeners',
     async ({ harness, at }) => {
       const told: boolean[] = []
       const closing = await harness.connect(`closing-${at}`)

@@ -15,7 +15,7 @@ export async function waitFor (
   const start = performance.now()
   while (!await condition()) {
     if (performance.now() - start > deadlineMs) {
-      throw new Error(`waited ${deadlineMs} ms in vain for ${what}`)
+      throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}`)
     }
     await sleep(POLL_MS)
   }

@@ -13,7 +13,7 @@ const RECEIVER = 0x85ebca6b
 
 /**
  * A flush waits for the collector at work on young objects, which has less to do at a time when it
- * comes sooner. All sides run as docs/adr/0010 recommends for nodes.
+ * comes sooner. So all sides run with a small young generation, as nodes should.
  */
 export const NODE_FLAGS = ['--max-semi-space-size=8'] as const
 

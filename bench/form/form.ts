@@ -1,6 +1,6 @@
 /**
- * Values as bytes beside values as objects: this tree and the last one before rows (ADR 21) take
- * turns, with 10,000 retail records in one shard and batches of 1,000.
+ * Values as bytes beside values as objects: this tree and the last one before rows take turns, with
+ * 10,000 retail records in one shard and batches of 1,000.
  */
 import { fileURLToPath } from 'node:url'
 import { BenchProcess, takeTurns } from '../engine/engine-rounds.js'

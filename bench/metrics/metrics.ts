@@ -1,7 +1,7 @@
 /**
- * The cost of measuring (ADR 69): the same work on a node with metrics and on one without, in
- * turns. The nodes are alone and in memory, where a call is cheapest and a meter weighs most. The
- * figures are processor time, so that other programs on the machine matter less.
+ * The cost of measuring: the same work on a node with metrics and on one without, in turns. The
+ * nodes are alone and in memory, where a call is cheapest and a meter weighs most. The figures are
+ * processor time, so that other programs on the machine matter less.
  */
 import { createMetrics, openNode, type Cache } from '../../index.js'
 import { atMost, median, medianRatio, short, table, targetsTable, type Target } from '../measure.js'

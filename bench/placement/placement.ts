@@ -1,6 +1,6 @@
 /**
- * The copies of placement groups that move when one node joins (ADR 82). When that node leaves, as
- * many move back. The ideal share is groups × replicas / nodes. Nothing here depends on time.
+ * The copies of placement groups that move when one node joins. When that node leaves, as many move
+ * back. The ideal share is groups × replicas / nodes. Nothing here depends on time.
  */
 import { Placement, type Place } from '../../replication/membership/placement.js'
 import { atMost, quantile, table, targetsTable, type Target } from '../measure.js'

@@ -1,6 +1,6 @@
 /**
  * The asker's work on the answer of a round: the sum of its own sketches, the subtraction and the
- * peeling. Also the symbols that were needed, which ADR 76 compares with other methods.
+ * peeling. Also the symbols that were needed, to compare the sketch with other methods.
  */
 import { hashOfText, hexOf } from '../../engine/base/hash.js'
 import { GroupSketch, shardOfItem } from '../../engine/sketch/group-sketch.js'

@@ -1,5 +1,5 @@
 /**
- * The benchmark of sizing (SPEC I15, ADR 87), in three parts.
+ * The benchmark of sizing (SPEC I15), in three parts.
  *
  *   simulated   up to 201 nodes in three regions, in virtual time
  *   real        clusters of processes; unit costs are fitted on these two

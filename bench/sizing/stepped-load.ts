@@ -3,7 +3,7 @@
  *
  * A second of load is its calls in a fixed number of steps, and each step waits for the one before.
  * So the size of each batch is known. At rates by the clock, a node on a loaded machine gets larger
- * batches, and 300 and 2,000 writes a second cost the same (ADR 87).
+ * batches, and 300 and 2,000 writes a second cost the same.
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'

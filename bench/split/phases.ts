@@ -1,5 +1,5 @@
 /**
- * The figures of the benchmark of a split, for each of its phases (SPEC R69, ADR 88).
+ * The figures of the benchmark of a split, for each of its phases (SPEC R69).
  *
  * A parent serves its keys between any two turns of the event loop. So the longest pause of a key
  * is the longest turn of a node. Its own time is judged, as in `bench -- turns`: without the

@@ -102,7 +102,7 @@ class MissedReads {
       if (missed === undefined) continue
       acked[record] = []
       yield `${keyOf(this.#name, burst.block, record)} was read without round ${missed.round}, ` +
-        `${ageMs(missed)} ms after that was acknowledged`
+        `${ageMs(missed)} ms after that round was acknowledged`
     }
   }
 }

@@ -185,7 +185,7 @@ export class Chapter implements Workplace {
       const late = open.find(({ submittedMs }) => nowMs - submittedMs > ENDED_MS)
       if (late !== undefined || nowMs - busyMs > ENDED_MS) {
         const call = late === undefined ? `a read of ${this.#name}` : `a write of ${late.key}`
-        this.fail('a call ends within its time (K1)', `${call} has not ended after ${ENDED_MS} ms`)
+        this.fail('a call ends within its timeout', `${call} has not ended after ${ENDED_MS} ms`)
         break
       }
       await sleep(LOOK_MS)

@@ -87,7 +87,7 @@ class CrewMember {
     },
     onDone: (tookMs: number): void => {
       this.#tookMs.push(tookMs)
-      if (tookMs > ENDED_MS) this.#found('late', `a write took ${Math.round(tookMs)} ms (K1)`)
+      if (tookMs > ENDED_MS) this.#found('late', `a write took ${Math.round(tookMs)} ms`)
     },
     onFailed: (call: string, error: Error): void => this.#failed.note(call, error)
   }

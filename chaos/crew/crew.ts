@@ -66,7 +66,7 @@ export class Crew {
     const member = this.#members[i] as CrewProcess
     await member.kill()
     const { how, wasKilled } = await member.ended
-    if (!wasKilled) throw new Error(`${CREW}${i} had ended by itself with ${how}`)
+    if (!wasKilled) throw new Error(`${CREW}${i} exited unexpectedly with ${how}`)
   }
 
   /** The calls of all chapters, by their names. Call it after `end`, and only for a short run. */
@@ -113,7 +113,7 @@ export class Crew {
           typeof said !== 'string' && 'problems' in said
         ) as CrewVerdict
       } catch (error) {
-        const problems = [`nobody judged what it wrote: ${messageOf(error)}`]
+        const problems = [`its writes were not checked: ${messageOf(error)}`]
         return {
           problems,
           calls: 0,

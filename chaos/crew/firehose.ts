@@ -160,7 +160,7 @@ export class Firehose {
 
   #failed (call: string, error: unknown): Answer {
     if (!(error instanceof MillpondError)) {
-      this.#options.onWrong(`no error of ours: ${String(error)}`)
+      this.#options.onWrong(`not a MillpondError: ${String(error)}`)
       return 'unknown'
     }
     this.#options.onFailed(call, error)

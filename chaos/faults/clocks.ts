@@ -28,14 +28,14 @@ async function wrongFor (arena: Arena, aheadMs: number): Promise<void> {
 export const clockFaults: readonly Fault[] = [
   {
     name: 'clock-ahead',
-    shows: 'a node whose clock is an hour ahead decides for nobody else',
+    shows: 'a node whose clock is an hour ahead does not affect the time of the others',
     setsClocks: true,
     refusesNothing: true,
     run: arena => wrongFor(arena, HOUR_MS)
   },
   {
     name: 'clock-behind',
-    shows: 'a node whose clock is behind refuses no healthy write',
+    shows: 'a node whose clock is behind refuses no valid write',
     setsClocks: true,
     refusesNothing: true,
     // Of two nodes the slower clock counts, and may be a minute behind at most (SPEC T4).
@@ -43,7 +43,7 @@ export const clockFaults: readonly Fault[] = [
   },
   {
     name: 'clock-jumps',
-    shows: 'a clock that is set back and forth takes no version back',
+    shows: 'a clock that jumps back and forth never makes a version go back',
     setsClocks: true,
     run: async arena => {
       const name = anyNode(arena)

@@ -20,7 +20,7 @@ const MOST_BALLAST = 700
 export const diskFaults: readonly Fault[] = [
   {
     name: 'disk-lost',
-    shows: 'a node without its disk fetches everything from the others',
+    shows: 'a node that lost its disk fetches everything from the others',
     destroysDisk: true,
     run: async arena => {
       const name = anyNode(arena)
@@ -31,7 +31,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'disk-full',
-    shows: 'a node whose disk was full for a while stores again, and nothing is lost',
+    shows: 'a node whose disk was full for a while resumes storing, and nothing is lost',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = smallDisk(cluster)
@@ -51,7 +51,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'disk-read-only',
-    shows: 'a node whose disk takes nothing more says so, and nothing is lost',
+    shows: 'a node whose disk refuses writes reports that, and nothing is lost',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = smallDisk(cluster)
@@ -100,7 +100,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'files-removed',
-    shows: 'a node whose files are removed under it says so, and nothing is lost',
+    shows: 'a node whose files are removed while it runs reports that, and nothing is lost',
     destroysDisk: true,
     run: async arena => {
       const { cluster, sleep, chance } = arena
@@ -118,7 +118,8 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'file-damaged',
-    shows: 'damage on a disk is found, set aside or refused, and never handed out',
+    shows: 'damage on a disk is detected and quarantined or refused, and never returned to a ' +
+      'reader',
     destroysDisk: true,
     run: async arena => {
       const { cluster, chance } = arena
@@ -144,7 +145,7 @@ function smallDisk ({ options: { smallDisks = [] }, nodes }: Cluster): string | 
 
 /** @param before how often the node had told of a failed commit */
 function isTold ({ cluster, expect }: Arena, name: string, before: number): void {
-  expect(cluster.eventsOf(name, COMMIT_FAILED) > before, `${name} tells that it cannot store`)
+  expect(cluster.eventsOf(name, COMMIT_FAILED) > before, `${name} reports that it cannot store`)
 }
 
 const fileOf = (cluster: Cluster, name: string): string =>

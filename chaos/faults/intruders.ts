@@ -25,7 +25,7 @@ export const intruderFaults: readonly Fault[] = [
       try {
         await until(
           () => node.stderr.includes('"reason":"version"') && refusals(cluster) > told,
-          'both releases to tell that they refuse the other',
+          'both releases to report that they refuse the other',
           HEARD_MS
         )
         await sleep(LEFT_ALONE_MS)
@@ -56,7 +56,7 @@ export const intruderFaults: readonly Fault[] = [
           keys.map(key => client.cache(cache).delete(key, { timeoutMs: TRIED_MS }))
         )
         const taken = deletes.filter(({ status }) => status === 'fulfilled').length
-        expect(keys.length > 0 && taken === 0, `no delete of a reader is taken; ${taken} were`)
+        expect(keys.length > 0 && taken === 0, `no delete by a reader is accepted; ${taken} were`)
       } finally {
         await client.close()
       }

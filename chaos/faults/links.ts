@@ -47,7 +47,7 @@ async function linksFault (
   const hadEffect = hasEffect(traffic)
   await deleteBallast()
   for (const link of links) link.mend()
-  cluster.onFault(`no more: ${what}`, 'mend')
+  cluster.onFault(`ended: ${what}`, 'mend')
   return hadEffect
 }
 
@@ -87,7 +87,7 @@ async function spread ({ cluster, sleep }: Arena): Promise<void> {
 export const linkFaults: readonly Fault[] = [
   {
     name: 'route-cut',
-    shows: 'nodes that are cut off from each other take nothing that the other side must decide',
+    shows: 'partitioned nodes accept nothing that the other side must decide',
     run: arena =>
       onRoutes(arena, server => ({
         what: `the routes of nats-server ${server} are cut`,
@@ -97,7 +97,7 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'route-silent',
-    shows: 'servers that hear each other no more, and hold their route open, do no harm',
+    shows: 'NATS servers whose route stays open but passes no data do no harm',
     run: arena =>
       onRoutes(arena, server => ({
         what: `the routes of nats-server ${server} are silent`,
@@ -107,10 +107,10 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-silent',
-    shows: 'a connection over which nothing gets through, and which stays open, does no harm',
+    shows: 'a connection that stays open but passes no data does no harm',
     run: arena =>
       onNode(arena, name => ({
-        what: `${name} hears and says nothing`,
+        what: `${name} can neither send nor receive`,
         forMs: arena.chance.between(2000, 17_000),
         change: link => link.silence(),
         step: 'cut'
@@ -118,11 +118,11 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-one-way',
-    shows: 'a node that is heard and hears nobody, or the other way round, does no harm',
+    shows: 'a node that can send but not receive, or the reverse, does no harm',
     run: arena => {
       const direction = arena.chance.pick(['there', 'back'] as const)
       return onNode(arena, name => ({
-        what: `one way to ${name} is silent (${direction})`,
+        what: `one direction of the link to ${name} is blocked (${direction})`,
         forMs: arena.chance.between(2000, 8000),
         change: link => link.silence([direction]),
         hasEffect: all => all.every(({ bytes }) => bytes[direction] === 0),
@@ -132,7 +132,8 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-late',
-    shows: 'a node whose messages take 200 ms is asked less, and holds nobody up for longer',
+    shows: 'a node whose messages take 200 ms gets fewer requests, and delays no call by more ' +
+      'than that',
     run: arena =>
       onNode(arena, name => ({
         what: `messages of ${name} take 200 ms`,
@@ -143,7 +144,7 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-narrow',
-    shows: 'a node behind a link that is too narrow catches up once it is wide again',
+    shows: 'a node behind a slow link catches up once the link is fast again',
     run: arena =>
       onNode(arena, name => ({
         what: `1 MB/s to ${name}`,
@@ -155,12 +156,12 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-reset',
-    shows: 'connections that break off again and again cost one repair each',
+    shows: 'connections that drop repeatedly cost one repair each',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
       for (let times = 0; times < 5; times++) {
-        cluster.onFault(`the connections of ${name} break off`)
+        cluster.onFault(`the connections of ${name} drop`)
         for (const link of cluster.linksOf(name)) link.reset()
         await sleep(700)
       }
@@ -168,7 +169,7 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-half-open',
-    shows: 'a node gives a connection up over which nothing comes, and takes another one',
+    shows: 'a node abandons a half-open connection, and opens a new one',
     run: async arena => {
       const name = anyNode(arena)
       const [link, ...others] = arena.cluster.linksOf(name).toSorted((a, b) =>
@@ -182,19 +183,20 @@ export const linkFaults: readonly Fault[] = [
         step: 'cut'
       })
       if (!wasSilent) return false
-      arena.expect(others.some(({ isUsed }) => isUsed), `${name} takes another connection`)
+      arena.expect(others.some(({ isUsed }) => isUsed), `${name} opens a new connection`)
       return true
     }
   },
   {
     name: 'client-cut-off',
-    shows: 'a program whose connection falls silent is told so in time, and goes on afterwards',
+    shows: 'a client whose connection stops passing data gets errors in time, and recovers ' +
+      'afterwards',
     run: async arena => {
       const { cluster, chance } = arena
       const remote = cluster.options.clients?.find(({ isLinked }) => isLinked)
       if (remote === undefined) return false
       return await linksFault(arena, cluster.linksOf(remote.name), {
-        what: `${remote.name} hears and says nothing`,
+        what: `${remote.name} can neither send nor receive`,
         forMs: chance.between(1000, 9000),
         change: link => link.silence()
       })
@@ -202,7 +204,7 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'cable-pulled',
-    shows: 'a node whose packets are all lost for a while is as whole afterwards as before',
+    shows: 'a node whose packets are all lost for a while recovers fully',
     run: async ({ cluster, sleep, chance }) => {
       const { cabled } = cluster.options
       if (cabled === undefined || !cluster.nodes.has(cabled)) return false

@@ -7,7 +7,7 @@ const GIVES_WAY_MS = 30_000
 export const memberFaults: readonly Fault[] = [
   {
     name: 'nodes-rolled',
-    shows: 'all nodes are restarted in turn, each once the last one is ready, and nothing is lost',
+    shows: 'a rolling restart of all nodes loses nothing',
     run: async ({ cluster }) => {
       for (const name of [...cluster.nodes.keys()].sort()) {
         await cluster.stop(name)
@@ -17,7 +17,7 @@ export const memberFaults: readonly Fault[] = [
   },
   {
     name: 'nodes-scaled',
-    shows: 'two nodes more, and two less again, move placement groups and lose nothing',
+    shows: 'adding two nodes and removing two moves placement groups, and loses nothing',
     run: async ({ cluster, sleep }) => {
       const more = ['more-1', 'more-2']
       await Promise.all(more.map(name => cluster.startNode(name)))
@@ -27,7 +27,7 @@ export const memberFaults: readonly Fault[] = [
   },
   {
     name: 'join-in-outage',
-    shows: 'a node that joins while another is away holds what the others have',
+    shows: 'a node that joins while another is down gets all data of the others',
     needsWholeCluster: true,
     run: async arena => {
       const { cluster, sleep } = arena
@@ -41,7 +41,7 @@ export const memberFaults: readonly Fault[] = [
   },
   {
     name: 'name-taken',
-    shows: 'of two processes under one name the earlier one hands over and ends',
+    shows: 'of two processes with the same name, the earlier one hands over its data and exits',
     needsWholeCluster: true,
     run: async arena => {
       const { cluster, sleep, expect, truth } = arena

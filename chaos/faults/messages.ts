@@ -23,13 +23,13 @@ const LARGE_CHARS = 200_000
 export const messageFaults: readonly Fault[] = [
   {
     name: 'messages-forged',
-    shows:
-      'a program with valid credentials that sends damaged, late and false messages does no harm',
+    shows: 'a client with valid credentials that sends damaged, late and forged messages does no ' +
+      'harm',
     run: arena => forge(arena)
   },
   {
     name: 'version-unknown',
-    shows: 'messages of a version that nodes do not know are refused, and nothing else is',
+    shows: 'messages of an unknown format version are refused, and no others',
     run: arena =>
       whileSent(arena, 'messages of another version', async transport => {
         let left = FORGED
@@ -44,7 +44,7 @@ export const messageFaults: readonly Fault[] = [
   },
   {
     name: 'records-odd',
-    shows: 'the largest and the oddest records that are taken reach every reader',
+    shows: 'the largest and most unusual valid records reach every reader',
     run: async ({ cluster, truth, expect }) => {
       cluster.onFault('odd records are written')
       const records = {
@@ -62,7 +62,7 @@ export const messageFaults: readonly Fault[] = [
           isDone = await truth.outcomeOf('the put of an odd record', put) === 'done'
         }
         if (isDone) truth.keeps(key, fields)
-        expect(isDone, `the record ${JSON.stringify(key.slice(0, 20))} is taken`)
+        expect(isDone, `the record ${JSON.stringify(key.slice(0, 20))} is accepted`)
       }
     }
   }
@@ -130,7 +130,7 @@ async function whileSent (
     await transport.close()
   }
   cluster.onFault(`no more ${what}`, 'mend')
-  expect(refusals(cluster) > told, `nodes tell that they refuse ${what}`)
+  expect(refusals(cluster) > told, `nodes report that they refuse ${what}`)
 }
 
 /** How often nodes told of messages that they refused. */

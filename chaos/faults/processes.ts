@@ -5,7 +5,7 @@ import { anyNode, type Fault } from './fault.js'
 export const processFaults: readonly Fault[] = [
   {
     name: 'node-killed',
-    shows: 'a killed node loses nothing that was acknowledged at its level',
+    shows: 'a killed node loses nothing that its write concern guarantees',
     run: async arena => {
       const name = anyNode(arena)
       await arena.cluster.kill(name)
@@ -15,7 +15,7 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'node-stopped',
-    shows: 'a node that is stopped in order hands over first, and nobody is refused',
+    shows: 'a node that shuts down cleanly hands over its data first, and no call is refused',
     refusesNothing: true,
     run: async arena => {
       const { cluster, sleep, chance } = arena
@@ -27,7 +27,7 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'node-still-briefly',
-    shows: 'a node that stands still for less than the failure timeout costs a wait at most',
+    shows: 'a node that is paused for less than the failure timeout only delays calls',
     refusesNothing: true,
     run: async arena => {
       const name = anyNode(arena)
@@ -38,7 +38,7 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'node-still-for-long',
-    shows: 'a node that was taken for gone and goes on answers nothing that it may lack',
+    shows: 'a node that resumes after it was declared down does not answer from outdated data',
     run: async arena => {
       const name = anyNode(arena)
       arena.cluster.signal(name, 'SIGSTOP')
@@ -48,12 +48,12 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'program-stalls',
-    shows: 'a program that does one thing for seconds costs others nothing but the wait',
+    shows: 'a program that blocks its event loop for seconds only delays others',
     run: async arena => {
       const name = anyNode(arena)
       arena.cluster.programs.stall(name, 4000)
       await arena.sleep(4000)
-      arena.cluster.onFault(`${name} goes on`, 'mend')
+      arena.cluster.onFault(`${name} resumes`, 'mend')
       await arena.sleep(2000)
     }
   },
@@ -77,19 +77,19 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'node-suspended',
-    shows: 'a machine that was suspended, and goes on, knows that time has gone by',
+    shows: 'a machine that resumes from suspend accounts for the time that has passed',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
       cluster.programs.suspend(name, 5000)
       await sleep(5000)
-      cluster.onFault(`${name} goes on`, 'mend')
+      cluster.onFault(`${name} resumes`, 'mend')
       await sleep(2000)
     }
   },
   {
     name: 'start-slow',
-    shows: 'a node that takes long to start holds up nobody, and is not ready too early',
+    shows: 'a node that starts slowly delays no calls, and is not ready too early',
     run: async arena => {
       const name = anyNode(arena)
       await arena.cluster.kill(name)
@@ -98,7 +98,7 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'memory-taken',
-    shows: 'a node whose program needs much memory goes on',
+    shows: 'a node keeps working when its program uses a lot of memory',
     refusesNothing: true,
     run: async arena => {
       const name = anyNode(arena)
@@ -110,7 +110,7 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'all-killed',
-    shows: 'of nodes that were all killed, the first one back waits for what it may lack',
+    shows: 'after all nodes were killed, the first one back waits for data that it may lack',
     run: async ({ cluster, sleep, chance }) => {
       const names = [...cluster.nodes.keys()].sort()
       await Promise.all(names.map(name => cluster.kill(name)))

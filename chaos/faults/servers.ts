@@ -29,7 +29,8 @@ export const serverFaults: readonly Fault[] = [
   },
   {
     name: 'servers-away',
-    shows: 'without any nats-server nothing is lost, and nothing is "not found" that exists',
+    shows: 'while all NATS servers are down, nothing is lost and no existing record reads as ' +
+      'missing',
     run: async ({ cluster, sleep, chance }) => {
       const all = [...cluster.nats.ports.keys()]
       await Promise.all(all.map(n => cluster.killServer(n)))
@@ -39,10 +40,10 @@ export const serverFaults: readonly Fault[] = [
   },
   {
     name: 'servers-rolled',
-    shows: 'all nats-servers are restarted in turn, and send their clients away first',
+    shows: 'a rolling restart of all NATS servers in lame duck mode does no harm',
     run: async ({ cluster, sleep }) => {
       for (const n of cluster.nats.ports.keys()) {
-        cluster.onFault(`nats-server ${n} sends its clients away`)
+        cluster.onFault(`nats-server ${n} enters lame duck mode`)
         cluster.nats.at(n).signal('SIGUSR2')
         await sleep(2500)
         await cluster.nats.at(n).stop()
@@ -64,13 +65,13 @@ export const serverFaults: readonly Fault[] = [
       cluster.onFault(`${name} may publish its heartbeats`, 'mend')
       expect(
         cluster.eventsOf(name, 'connection-problem') > told,
-        `${name} tells of the permission that it lacks`
+        `${name} reports the permission that it lacks`
       )
     }
   },
   {
     name: 'certificate-expired',
-    shows: 'a nats-server whose certificate has expired is used by no node, were it the only one',
+    shows: 'no node uses a NATS server whose certificate has expired, even if it is the only one',
     run: async arena => {
       const { cluster, sleep, expect } = arena
       const server = anyServer(arena)
@@ -89,7 +90,7 @@ export const serverFaults: readonly Fault[] = [
       expect(users().length === 0, `no node uses the server, and not ${users().join()}`)
       await Promise.all(others.map(other => cluster.startServer(other)))
       await cluster.nats.certify(server)
-      cluster.onFault(`nats-server ${server} needs none`, 'mend')
+      cluster.onFault(`nats-server ${server} needs no certificate`, 'mend')
       return true
     }
   }

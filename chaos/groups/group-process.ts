@@ -143,7 +143,7 @@ function watchOrder (): (changes: readonly Change[], resets: readonly number[]) 
       const before = shown.get(key)
       shown.set(key, { shard, version, fields })
       const back = before === undefined ? null : goneBack(key, before, change)
-      return back === null ? [] : [`a consumer was shown ${key} in ${back}`]
+      return back === null ? [] : [`a consumer received ${key} in ${back}`]
     })
   }
 }

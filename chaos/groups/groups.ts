@@ -76,7 +76,7 @@ export class Groups {
       const consumer = this.#start(group, `${group}-${life}`, ratePerSecond)
       const lifeMs = random.between(...LIFE_MS) * Math.min(life, LONGEST_LIFE)
       await sleep(lifeMs, undefined, { signal: this.#ending.signal }).catch(() => {})
-      // One that starts on the other side of a cut may go back (docs/reliability.md).
+      // One that starts on the other side of a cut may go back (docs/failures.md).
       while (this.#options.isApart() && !this.#ending.signal.aborted) await sleep(LOOK_MS)
       await consumer.kill() // the next one writes into the same file
     }
@@ -103,7 +103,7 @@ export class Groups {
     void consumer.ended.then(({ how, wasKilled }) => {
       const isWanted = this.#running.delete(consumer)
       if (wasKilled) return
-      if (how !== 0) this.#problems.push(`consumer ${name} ended by itself with ${how}`)
+      if (how !== 0) this.#problems.push(`consumer ${name} exited unexpectedly with ${how}`)
       if (isWanted && name.endsWith(LAST)) this.#start(group, name, ratePerSecond)
     })
     consumer.onMessage(({ problems = [], behind }) => {
@@ -138,7 +138,9 @@ export class Groups {
     const shown = new ShownRecords(this.#file(group))
     await shown.read().catch(() => {}) // half an hour of it takes a while
     this.figures.push({ group, shown: shown.shownInAll, resets: shown.resets })
-    if (shown.shownInAll === 0) this.#problems.push(`group ${group} was shown nothing under faults`)
+    if (shown.shownInAll === 0) {
+      this.#problems.push(`group ${group} received nothing during the faults`)
+    }
     this.#start(group, last, FAST_PER_SECOND)
     let least = Infinity
     let nearerMs = performance.now()
@@ -147,7 +149,7 @@ export class Groups {
       await sleep(LOOK_MS)
       await shown.read().catch(() => {}) // it may not be there yet
       if (shown.consumer !== last) {
-        if (isStuck()) return [`${last} does not begin`]
+        if (isStuck()) return [`${last} does not start`]
         continue
       }
       const wrong = shown.wrong(records)
@@ -157,7 +159,7 @@ export class Groups {
       }
       if (wrong.length > 0 && !isStuck()) continue
       for (const problem of shown.problems) {
-        this.#problems.push(`group ${group} was shown ${problem}`)
+        this.#problems.push(`group ${group} received ${problem}`)
       }
       const examples = wrong.slice(0, 5).map(mistake => shown.withLastDelivery(mistake))
       const most = shown.size * TIMES_SHOWN
@@ -165,9 +167,8 @@ export class Groups {
         ...wrong.length === 0
           ? []
           : [
-            `group ${group} was never shown ${wrong.length} records as they are: ${
-              examples.join('\n  ')
-            }`
+            `group ${group} never received the final state of ${wrong.length} records: ` +
+            examples.join('\n  ')
           ],
         ...shown.shownLast <= most
           ? []

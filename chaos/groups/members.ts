@@ -78,7 +78,7 @@ export class SharedGroup {
       if (seatedAs !== undefined) this.#names[i] = seatedAs
     })
     void member.ended.then(({ how, wasKilled }) => {
-      if (!wasKilled) this.#problems.push(`${name} ended by itself with ${how}`)
+      if (!wasKilled) this.#problems.push(`${name} exited unexpectedly with ${how}`)
     })
   }
 
@@ -139,7 +139,7 @@ export function judgeBatches (
 ): { readonly wrong: string[], readonly missed: string[] } {
   const wrong: Array<string | null> = batches.flatMap(({ changes }) => changes)
     .filter(({ key }) => !chapters.has(chapterOf(key)))
-    .map(({ key }) => `group ${GROUP} was shown ${key}, which nobody wrote`)
+    .map(({ key }) => `group ${GROUP} received ${key}, which was never written`)
   const missed: Array<string | null> = []
   // Tokens order the changes by themselves. A reset has to come before the later changes.
   const inOrder = batches.toSorted((a, b) => a.writtenMs - b.writtenMs)

@@ -189,7 +189,7 @@ export class Cluster {
       if (this.nodes.get(name) !== node) return
       this.nodes.delete(name)
       if (this.#scope.signal?.aborted === true) return // Ctrl-C reaches the nodes too
-      this.#crashed(name, `ended by itself with ${status ?? signal}: ${stderr.slice(-500)}`)
+      this.#crashed(name, `exited unexpectedly with ${status ?? signal}: ${stderr.slice(-500)}`)
     })
     return node
   }

@@ -44,7 +44,7 @@ export class Disks {
 
   async empty (node: string): Promise<void> {
     await this.#of(node).empty(this.#parts.pidOf(node))
-    this.#parts.onFault(`the disk of ${node} has room`, 'mend')
+    this.#parts.onFault(`the disk of ${node} has free space again`, 'mend')
   }
 
   canFill (node: string): boolean {

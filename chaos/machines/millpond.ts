@@ -123,7 +123,9 @@ export async function answerOf (node: MillpondProcess, question: string): Promis
   const answer = new RegExp(`^${question} (.*)\n`, 'm')
   const isAnswered = (): boolean => {
     if (answer.test(node.stdout.slice(before))) return true
-    if (node.child.stdout.readableEnded) throw new Error(`a node ended before it told ${question}`)
+    if (node.child.stdout.readableEnded) {
+      throw new Error(`a node exited before it reported ${question}`)
+    }
     return false
   }
   await waitFor(isAnswered, `${question} of a node`, ANSWERED_MS)

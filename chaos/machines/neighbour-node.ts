@@ -22,7 +22,7 @@ export async function startNeighbourNode (
 ): Promise<() => Promise<void>> {
   const node = new SuiteProcess(FILE, orders)
   void node.ended.then(({ how, wasKilled }) => {
-    if (!wasKilled) onCrash(`${orders.name} ended by itself with ${how}`)
+    if (!wasKilled) onCrash(`${orders.name} exited unexpectedly with ${how}`)
   })
   const kill = (): Promise<void> => node.kill()
   scope.teardown(kill)

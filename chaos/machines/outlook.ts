@@ -92,7 +92,7 @@ function lacking (statuses: readonly NodeStatus[], cache: string): string {
   for (const { node, members, caches } of statuses) {
     if (members.length !== statuses.length) return `${node} sees ${members.join()}`
     const why = caches[cache]?.waitsFor
-    if (why !== undefined) return `${node} waits: ${why}`
+    if (why !== undefined) return `${node} is not ready: ${why}`
   }
   return firstHeld(statuses, cache, phase => phase !== 'ready' && !isLeavingOrStray(phase))
 }
@@ -104,7 +104,7 @@ function firstDiffering (statuses: readonly NodeStatus[], cache: string): string
     caches[cache]?.held.filter(held => held.group === group)
       .map(({ root }) => `${root} at ${node}`) ?? []
   )
-  return `the replicas of group ${group} differ: ${roots.join(', ')}`
+  return `the replicas of placement group ${group} differ: ${roots.join(', ')}`
 }
 
 /** The first placement group in such a phase, in words. */
@@ -115,7 +115,9 @@ function firstHeld (
 ): string {
   for (const { node, caches } of statuses) {
     const found = caches[cache]?.held.find(({ phase }) => isSo(phase as Phase))
-    if (found !== undefined) return `${node} has group ${found.group} as ${found.phase}`
+    if (found !== undefined) {
+      return `${node} has placement group ${found.group} in the phase ${found.phase}`
+    }
   }
   return ''
 }

@@ -52,7 +52,7 @@ export class SmallDisk {
       : await runTool('mount', inMemory.split(' ')).then(() => 'memory', () => 'none')
     scope.log(
       kind === 'none'
-        ? 'no disk can be mounted: the size of files is limited'
+        ? 'cannot mount a disk, so a file size limit is used instead'
         : `a disk of ${megabytes} MB, in ${kind === 'file' ? 'a file' : 'memory'}`
     )
     return new SmallDisk(folder, image, kind)

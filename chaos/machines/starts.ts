@@ -8,7 +8,7 @@
  * join, or from the end of a slowness that the suite has ordered.
  *
  * All processes of a run share one machine, and the load fills it. So for the second part the event
- * loop of the node goes first for a processor, where the system permits that (ADR 35).
+ * loop of the node goes first for a processor, where the system permits that.
  */
 import { constants, getPriority, setPriority } from 'node:os'
 

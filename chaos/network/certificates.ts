@@ -63,7 +63,7 @@ export class Certificates {
       }
       return new Certificates(cwd)
     } catch (error) {
-      scope.log(`no certificates can be made: ${(error as Error).message.split('\n')[0] ?? ''}`)
+      scope.log(`cannot create certificates: ${(error as Error).message.split('\n')[0] ?? ''}`)
       return undefined
     }
   }

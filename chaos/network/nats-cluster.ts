@@ -108,7 +108,7 @@ export class NatsCluster {
 
   #noteCrash (): void {
     const n = this.#servers.findIndex(({ hasCrashed }) => hasCrashed)
-    if (n !== -1) this.#mishap ??= `nats-server ${n} has ended, and no fault did that`
+    if (n !== -1) this.#mishap ??= `nats-server ${n} exited, although no fault stopped it`
   }
 
   /**

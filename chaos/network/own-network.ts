@@ -51,7 +51,7 @@ export class OwnNetwork {
       for (const step of steps) await runTool('ip', step.split(' '))
     } catch {
       remove()
-      scope.log('no network can be made: no cable is pulled')
+      scope.log('cannot create a network namespace, so no cable is pulled')
       return undefined
     }
     return new OwnNetwork(name, host as string, cable)

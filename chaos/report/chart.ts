@@ -35,9 +35,9 @@ const PANELS: ReadonlyArray<
   ['calls that failed', 'failed', greatest,
     ({ failed }) => Object.values(failed).reduce((sum, count) => sum + count, 0)],
   ['p99 of writes, ms', 'late', greatest, ({ p99Ms }) => p99Ms],
-  ['shards with news for groups', 'behind', greatest, ({ behind }) => behind],
+  ['shards with unread changes', 'behind', greatest, ({ behind }) => behind],
   ['batches that replicas lack', 'apart', greatest, ({ lag }) => lag],
-  ['some node lacks something', 'apart', greatest, ({ isWhole }) => isWhole ? 0 : 1]
+  ['some node is not ready', 'apart', greatest, ({ isWhole }) => isWhole ? 0 : 1]
 ]
 
 export function chartOf ({ scenario, samples, spans, writtenMs }: Verdict): string {

@@ -80,7 +80,7 @@ export async function makeRoomIn (folder: string): Promise<void> {
   makeFolder(folder)
   const [evidence, log] = [join(folder, EVIDENCE), join(folder, LOG)]
   const foreign = (path: string): Error =>
-    new Error(`${path} is not of an earlier run, and would be replaced`)
+    new Error(`${path} is not from an earlier run, and would be overwritten`)
   if (existsSync(evidence) && !existsSync(join(evidence, MARK))) throw foreign(evidence)
   if (existsSync(log) && !OWN_LOG.test(await readFile(log, 'latin1'))) throw foreign(log)
   await rm(evidence, { recursive: true, force: true })

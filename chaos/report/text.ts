@@ -12,8 +12,8 @@ const HIGH_LOAD = 2
 /** The gravest first. */
 const FAILED: ReadonlyArray<readonly [Problem['check'], string]> = [
   ['at the end', 'final records are wrong'],
-  ['always', 'something happened that never may'],
-  ['eventually', 'something came late or never']
+  ['always', 'a safety guarantee was violated'],
+  ['eventually', 'something happened too late, or never']
 ]
 
 export function reportText (summary: Summary): string {
@@ -26,49 +26,50 @@ export function reportText (summary: Summary): string {
       ...found.length > MOST_PROBLEMS ? [`  and ${found.length - MOST_PROBLEMS} more`] : []
     ]),
     ...loadText(summary),
-    ...problems.length === 0 ? [] : [`  the scenario was to show: ${shows}`],
-    ...summary.doubts.map(doubt => `  in doubt: ${doubt}`),
+    ...problems.length === 0 ? [] : [`  the scenario tests that ${shows}`],
+    ...summary.doubts.map(doubt => `  uncertain: ${doubt}`),
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}` +
     quietRate(summary),
-    `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
-    `  ${summary.judgedExpiries} reads looked for a record that might have expired early`,
+    `  ${summary.judgedReads} records were read while they changed, and checked for staleness`,
+    `  ${summary.judgedExpiries} reads checked that a record had not expired early`,
     `  calls that failed: ${counted(errors)}`,
     ...faultKinds.length === 0 ? [] : [
       `  of these, outside faults and recoveries: ${counted(summary.failedBetween)}`
     ],
     ...summary.lateHandOvers === 0 ? [] : [
-      `  ${summary.lateHandOvers} nodes ended before they had handed over (drain-ended)`
+      `  ${summary.lateHandOvers} nodes stopped before they had handed over their data ` +
+      '(drain-ended)'
     ],
-    `  all replicas were the same ${
-      after(settledMs)
-    } the last call, with ${summary.records} records`,
-    `  ${summary.pairs.collected} of ${summary.pairs.all} pairs of replicas were compared by ` +
-    `their encodings without tombstones, and ${summary.pairs.asItIs} with them`,
-    `  ${summary.comparedCursors} committed cursors were held against earlier ones`,
+    `  all replicas were identical ${after(settledMs)} the last call, with ` +
+    `${summary.records} records`,
+    `  ${summary.pairs.collected} of ${summary.pairs.all} pairs of replicas were compared ` +
+    `byte by byte without tombstones, and ${summary.pairs.asItIs} with them`,
+    `  ${summary.comparedCursors} committed cursors were checked for going back`,
     ...rests.length === 0 ? [] : [
-      `  in ${rests.length} rests between faults they were the same after ${
-        Math.max(...rests)
-      } ms at most`
+      `  in ${rests.length} pauses between faults, replicas were identical after at most ` +
+      `${Math.max(...rests)} ms`
     ],
     ...startsText(summary),
     ...crew.map(({ calls: ofOne, readBack, missed, peakMebibytes }) =>
-      `  a writing process: ${ofOne} calls, ${readBack} read back, ` +
-      `${missed} reads that missed a write, ${peakMebibytes} MiB at most`
+      `  a writer process: ${ofOne} calls, ${readBack} read back, ${missed} reads that ` +
+      `missed a write, at most ${peakMebibytes} MiB`
     ),
     ...summary.groups.map(({ group, shown, resets }) =>
-      `  consumer group ${group}: ${shown} changes under faults, ${resets} shards began anew`
+      `  consumer group ${group}: ${shown} changes received during the faults, ${resets} ` +
+      'shards reset'
     ),
     ...faultKinds.length === 0 ? [] : [
-      `  ${faultKinds.length} kinds of faults; for each, at most: first trouble in a node's log, ` +
-      'all nodes ready once mended, and calls that failed meanwhile'
+      `  ${faultKinds.length} kinds of faults. For each: the longest time until a node ` +
+      'logged it, the longest time until all nodes were ready after it ended, and the calls ' +
+      'that failed'
     ],
     ...faultKinds.map(({ kind, times, slowestToldMs, slowestRecoveryMs, isOvertaken, ...fault }) =>
       [
         `  ${kind.padEnd(22)} ${String(times).padStart(3)} times`,
-        (slowestToldMs === null ? 'not told' : `${slowestToldMs} ms`).padStart(9),
+        (slowestToldMs === null ? 'not logged' : `${slowestToldMs} ms`).padStart(10),
         `${isOvertaken ? '>' : ''}${slowestRecoveryMs} ms`.padStart(9),
         ` ${counted(fault.failed)}`,
-        ...fault.toldAs.length === 0 ? [] : [`(first trouble: ${fault.toldAs.join(', ')})`]
+        ...fault.toldAs.length === 0 ? [] : [`(first logged as: ${fault.toldAs.join(', ')})`]
       ].join(' ')
     ),
     ...summary.impossible.map(kind =>
@@ -103,8 +104,8 @@ function failedText ({ problems }: Summary): string | undefined {
 function loadText ({ problems, peakLoadPerProcessor: load }: Summary): string[] {
   if (load <= HIGH_LOAD || !problems.some(({ check }) => check === 'eventually')) return []
   return [
-    `  a possible cause of lateness: the load average reached ${load.toFixed(1)} per processor, ` +
-    'with this run; repeat the seed on a quiet machine'
+    `  a possible cause of the delays: the load average reached ${load.toFixed(1)} per ` +
+    'processor, including this run. Repeat the seed on a quiet machine'
   ]
 }
 
@@ -112,17 +113,17 @@ function loadText ({ problems, peakLoadPerProcessor: load }: Summary): string[] 
 function quietRate ({ spans, writtenPerQuietSecond, quietMs, p99QuietMs }: Summary): string {
   if (spans.length === 0) return ''
   return `, and ${writtenPerQuietSecond} in the ${Math.round(quietMs / 1000)} s in which no ` +
-    `fault refused any${p99QuietMs === 0 ? '' : ` (median of p99s: ${p99QuietMs} ms)`}`
+    `fault made writes fail${p99QuietMs === 0 ? '' : ` (median of p99s: ${p99QuietMs} ms)`}`
 }
 
 function startsText ({ starts }: Summary): string[] {
   if (starts.length === 0) return []
   const most = (part: 'tookMs' | 'catchUpMs'): number => Math.max(...starts.map(each => each[part]))
   return [
-    `  ${starts.length} starts of nodes took ${most('tookMs')} ms at most, and ` +
-    `${most('catchUpMs')} ms from the last join on`,
-    `  ${starts.filter(each => each.wentFirst).length} of them had a raised priority from their ` +
-    'join on; on full processors that makes the second time 2 to 3 times shorter'
+    `  ${starts.length} node starts took at most ${most('tookMs')} ms, and at most ` +
+    `${most('catchUpMs')} ms after the last node joined`,
+    `  ${starts.filter(each => each.wentFirst).length} of them ran at a raised priority ` +
+    'after joining, which on a busy machine makes the second time 2 to 3 times shorter'
   ]
 }
 

@@ -35,7 +35,7 @@ export const changes: readonly Scenario[] = [
   },
   {
     name: 'drained',
-    shows: 'weights and zones change, and a node that was drained is not missed (SPEC R44, R45)',
+    shows: 'weights and zones change, and a drained node can be removed without loss',
     nodes: NAMES,
     replicas: 2,
     run: async ({ cluster, sleep, until }) => {
@@ -55,7 +55,7 @@ export const changes: readonly Scenario[] = [
   },
   {
     name: 'replicas-changed',
-    shows: 'two replicas become three and two again, and a node is killed in each move (SPEC R46)',
+    shows: 'replicas go from two to three and back, while a node is killed during each change',
     nodes: NAMES,
     replicas: 2,
     run: async ({ cluster, sleep, until }) => {
@@ -76,7 +76,7 @@ export const changes: readonly Scenario[] = [
   },
   {
     name: 'split-under-kills',
-    shows: 'the shards are doubled twice and halved, while nodes are down or killed (SPEC R62)',
+    shows: 'the shards are doubled twice and halved, while nodes are down or killed',
     nodes: NAMES,
     replicas: 3,
     run: async ({ cluster, sleep, until }) => {
@@ -98,19 +98,19 @@ export const changes: readonly Scenario[] = [
       await until(
         async () =>
           (await statuses()).every(it => it?.shards === 4 * first && it.parentsLeft === 0),
-        'all parents to be split'
+        'all old shards to be split'
       )
       await sleep(1000)
       await until(
         () => cluster.client.merge(CHAOS_CACHE, 2 * first).then(() => true, () => false),
-        'a node to take the merge'
+        'a node to accept the merge'
       )
       await Promise.all([cluster.kill('b'), cluster.kill('c')])
       await Promise.all(['b', 'c'].map(name => cluster.startNode(name)))
       await until(
         async () =>
           (await statuses()).every(it => it?.shards === 2 * first && it.parentsLeft === 0),
-        'all parents to be merged'
+        'all old shards to be merged'
       )
       await sleep(1500)
     }

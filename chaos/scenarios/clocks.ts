@@ -13,7 +13,7 @@ const EARLY_MS = 1000
 
 export const clocks: readonly Scenario[] = [{
   name: 'clocks-wrong',
-  shows: 'clocks that are ahead, slow and jump refuse no write, and end no record before its time',
+  shows: 'clocks that are ahead, behind or jump make no write fail, and no record expire early',
   nodes: ['ahead', 'slow', 'jumps', 'right', 'right2'],
   clocks: { ahead: HOUR_MS, slow: -2 * MINUTE_MS, jumps: 0 },
   clients: [{ name: 'client' }, { name: 'slow-client', clockMs: -2 * MINUTE_MS }],
@@ -42,7 +42,7 @@ export const clocks: readonly Scenario[] = [{
     const left = keys.filter((_, i) => records[i] !== undefined)
     expect(
       keys.length > 0 && left.length === 0,
-      `records have ended; not ${left.slice(0, 5).join()}`
+      `records have expired; these have not: ${left.slice(0, 5).join()}`
     )
     for (const name of ['ahead', 'slow', 'jumps']) {
       expect(cluster.eventsOf(name, 'clock-differs') > 0, `${name} says that its clock differs`)
@@ -80,7 +80,7 @@ async function look (
   for (const [n, [key, fromMs]] of [...written].entries()) {
     const isThere = records[n] !== undefined
     if (!isThere && answeredMs < fromMs + TTL_MS - EARLY_MS) {
-      truth.wrong.push(`${key} of ${fromMs} had ended at ${answeredMs}`)
+      truth.wrong.push(`${key}, written at ${fromMs}, had expired at ${answeredMs}`)
     }
   }
 }

@@ -19,7 +19,7 @@ const WARMING_MEBIBYTES = 6
 
 export const cycles: readonly Scenario[] = [{
   name: 'cycles',
-  shows: 'memory, descriptors, timers and disk come back to their level over 30 cycles of the same',
+  shows: 'memory, descriptors, timers and disk use do not grow over 30 identical cycles',
   nodes: NAMES,
   replicas: 2,
   run: async ({ cluster, sleep, expect, restFor }) => {

@@ -6,7 +6,7 @@ const NAMES = ['a', 'b', 'c']
 export const deaths: readonly Scenario[] = [
   {
     name: 'one-back-first',
-    shows: 'of nodes that were all killed, one that is back long before the others waits for them',
+    shows: 'after all nodes were killed, one that returns long before the others waits for them',
     nodes: NAMES,
     replicas: 2,
     run: async ({ cluster, sleep }) => {
@@ -19,7 +19,7 @@ export const deaths: readonly Scenario[] = [
   },
   {
     name: 'power-cut-and-one-wiped',
-    shows: 'a write in two stores that sync outlives a power cut, and the loss of one of the disks',
+    shows: 'a write synced to two disks survives a power cut and the loss of one disk',
     nodes: NAMES,
     smallDisks: NAMES,
     replicas: 2,
@@ -37,7 +37,7 @@ export const deaths: readonly Scenario[] = [
   },
   {
     name: 'killed-and-one-wiped',
-    shows: 'a write in two stores outlives the death of all nodes and the loss of one disk',
+    shows: 'a write stored on two disks survives a kill of all nodes and the loss of one disk',
     nodes: NAMES,
     replicas: 2,
     run: async ({ cluster, sleep, chance }) => {

@@ -6,7 +6,8 @@ const RECORDS = 150
 
 export const disks: readonly Scenario[] = [{
   name: 'full-and-killed',
-  shows: 'a disk is full, has room, and is full as all nodes are killed: no durable write is lost',
+  shows: 'a disk fills up, is freed, and is full again when all nodes are killed; no durable ' +
+    'write is lost',
   nodes: NAMES,
   smallDisks: ['a'],
   replicas: 2,
@@ -19,8 +20,11 @@ export const disks: readonly Scenario[] = [{
       if (round === 'second') break
       await cluster.disks.empty('a')
       // Its log does not tell: a small commit may have got through while the disk was full.
-      await until(async () => await writeToTwoStores(arena, 'room') === RECORDS, 'a to find room')
-      await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to say so')
+      await until(
+        async () => await writeToTwoStores(arena, 'room') === RECORDS,
+        'a to have free space'
+      )
+      await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to report that')
       // As before: operations are durable at each holder, where no other one can help.
       await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
         await cluster.cache.increment(`op${i}`, 'n', 1, { ack: 'durable' })
@@ -34,7 +38,8 @@ export const disks: readonly Scenario[] = [{
   }
 }, {
   name: 'full-and-one-wiped',
-  shows: 'a store that is full does not count among two: their writes outlive the loss of a disk',
+  shows: 'a full disk does not count as one of two copies, so such writes survive the loss of a ' +
+    'disk',
   nodes: NAMES,
   smallDisks: ['a'],
   replicas: 2,
@@ -55,7 +60,7 @@ export const disks: readonly Scenario[] = [{
 async function fillUp ({ cluster, until }: Arena): Promise<void> {
   const told = cluster.eventsOf('a', 'store-commit-failed')
   await cluster.disks.fill('a')
-  await until(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to miss room')
+  await until(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to run out of space')
 }
 
 /** Each of them has to succeed, whichever node is asked first, and to be there at the end. */

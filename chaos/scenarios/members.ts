@@ -10,7 +10,7 @@ const WRITES = 100
 
 export const members: readonly Scenario[] = [{
   name: 'everything-killed',
-  shows: 'members read all, while each process is killed in turn (SPEC C1, C2, C24, K6)',
+  shows: 'the members of a consumer group read everything, while each process is killed in turn',
   nodes: NAMES,
   servers: NAMES.length,
   replicas: 2,
@@ -22,7 +22,7 @@ export const members: readonly Scenario[] = [{
       await until(() => group.shareEvenly(SHARDS), `even shares after ${after}`, PATIENCE_MS)
       const due = truth.written + WRITES
       await until(() => truth.written >= due, `writes after ${after}`, PATIENCE_MS)
-      tell(`all goes on after ${after}`)
+      tell(`recovered after ${after}`)
     }
     await goesOn('the start')
     for (const [n, name] of NAMES.entries()) {

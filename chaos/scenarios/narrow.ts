@@ -12,7 +12,7 @@ const PATIENCE_MS = 60_000
 
 export const narrow: readonly Scenario[] = [{
   name: 'narrow-repair',
-  shows: 'a node catches up over a narrow link that breaks off, under a limit (SPEC R30, R42)',
+  shows: 'a node catches up over a slow link that drops, under a repair rate limit',
   nodes: ['a', 'b', 'c'],
   replicas: 3,
   ack: 'majority',
@@ -30,14 +30,14 @@ export const narrow: readonly Scenario[] = [{
     const breakOff = async (): Promise<void> => {
       await until(() => bytes() > BREAK_AFTER_BYTES, 'the repair to be under way', PATIENCE_MS)
       expect(!isReady, 'the link breaks off before c is ready')
-      cluster.onFault('the connections of c break off')
+      cluster.onFault('the connections of c drop')
       for (const link of links) link.reset()
     }
     const starting = cluster.startNode('c', 1, { repairPeerRate: PEER_BYTES_PER_SECOND })
     await Promise.all([starting.then(() => isReady = true), breakOff()])
     await deleteBallast()
     for (const link of links) link.mend()
-    cluster.onFault('no more: 1 MB/s to c', 'mend')
+    cluster.onFault('ended: 1 MB/s to c', 'mend')
     await cluster.outlook.settled()
     await arena.sleep(2000) // reads are judged by their age only outside faults
   }

@@ -15,7 +15,7 @@ const LATE_MS = 1000
 
 export const programs: readonly Scenario[] = [{
   name: 'writes-in-a-loop',
-  shows: 'a program that awaits one buffered write after the other loses little in a kill',
+  shows: 'a program that awaits buffered writes one by one loses few of them when it is killed',
   nodes: ['a', 'b'],
   replicas: 3,
   run: async ({ cluster, truth, until, expect }) => {

@@ -120,7 +120,9 @@ async function compareBoth (arena: Arena, far: FarRegion) {
   const wrong: string[] = []
   const [here, there] = [await scanned(cluster.cache, wrong), await scanned(far.cache, wrong)]
   wrong.push(...otherReadings(FAR_REGION, there, here))
-  if (here.size !== there.size) wrong.push(`${here.size} records are ${there.size} far away`)
+  if (here.size !== there.size) {
+    wrong.push(`this region has ${here.size} records, and the other ${there.size}`)
+  }
   return { wrong, there }
 }
 
@@ -149,7 +151,8 @@ async function judgeBoth (arena: Arena, far: FarRegion, writers: BothWriters): P
 
 export const regions: readonly Scenario[] = [{
   name: 'region-cut',
-  shows: 'two regions go on while their link is cut and nodes are killed, and have the same after',
+  shows: 'two regions keep working while their link is cut and nodes are killed, and converge ' +
+    'afterwards',
   nodes: ['a', 'b'],
   ...SHAPE,
   hasFarRegion: true,

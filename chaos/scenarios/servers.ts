@@ -6,7 +6,7 @@ const AT_FIRST: readonly string[] = ['a', 'b', 'client-1']
 
 export const servers: readonly Scenario[] = [{
   name: 'route-between',
-  shows: 'two halves of a cluster are cut off, each with clients of its own, and meet again',
+  shows: 'two halves of a cluster, each with its own clients, are partitioned and then rejoined',
   nodes: ['a', 'b', 'c', 'd'],
   clients: [{ name: 'client-1' }, { name: 'client-2' }],
   servers: 2,
@@ -20,7 +20,7 @@ export const servers: readonly Scenario[] = [{
       route?.cut()
       await sleep(awayMs)
       route?.mend()
-      cluster.onFault('mend the route', 'mend')
+      cluster.onFault('restore the route', 'mend')
       await sleep(2500)
     }
   }

@@ -4,7 +4,7 @@ import type { Scenario } from '../scenario.js'
 export const silences: readonly Scenario[] = [
   ...[1, 2].map((replicas): Scenario => ({
     name: `server-away-${replicas}`,
-    shows: `the only nats-server is away again and again, with ${replicas} replicas`,
+    shows: `the only NATS server goes down repeatedly, with ${replicas} replicas`,
     nodes: ['a', 'b', 'c'].slice(0, replicas + 1),
     replicas,
     run: async ({ cluster, sleep, chance }) => {
@@ -19,7 +19,7 @@ export const silences: readonly Scenario[] = [
   })),
   ...[1, 2].map((replicas): Scenario => ({
     name: `nodes-still-${replicas}`,
-    shows: `nodes stand still, shorter and longer, with ${replicas} replicas`,
+    shows: `nodes are paused for short and long times, with ${replicas} replicas`,
     nodes: ['a', 'b', 'c'],
     replicas,
     run: async ({ cluster, sleep, chance }) => {
@@ -34,7 +34,7 @@ export const silences: readonly Scenario[] = [
   })),
   {
     name: 'join-beside-silence',
-    shows: 'a node that joins while the only holder stands still is not ready before it has all',
+    shows: 'a node that joins while the only replica is paused is not ready until it has all data',
     nodes: ['a'],
     replicas: 2,
     run: async ({ cluster, sleep, until }) => {

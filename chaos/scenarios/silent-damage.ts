@@ -16,7 +16,7 @@ const VALUE = 'a value that will turn'
 
 export const silentDamage: readonly Scenario[] = [{
   name: 'values-flipped',
-  shows: 'bits that turn under valid checksums are found by the scrub, and mended for good',
+  shows: 'the scrub finds and repairs flipped bits that have valid checksums',
   nodes: NAMES,
   replicas: 3,
   shards: 16,
@@ -33,16 +33,16 @@ export const silentDamage: readonly Scenario[] = [{
       await untilRound(arena) // copies have one vote until all holders have agreed
       arena.expect(told(arena, NAMES) === 0, 'the scrub raises no alarm before the damage')
       await cluster.kill(name)
-      cluster.onFault(`values turn in the store of ${name}`)
+      cluster.onFault(`values are corrupted in the store of ${name}`)
       const shards = await flipValues(join(cluster.dataOf(name), `${CHAOS_CACHE}.sqlite`))
       await cluster.startNode(name)
       const isMended = (): boolean => cluster.eventsOf(name, 'scrub-repaired') >= shards
-      await until(isMended, `${name} to mend ${shards} shards`)
-      arena.expect(shards > 0 && told(arena, [name]) > 0, `${name} tells of the damage`)
+      await until(isMended, `${name} to repair ${shards} shards`)
+      arena.expect(shards > 0 && told(arena, [name]) > 0, `${name} reports the damage`)
       await cluster.kill(name)
       await cluster.startNode(name)
       await untilRound(arena)
-      arena.expect(told(arena, [name]) === 0, `the store of ${name} is mended`)
+      arena.expect(told(arena, [name]) === 0, `the store of ${name} is repaired`)
     })())
     await sleep(2000)
   }

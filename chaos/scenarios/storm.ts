@@ -55,7 +55,7 @@ const setUp = ({ nodes, replicas, ratePerSecond, ...settings }: ChaosSettings) =
 export function storm (minutes: number, settings: ChaosSettings): Scenario {
   return {
     name: 'storm',
-    shows: 'faults of all kinds, one after the other, lose and mislead nobody',
+    shows: 'a random sequence of all kinds of faults causes no data loss and no wrong answer',
     ...setUp(settings),
     run: async arena => {
       const endsMs = performance.now() + minutes * 60_000
@@ -87,7 +87,7 @@ const SCHEDULE = ['node-killed', 'server-killed', 'node-still-briefly', 'disk-lo
 
 export const schedule: Scenario = {
   name: 'schedule',
-  shows: 'a minute of faults in a fixed order loses and misleads nobody',
+  shows: 'a minute of faults in a fixed order causes no data loss and no wrong answer',
   ...clusterOf(3),
   crew: 1,
   run: async arena => {
@@ -103,7 +103,7 @@ export const schedule: Scenario = {
 /** A storm once drew these two in a row, and waited for minutes for a node that it had killed. */
 export const joinAfterOutage: Scenario = {
   name: 'join-after-outage',
-  shows: 'nodes recover from an outage of NATS, and then take a new one in while another is away',
+  shows: 'nodes recover from a NATS outage, and then accept a new node while another is down',
   ...clusterOf(USUAL_NODES),
   run: async arena => {
     for (const name of ['certificate-expired', 'join-in-outage']) {
@@ -149,13 +149,17 @@ async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
   }
   expect(
     last.atMs - toMs <= RECOVERED_MS,
-    `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which was healed at ${toMs}; ` +
-      `${last.atMs - toMs} ms after it ${last.lacks}`,
+    `all nodes are ready ${RECOVERED_MS} ms after ${kind}, which ended at ${toMs}; ` +
+      `${last.atMs - toMs} ms after that, ${last.lacks}`,
     'eventually'
   )
   if (truth.nowMs < untilMs) {
     truth.hasRecovered = true
-    tell(`recovered${last.lacks === '' ? '' : `; the last lack after ${last.atMs - toMs} ms`}`)
+    tell(
+      `recovered${
+        last.lacks === '' ? '' : `; the last node was ready after about ${last.atMs - toMs} ms`
+      }`
+    )
     await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
   } else tell(`the cluster has not recovered: ${last.lacks}`)
   await sleep(notedMs)
@@ -172,7 +176,7 @@ async function judgeCursors ({ cluster, truth, expect }: Arena, when: string): P
       `no committed cursor goes back ${when}; ${back.length} did: ${back[0]}`
     )
   } catch (error) {
-    expect(false, `nodes tell their cursors ${when}; ${messageOf(error)}`, 'eventually')
+    expect(false, `nodes report their cursors ${when}; ${messageOf(error)}`, 'eventually')
   }
 }
 
@@ -185,10 +189,10 @@ async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> 
   try {
     const tookMs = Math.round(await restFor(cluster.outlook.settled()))
     truth.rests.push(tookMs)
-    const what = `replicas are the same within ${RECOVERED_MS} ms ${after}; it took ${tookMs} ms`
+    const what = `replicas are identical within ${RECOVERED_MS} ms ${after}; it took ${tookMs} ms`
     expect(tookMs <= RECOVERED_MS, what, 'eventually')
   } catch (error) {
-    expect(false, `replicas become the same ${after}; ${messageOf(error)}`, 'eventually')
+    expect(false, `replicas become identical ${after}; ${messageOf(error)}`, 'eventually')
   }
 }
 
@@ -217,8 +221,8 @@ async function begin (
       tell('skipped: this machine or this cluster cannot do it, or it had no effect')
     } else truth.ends(name)
   } catch (error) {
-    goesOn(`${name} goes to its end`)(error)
-    await undoFaults(cluster).catch(goesOn(`the cluster is as before ${name}`))
+    goesOn(`${name} runs to its end`)(error)
+    await undoFaults(cluster).catch(goesOn(`the cluster recovers from ${name}`))
     truth.ends(name)
   }
   for (const start of cluster.starts.done.slice(startsBefore)) judgeStart(arena, start, name)

@@ -22,7 +22,7 @@ async function expectSpread ({ cluster, expect, restFor }: Arena, when: string):
 
 export const zones: readonly Scenario[] = [{
   name: 'zone-lost',
-  shows: 'a zone is killed, and later cut off: nothing is lost, and it gets its copies back',
+  shows: 'a zone is killed, and later partitioned; nothing is lost, and it gets its replicas back',
   nodes: ['a1', 'b1', ...LOST],
   placeOf: name => ({ zone: name.slice(0, 1), host: name }),
   servers: 2,
@@ -40,7 +40,7 @@ export const zones: readonly Scenario[] = [{
     route?.cut()
     await sleep(AWAY_MS)
     route?.mend()
-    cluster.onFault('zone c is reached again', 'mend')
+    cluster.onFault('zone c is reachable again', 'mend')
     await expectSpread(arena, 'after the cut')
   }
 }]

@@ -54,7 +54,7 @@ export class ConsumerCopy {
       const state = deleted ? undefined : fields['state'] as number | undefined
       const reached = state ?? deleteFrom(before)
       if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
-        tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
+        tell(`was delivered as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
       } else if (reached < before) {
         // The state of a delete follows from the put before it.
         tell(`went back from ${before} to ${reached}`, isDelete(key, before) ? 3 : 2)
@@ -69,7 +69,11 @@ export class ConsumerCopy {
     return [...keys].flatMap(key => {
       const [shown, is] = [this.#records.get(key)?.fields, records.get(key)]
       if ((shown && stateOf(shown)) === (is && stateOf(is))) return []
-      return this.#log.withDeliveries(key, `${key} (shown ${wordsOf(shown)}, is ${wordsOf(is)})`, 1)
+      return this.#log.withDeliveries(
+        key,
+        `${key} (delivered ${wordsOf(shown)}, is ${wordsOf(is)})`,
+        1
+      )
     })
   }
 }

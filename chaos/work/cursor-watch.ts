@@ -43,7 +43,6 @@ export class CursorWatch {
 }
 
 function inWords ([generation, entries, era]: CursorPlace): string {
-  return `entry ${entries}${
-    era === undefined ? '' : ` after era ${era}`
-  } of generation ${generation}`
+  return `entry ${entries}${era === undefined ? '' : ` after summary ${era}`} of generation ` +
+    generation
 }

@@ -56,13 +56,13 @@ async function firstMistake (cache: Cache, key: string, truth: Truth): Promise<s
   let due: Fields = {}
   for (const [name, call, changes] of CALLS) {
     if (await truth.write(key, name, ALL.ack, call(cache, key)) !== 'done') {
-      return `a cluster that has settled does not take ${name}`
+      return `a recovered cluster refuses ${name}`
     }
     const after = Object.entries({ ...due, ...changes })
     due = Object.fromEntries(after.filter(([, value]) => value !== undefined)) as Fields
     const reading = cache.get(key)
     if (await truth.outcomeOf(`${key} read`, reading) !== 'done') {
-      return `a cluster that has settled does not give ${key} after ${name}`
+      return `a recovered cluster does not return ${key} after ${name}`
     }
     const read = await reading ?? {}
     if (stateOf(read) !== stateOf(due)) return `${key} is ${JSON.stringify(read)} after ${name}`

@@ -41,9 +41,9 @@ export async function wrongQueries (
     const asked = `the query ${JSON.stringify(where)} at ${node}`
     const due = new Map([...held].filter(([, fields]) => strangersTo(fields, where) === null))
     for await (const { key, fields } of cache.query(where, { node })) {
-      if (!due.delete(key)) problems.push(`${asked} gives ${key}, once too often`)
+      if (!due.delete(key)) problems.push(`${asked} returns ${key} once too often`)
       else if (stateOf(fields) !== stateOf(held.get(key) ?? {})) {
-        problems.push(`${asked} gives ${key} as ${JSON.stringify(fields)}`)
+        problems.push(`${asked} returns ${key} as ${JSON.stringify(fields)}`)
       }
     }
     const [missed] = due.keys()
@@ -60,7 +60,7 @@ export async function scanned (
 ): Promise<Map<string, Fields>> {
   const records = new Map<string, Fields>()
   for await (const { key, fields } of cache.scan(node === undefined ? {} : { node })) {
-    if (records.has(key)) problems.push(`a scan of ${node ?? 'the cache'} gives ${key} twice`)
+    if (records.has(key)) problems.push(`a scan of ${node ?? 'the cache'} returns ${key} twice`)
     records.set(key, fields)
   }
   return records
@@ -105,7 +105,7 @@ export function otherReadings (
     let at = 0
     while (here[at] === there[at]) at++
     const around = (text: string) => text.slice(Math.max(0, at - AROUND_CHARS), at + AROUND_CHARS)
-    return [withExcerpt(`${node} reads ${key} in another way`, [
+    return [withExcerpt(`${node} returns a different value for ${key}`, [
       `a scan of ${node}: ${around(here)}`,
       `a scan of the cache: ${around(there)}`
     ])]

@@ -34,7 +34,7 @@ export async function putAndLook (
     if (!isAnswered || truth.nowMs >= endMs || truth.isApart) continue
     truth.judgedExpiries++
     if ((await read)?.['lasts'] === true) continue
-    truth.wrong.push(truth.log.withWrites(key, `${key} has ended early: read at ${readMs}`))
+    truth.wrong.push(truth.log.withWrites(key, `${key} expired early: read at ${readMs}`))
     return
   }
 }

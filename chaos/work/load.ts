@@ -45,7 +45,7 @@ const LONG_PAUSE_MS = 20
 /** Records that change, and whose writes wait for every holder. */
 const CONFIRMED = 4
 const BY_ALL: WriteConcern = 'all'
-const UNJUDGED = 'the final records of the load were not judged'
+const UNJUDGED = 'the final records of the load were not checked'
 const MAX_TRACES = 100
 const SEEN_MS = 60_000
 /** By then the last fields that were written for a while have expired, and are unset. */

@@ -160,7 +160,9 @@ export class Truth {
       return 'done'
     } catch (error) {
       this.failed.note(`${this.nowMs} ${what}`, error)
-      if (!(error instanceof MillpondError)) this.wrong.push(`no error of ours: ${String(error)}`)
+      if (!(error instanceof MillpondError)) {
+        this.wrong.push(`not a MillpondError: ${String(error)}`)
+      }
       return (error as { changed?: string }).changed === 'no' ? 'not' : 'maybe'
     }
   }

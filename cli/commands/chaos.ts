@@ -79,7 +79,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
   } catch (error) {
     if (error instanceof CommandError) throw error
     const why = interrupt.signal.aborted ? '' : `: ${messageOf(error)}`
-    throw new CommandError(EXIT.unusable, `ended before the verdict${why}`, error)
+    throw new CommandError(EXIT.unusable, `the run ended without a verdict${why}`, error)
   } finally {
     process.off('SIGHUP', hungUp)
     interrupt.end()
@@ -98,15 +98,15 @@ function scenarioFor (flags: ChaosFlags): Scenario {
   const fault = faultOf(name)
   const scenario = fault === undefined ? scenarioOf(name) : alone(fault, settingsOf(flags))
   const [fixed, own] = fault === undefined
-    ? [STORM_FLAGS, 'a time, a cluster and a load']
-    : [['minutes'] as const, 'a time']
+    ? [STORM_FLAGS, 'duration, cluster and load']
+    : [['minutes'] as const, 'duration']
   const given = fixed.filter(flag => flags[flag] !== undefined).map(flag =>
     `--${flag.replace('Mib', '-mib')}`
   )
   if (given.length === 0) return scenario
   throw new CommandError(
     EXIT.unusable,
-    `--scenario ${JSON.stringify(name)}: it has ${own} of its own; leave out ${given.join(', ')}`
+    `--scenario ${JSON.stringify(name)} has its own ${own}; leave out ${given.join(', ')}`
   )
 }
 
@@ -173,7 +173,9 @@ async function judgeAndReport (
     return verdict
   } finally {
     // The verdict counts, and has been told, whatever is left behind.
-    await scope.end().catch((error: unknown) => scope.log(`not all could end: ${messageOf(error)}`))
+    await scope.end().catch((error: unknown) =>
+      scope.log(`some processes could not be stopped: ${messageOf(error)}`)
+    )
   }
 }
 

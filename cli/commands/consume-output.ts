@@ -51,8 +51,8 @@ export function consumeOutput (
       if (mustWarn && batch.changes.length > 0) {
         mustWarn = false
         process.stderr.write(
-          'millpond: nothing is committed, because a pipe does not tell what its reader has ' +
-            'processed. Use --exec <command>, or give --commit or --no-commit\n'
+          'millpond: nothing is committed, because there is no way to know what the reader ' +
+            'of a pipe has processed. Use --exec <command>, or give --commit or --no-commit\n'
         )
       }
       if (!await printChanges(batch, stdout)) return false
@@ -86,7 +86,7 @@ async function execute (command: string, batch: WatchedBatch, stop: AbortSignal)
   if (status === 0) return true
   throw new CommandError(
     EXIT.no,
-    `the command of --exec ended with ${signal ?? `status ${status}`}; its batch is not ` +
-      'committed, and comes again in the next run'
+    `the command of --exec ended with ${signal ?? `status ${status}`}. Its batch is not ` +
+      'committed, and is delivered again in the next run'
   )
 }

@@ -60,8 +60,8 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   }
   if (ending.isInDoubt) {
     process.stderr.write(
-      'millpond: the link to NATS was slow at the end, twice: the last changes may be left for ' +
-        'the next run\n'
+      'millpond: the connection to NATS was slow in both final checks, so the last changes ' +
+        'may be left for the next run\n'
     )
   }
   return EXIT.ok

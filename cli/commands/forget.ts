@@ -15,12 +15,17 @@ export async function runForget (store: string, flags: ClusterFlags): Promise<nu
     const { nodes, unanswered } = await askMembers(client)
     const unheard = [...nodes, ...unanswered].find(({ node }) => !client.nodes.includes(node))
     if (unheard === undefined) return await client.forget(store)
-    throw new CommandError(EXIT.no, `${unheard.node} is a member, and was not heard; try again`)
+    throw new CommandError(
+      EXIT.no,
+      `other nodes know of ${unheard.node}, but this command has had no heartbeat from it. ` +
+        'Try again'
+    )
   })
   if (given.length === 0) {
     throw new CommandError(
       EXIT.no,
-      `no node of cluster ${flags.cluster} waits for a store or node ${JSON.stringify(store)}`
+      `no node of cluster ${flags.cluster} is waiting for a store or node named ` +
+        JSON.stringify(store)
     )
   }
   await writeNdjson(given.map(({ cache, id, node }) => ({ cache, id, node })))

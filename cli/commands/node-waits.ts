@@ -18,7 +18,7 @@ export function logWaits (node: Pick<MillpondNode, 'waitsFor'>, logger: Logger):
     const reason = node.waitsFor
     if (hasWaited && reason !== told) {
       if (reason === undefined) logger.warn({}, 'ready again')
-      else logger.warn({ reason }, 'not ready any more')
+      else logger.warn({ reason }, 'no longer ready')
       told = reason
     }
     hasWaited = reason !== undefined

@@ -98,8 +98,8 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   if (!isHandedOver && config.dataDir === undefined) {
     throw new CommandError(
       EXIT.no,
-      `${node.name} ended before others had all of ${cache}, and what they lack is lost; with ` +
-        '--data it would be on disk'
+      `${node.name} stopped before other nodes had all its data of ${cache}, so the rest is ` +
+        'lost. Run nodes with --data to keep it on disk'
     )
   }
   logger.info({}, 'stopped')
@@ -131,10 +131,16 @@ async function salvage (node: MillpondNode, logger: Logger): Promise<void> {
   for (const shard of report) {
     if (shard.refused !== undefined) logger.error({ ...shard }, 'not salvaged')
     else if (shard.unconfirmed !== undefined) {
-      logger.error({ ...shard }, 'salvaged here only: keep writers stopped until replicas agree')
+      logger.error(
+        { ...shard },
+        'salvaged on this node only; keep writers stopped until the replicas are identical'
+      )
     } else if (shard.entries > 0) logger.info({ ...shard }, 'salvaged')
   }
-  logger.info({ entries: report.reduce((sum, { entries }) => sum + entries, 0) }, 'salvage ended')
+  logger.info(
+    { entries: report.reduce((sum, { entries }) => sum + entries, 0) },
+    'salvage finished'
+  )
 }
 
 /**

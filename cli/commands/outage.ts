@@ -96,7 +96,7 @@ export class EndOfConsumer {
   #wasHeldUp = false
   #isConnected = true
   #isHeld = true
-  #lastError = 'no holder answers for some shards'
+  #lastError = 'no replica of some shards answers'
 
   constructor (private readonly nowMs = (): number => performance.now()) {}
 
@@ -109,7 +109,7 @@ export class EndOfConsumer {
     if (event.type === 'consumer-ended') this.#isIdle = event.why === 'idle'
     if (event.type !== 'consumer-ended' || (event.why !== 'idle' && event.why !== 'stalled')) return
     if (!this.#isConnected) this.unread = 'not connected to NATS'
-    else if (!this.#isHeld) this.unread = 'no node holds a part of the cache'
+    else if (!this.#isHeld) this.unread = 'part of the cache has no reachable replica'
     else if (event.why === 'stalled') this.unread = this.#lastError
   }
 
@@ -140,8 +140,8 @@ export class EndOfConsumer {
     if (!wasCutOff || this.unread !== undefined || signal.aborted) return false
     if (++this.#rounds < limits.maxUntilIdleRounds) return true
     this.unread =
-      `the link to NATS was lost or stalled in each of ${this.#rounds} rounds; run it ` +
-      'again, perhaps with a shorter --until-idle'
+      `the connection to NATS was lost or stalled in each of ${this.#rounds} attempts. Run ` +
+      'the command again, perhaps with a shorter --until-idle'
     return false
   }
 }

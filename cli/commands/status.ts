@@ -47,7 +47,7 @@ export interface ClusterStatus extends MembersAnswer {
 export async function runStatus (flags: StatusFlags): Promise<number> {
   if (flags.watch !== undefined) return await watchStatus(flags, flags.watch)
   if (flags.count !== undefined) {
-    throw new ConfigError(`--count ${flags.count}: it counts the looks of --watch; give that too`)
+    throw new ConfigError(`--count ${flags.count} applies only to --watch; give that too`)
   }
   const status = await withClient(flags, client => askStatus(client, flags, false))
   if (flags.json === true) {
@@ -76,14 +76,14 @@ export function statusProblems (status: ClusterStatus): string[] {
   const silent = unanswered.map(({ node }) => node).join(', ')
   const failing = nodes.flatMap(({ node, caches }) =>
     Object.keys(caches).filter(cache => caches[cache]?.isStoreFailing === true)
-      .map(cache => `${node} cannot write its store of ${cache}: see its log, and do not stop it`)
+      .map(cache => `${node} cannot write its store of ${cache}. Check its log, and do not stop it`)
   )
   failing.push(...new Set(
     nodes.flatMap(({ caches }) => Object.values(caches).flatMap(({ damage }) => damage ?? []))
   ))
   failing.push(...unreachableCaches(status))
   if (silent !== '') return [`no answer from ${silent}`, ...failing, ...lagProblems]
-  return nodes.length === 0 ? ['no node is heard'] : [...failing, ...lagProblems]
+  return nodes.length === 0 ? ['no node is reachable'] : [...failing, ...lagProblems]
 }
 
 /** A sentence for each cache of which all nodes have left. */
@@ -116,7 +116,7 @@ export async function askStatus (
       consumerGroups[name] = await withTrend(client.cache(name))
     } catch (error) {
       if (!mayBeAnswered(error)) throw error
-      lagProblems.push(`the lag in ${name} is not known: ${error.message}`)
+      lagProblems.push(`the lag in ${name} is unknown: ${error.message}`)
     }
   }
   const shown = nodes.map(node => ({
@@ -152,8 +152,8 @@ function awayFrom (
   for (const { node } of [...nodes, ...unanswered]) away.delete(node)
   return [...away].map(node => ({
     node,
-    problem: 'it is away, and other nodes have not replaced all its replicas. Start it. Only if ' +
-      'its disk is gone for good, give it up with millpond forget'
+    problem: 'it is down, and other nodes have not replaced all its replicas. Start it. Only if ' +
+      'its disk is permanently lost, give up its data with millpond forget'
   }))
 }
 

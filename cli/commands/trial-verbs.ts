@@ -13,18 +13,19 @@ import { withReadFlags } from './files/read-flags.js'
 
 export function withTrialVerbs (program: Command, end: (status: number) => void): void {
   const demo = program.command('demo').description(
-    'three nodes in this process, a stream of events, a fast and a slow consumer, and a report'
+    'run three nodes in this process with a stream of events, a fast and a slow consumer, ' +
+      'and print a report'
   )
     .addOption(coldOption())
     .addOption(
-      new Option('--watch [port]', 'instead: it runs on behind the dashboard, until Ctrl-C')
+      new Option('--watch [port]', 'keep running with a dashboard instead, until Ctrl-C')
         .preset('0').argParser(wholeNumber('--watch', 0, 65_535))
         .conflicts(['cold', 'events', 'slowRate', 'input', 'format', 'key', 'at', 'fields'])
     )
     .option('--events <n>', 'events to generate', wholeNumber('--events', 1, 100_000_000), 200_000)
     .option(
       '--items <n>',
-      'different items to generate them for',
+      'distinct records that the events change',
       wholeNumber('--items', 1, 10_000_000),
       5000
     )
@@ -52,35 +53,54 @@ export function withTrialVerbs (program: Command, end: (status: number) => void)
     })
 
   program.command('chaos').description(
-    'a cluster of real processes on this machine, under faults and a load, and a verdict'
+    'run a local cluster of real processes under faults and load, and check its guarantees'
   )
     .option(
       '--minutes <n>',
-      'how long faults of all kinds go on (default: 5)',
+      'how long to inject random faults (default: 5)',
       positiveNumber('--minutes', 0.1, MOST_MINUTES)
     )
-    .option('--nodes <n>', 'nodes of that cluster (default: 4)', wholeNumber('--nodes', 2, 9))
+    .option('--nodes <n>', 'nodes in the cluster (default: 4)', wholeNumber('--nodes', 2, 9))
     .option(
       '--rate <n>',
-      `writes per second at most, from 1000 (default: ${USUAL_RATE}; hundreds for one fault)`,
+      `the most writes per second, from 1000 (default: ${USUAL_RATE}; a few hundred for a ` +
+        'single fault)',
       wholeNumber('--rate', 1000, 1_000_000)
     )
-    .option('--replicas <n>', 'of each record (default: 3)', wholeNumber('--replicas', 2, 9))
-    .option('--shards <n>', 'as for a node', wholeNumber('--shards', 1, limits.maxShards))
-    .option('--groups <n>', 'as for a node', wholeNumber('--groups', 1, limits.maxGroups))
-    .option('--durability <mode>', 'as for a node', durability).addOption(memoryOption())
+    .option(
+      '--replicas <n>',
+      'replicas of each record (default: 3)',
+      wholeNumber('--replicas', 2, 9)
+    )
+    .option(
+      '--shards <n>',
+      'shards of the cache, as for millpond node',
+      wholeNumber('--shards', 1, limits.maxShards)
+    )
+    .option(
+      '--groups <n>',
+      'placement groups of the cache, as for millpond node',
+      wholeNumber('--groups', 1, limits.maxGroups)
+    )
+    .option('--durability <mode>', 'sync or async, as for millpond node', durability).addOption(
+      memoryOption()
+    )
     .option(
       '--scenario <name>',
-      'one scenario of --list instead; a single fault takes the flags above, but for --minutes'
+      'run one scenario from --list instead; a single fault accepts the flags above, except ' +
+        '--minutes'
     )
-    .option('--secure', 'with TLS, and the least permissions for each process')
-    .option('--list', 'print the scenarios, and what each shows')
+    .option('--secure', 'use TLS, and minimal NATS permissions for each process')
+    .option('--list', 'list the scenarios and what each tests')
     .option(
       '--seed <n>',
-      'the same seed draws the same faults',
+      'the same seed gives the same faults',
       wholeNumber('--seed', 0, 0xffffffff)
     )
-    .option('--report <dir>', 'write report.html, .svg, .json, .txt and the log of the run there')
+    .option(
+      '--report <dir>',
+      'write report.html, .svg, .json, .txt and the log of the run to this directory'
+    )
     .option('--json', 'print the verdict as one JSON object')
     .action(async (flags: ChaosFlags) => {
       const { runChaos } = await import('./chaos.js')

@@ -110,7 +110,7 @@ export class DemoRun {
         await Promise.all(underWay.splice(0, underWay.length - WRITES_IN_FLIGHT))
         await turn()
         for (const watch of this.#watches) await watch.look()
-        progress.update(this.#events, `${this.#slow.backlog} wait for slow`)
+        progress.update(this.#events, `slow consumer's backlog ${this.#slow.backlog}`)
         if (signal.aborted) break
       }
       await Promise.all(underWay)
@@ -161,7 +161,7 @@ export class DemoRun {
       for (const watch of this.#watches) await watch.look()
       const waiting = this.#fast.backlog + this.#slow.backlog
       if ((waiting === 0 || signal.aborted) && isConverged(this.#cluster.nodes)) break
-      progress.update(this.#events, `${waiting} wait`)
+      progress.update(this.#events, `backlog ${waiting}`)
       await sleep(intervals.demoPollMs)
     }
     progress.stop()

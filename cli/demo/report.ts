@@ -35,16 +35,18 @@ export function describeReport (report: DemoReport): string {
     `${count(events)} events on ${count(records)} distinct records in ${seconds} s (${
       count(eventsPerSecond)
     }/s)${rejected > 0 ? `; ${count(rejected)} rows could not be used` : ''}\n`,
-    `${replicas.nodes} replicas ${
-      replicas.identical ? 'are identical' : `DIFFER in ${replicas.differingGroups} groups`
-    }`,
+    `${replicas.nodes} replicas ` +
+    (replicas.identical
+      ? 'are identical'
+      : `DIFFER in ${replicas.differingGroups} placement groups`),
     `${
       replicas.wrongRecords === 0
-        ? ', and every record is what the events say'
+        ? ', and every record matches the events'
         : `, and ${count(replicas.wrongRecords)} RECORDS ARE WRONG`
-    }; settled ${drainSeconds} s after the last event\n\n`,
+    }; ` +
+    `settled ${drainSeconds} s after the last event\n\n`,
     table(
-      ['consumer', 'takes at most', 'changes delivered', 'events per change', 'largest backlog',
+      ['consumer', 'rate limit', 'changes delivered', 'events per change', 'largest backlog',
         'still waiting'],
       [consumerRow('fast', fast), consumerRow('slow', slow)]
     ),

@@ -31,7 +31,7 @@ export function observationOf (settings: Settings): Partial<ObservationFlags> {
     if (given === undefined) return undefined
     const [{ value }, name] = [given, nameOfSetting({ ...given, path })]
     if (typeof value === 'string' || typeof value === 'number') return parse(name)(String(value))
-    throw new ConfigError(`${name} must be a text or a number, got ${describe(value)}`)
+    throw new ConfigError(`${name} must be a string or a number, got ${describe(value)}`)
   }
   const logLevel = read(['logLevel'], name => oneOf(name, LOG_LEVELS))
   const metricsHost = read(['metrics', 'host'], () => String)

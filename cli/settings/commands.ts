@@ -36,7 +36,7 @@ export function withSettingsCommands (
     const flags = { ...given, ...observed, ...nodeSetUpOf(settings, typed) }
     if (flags.check !== true) return end(await runNode(flags))
     for (const name of unusedVariables(process.env)) {
-      process.stderr.write(`millpond: ${name} is no setting, and is not used\n`)
+      process.stderr.write(`millpond: ${name} is not a setting, and is ignored\n`)
     }
     await writeText(textOfSettings(flags.effective, flags.json))
     end(EXIT.ok)
@@ -46,16 +46,19 @@ export function withSettingsCommands (
 
   program.command('permissions')
     .description(
-      'print the least that a user of nats-server needs, as a block of its configuration'
+      'print the minimal NATS permissions for a role, as a block of nats-server configuration'
     )
-    .requiredOption('--role <roles>', `${ROLES.join(', ')}; several with commas between`, roles)
-    .option('--name <id>', 'of its node or client; without one, the user is for all nodes')
+    .requiredOption('--role <roles>', `${ROLES.join(', ')}; separate several with commas`, roles)
+    .option(
+      '--name <id>',
+      "the name of the user's node or client; without it, the user is for all nodes"
+    )
     .option('--group <group>', 'a consumer group that a reader may run; repeat it for more', groups)
-    .option('--all-groups', 'a reader may run, reset and forget any consumer group')
+    .option('--all-groups', 'let a reader run, reset and remove any consumer group')
     .option('--cluster <name>', 'name of the cluster (default: as for other commands)')
-    .option('--regions <clusters>', 'the other regions of a node, with commas between')
-    .option('--config <file>', 'has the name of the cluster')
-    .option('--context <name>', 'has the name of the cluster')
+    .option('--regions <clusters>', 'the other regions of a node, comma-separated')
+    .option('--config <file>', 'take the name of the cluster from this file')
+    .option('--context <name>', 'take the name of the cluster from this context')
     .option('--json', 'print the permissions as one JSON object')
     .action(async (flags: PermissionFlags, command: Command) => {
       await writeText(textOfPermissions(flags, await Settings.of(typedFlags(command))))
@@ -67,81 +70,88 @@ function withNodeFlags (node: Command): Command {
     .option('--check', 'print all settings with their sources, and start nothing')
     .option(
       '--data <dir>',
-      'directory for the data and the name of the node, made if missing; give this or --memory'
+      "directory for the node's data and name, created if missing; give this or --memory"
     )
-    .option('--memory', 'keep the data in memory only: it ends with the process')
+    .option('--memory', 'keep the data only in memory, so that it is lost when the process ends')
     .option(
       '--durability <mode>',
-      'async: what is durable survives a killed process; sync: also a power cut, at the price of ' +
-        `an fsync per commit (default: ${usualSettings.durability})`,
+      'async: stored writes survive a crash of the process; sync: also a power cut, at the ' +
+        `cost of one fsync per commit (default: ${usualSettings.durability})`,
       durability
     )
     .option(
       '--salvage',
-      'put back the intact blocks of damaged shards that no other node has, and give up the rest'
+      'recover the intact parts of damaged shards that no other node has, and accept the ' +
+        'loss of the rest'
     )
     .option(
       '--shards <n>',
-      'shards that the cache begins with',
+      'the initial number of shards of the cache',
       wholeNumber('--shards', 1, limits.maxShards),
       usualSettings.shards
     )
     .option(
       '--replicas <n>',
-      'nodes that hold each record',
+      'how many nodes keep a copy of each record',
       wholeNumber('--replicas', 1, limits.maxReplicas),
       usualSettings.replicas
     )
     .option(
       '--groups <n>',
-      'bundles of shards placed together, fixed for life (default: one per shard, at most 64)',
+      'placement groups: bundles of shards that are placed together; cannot be changed later ' +
+        '(default: one per shard, at most 64)',
       wholeNumber('--groups', 1, limits.maxGroups)
     )
     .option(
       '--index <fields>',
-      'fields that queries may ask for, such as country=equality,price=range (default: none)',
+      'indexed fields for queries, such as country=equality,price=range (default: none)',
       indexes
     )
     .addOption(memoryOption())
     .option(
       '--weight <n>',
-      'its share of the data, beside that of the others (default: 1)',
+      "this node's share of the data, relative to other nodes (default: 1)",
       positiveNumber('--weight')
     )
     .option(
       '--expect-nodes <n>',
-      'nodes that must run a new cache before it begins; 1 for a single node (default: --replicas)',
+      'how many nodes must run a new cache before it is created; 1 for a single node ' +
+        '(default: --replicas)',
       wholeNumber('--expect-nodes', 1, limits.maxMembers)
     )
     .option(
       '--repair-peer-rate <bytes>',
-      'bytes per second that it fetches from each peer, to join and to repair (default: no limit)',
+      'the most bytes per second to fetch from each other node for joins and repairs ' +
+        '(default: no limit)',
       wholeNumber('--repair-peer-rate', limits.minAnswerBytes)
     )
     .option(
       '--repair-zone-rate <bytes>',
-      'the same from all peers of one other zone together (default: no limit)',
+      'the same limit for all nodes of one other zone together (default: no limit)',
       wholeNumber('--repair-zone-rate', limits.minAnswerBytes)
     )
-    .option('--regions <clusters>', 'other clusters that share its caches, with commas between')
-    .option('--region-caches <names>', 'the caches that are shared with them (default: all)')
+    .option('--regions <clusters>', 'other clusters to share caches with, comma-separated')
+    .option('--region-caches <names>', 'the caches to share with them (default: all)')
     .option(
       '--scrub-period-ms <ms>',
-      'each shard is compared with its other replicas once in so long; 0 for never (default: ' +
+      'how often each shard is compared with its other replicas; 0 for never (default: ' +
         '86400000, a day)',
       wholeNumber('--scrub-period-ms', 0, Number.MAX_SAFE_INTEGER)
     )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(lagEveryOption())
     .option(
       '--dashboard <what>',
-      'the page at / of --metrics-port shows without a token: status (default), or records too; ' +
-        'off serves none'
+      'what the dashboard on --metrics-port shows without a token: status (default), records ' +
+        '(keys and values too), or off'
     )
     .option(
       '--dashboard-hosts <names>',
-      'names under which the page is opened, with commas between'
+      'host names under which the dashboard may be opened, comma-separated'
     )
-    .option('--admin-token-file <file>', 'has the token that lets the page pause, reset and replay')
+    .option(
+      '--admin-token-file <file>',
+      'a file with the token that lets the dashboard pause, reset and replay'
+    )
     .addOption(logLevelOption('info'))
     .option('--json', 'print the line "ready", or the settings of --check, as one JSON object')
 }

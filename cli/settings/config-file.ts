@@ -19,7 +19,7 @@ const NAMES = ['json', 'js', 'mjs', 'ts'].map(ending => `millpond.config.${endin
 export function findConfigFile (): string | undefined {
   const [first, second] = NAMES.filter(name => existsSync(name))
   if (second === undefined) return first
-  throw new ConfigError(`${first} and ${second} are both here: remove one, or give --config`)
+  throw new ConfigError(`both ${first} and ${second} exist. Remove one, or give --config`)
 }
 
 /** @throws ConfigError naming the file */
@@ -32,7 +32,9 @@ export async function readConfigFile (file: string, source = file): Promise<Give
     throw new ConfigError(`${file} cannot be read: ${messageOf(error)}`, error)
   }
   if (!isPlainObject(given)) {
-    throw new ConfigError(`${file} must have an object of settings; a module exports it as default`)
+    throw new ConfigError(
+      `${file} must contain an object of settings; a module must export it as default`
+    )
   }
   const settings = settingsIn(given, source)
   for (const { path } of settings) assertSetting(path, file)

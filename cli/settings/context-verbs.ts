@@ -20,26 +20,31 @@ interface VerbFlags {
 }
 
 export function withContextVerbs (context: Command): void {
-  context.description('keep the servers, the login and the cache of a cluster under a name')
+  context.description('save the servers, login and cache of a cluster under a name')
   const verb = (name: string, description: string, isDefault = false): Command =>
     context.command(name, { isDefault }).description(description).option('--json', 'print JSON')
   const thenList = (change: (name: string) => void) => async (name: string, flags: VerbFlags) => {
     change(name)
     await list(flags)
   }
-  verb('list', 'print them; * marks the selected one', true).action(list)
+  verb('list', 'list the contexts; * marks the selected one', true).action(list)
   withConnection(
-    verb('add', 'keep these flags').argument('<name>', 'of the context')
-      .option('--select', 'and select it').option('--force', 'replace one of this name')
+    verb('add', 'save the given flags as a context').argument('<name>', 'the name of the context')
+      .option('--select', 'also select it').option(
+        '--force',
+        'replace an existing context of this name'
+      )
   ).addOption(cacheOption()).action(add)
-  verb('select', 'commands take it where there is no other source; a node does not')
-    .argument('<name>', 'of the context').action(thenList(selectContext))
-  verb('unselect', 'select none').action(async (flags: VerbFlags) => {
+  verb('select', 'select a context as the default for all commands except millpond node')
+    .argument('<name>', 'the name of the context').action(thenList(selectContext))
+  verb('unselect', 'clear the selection').action(async (flags: VerbFlags) => {
     selectContext(undefined)
     await list(flags)
   })
-  verb('remove', 'forget it').argument('<name>', 'of the context').action(thenList(removeContext))
-  withSources(verb('show', 'print the settings that a client has here, with their sources'))
+  verb('remove', 'remove a context').argument('<name>', 'the name of the context').action(
+    thenList(removeContext)
+  )
+  withSources(verb('show', 'print the settings that a client would use here, with their sources'))
     .addOption(cacheOption()).action(async ({ json }: VerbFlags, command: Command) => {
       const settings = ofClient(await Settings.of(typedFlags(command)))
       const used = [...Object.keys(clusterFlagsOf(settings).client), 'cache', 'limits']
@@ -50,7 +55,7 @@ export function withContextVerbs (context: Command): void {
 
 async function add (name: string, flags: VerbFlags, command: Command): Promise<void> {
   if (flags.force !== true && contextNames().includes(name)) {
-    throw new ConfigError(`there is a context ${name} already: give --force to replace it`)
+    throw new ConfigError(`context ${name} already exists. Give --force to replace it`)
   }
   const given = withAbsolutePaths(settingsOfFlags(typedFlags(command)), '.')
   const settings = new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given))

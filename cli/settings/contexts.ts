@@ -59,7 +59,7 @@ function existing (name: string): string {
   const names = contextNames()
   if (names.includes(name)) return name
   throw new ConfigError(
-    `there is no context ${JSON.stringify(name)} (${names.join(', ') || 'none at all'}): see ` +
+    `there is no context ${JSON.stringify(name)} (${names.join(', ') || 'none exists'}): see ` +
       'millpond context --help'
   )
 }
@@ -78,6 +78,10 @@ function inFolder<T> (work: () => T): T {
   try {
     return work()
   } catch (error) {
-    throw new ConfigError(`contexts: ${messageOf(error)}; XDG_CONFIG_HOME says where`, error)
+    throw new ConfigError(
+      `cannot access the contexts: ${messageOf(error)}. Check their directory, which ` +
+        'XDG_CONFIG_HOME sets',
+      error
+    )
   }
 }

@@ -28,7 +28,7 @@ export function dashboardOptionsOf (settings: Settings): DashboardOptions | unde
 function assertHasPort (settings: Settings): void {
   const flag = settings.all.find(it => isAt(it, 'dashboard') && it.source.startsWith('--'))
   if (flag === undefined || settings.at('metrics', 'port') !== undefined) return
-  throw new ConfigError(`${flag.source}: without a port no page is served; give --metrics-port too`)
+  throw new ConfigError(`${flag.source}: the dashboard needs a port; give --metrics-port too`)
 }
 
 /** Of the token and its file, that of the later source counts. */

@@ -61,7 +61,9 @@ function assertNoneMistyped (env: Environment): void {
     const meant = [...SETTING_TYPES.keys()].map(variableOf).find(it =>
       letters(it) === letters(name)
     )
-    if (meant !== undefined) throw new ConfigError(`${name} is no setting: write ${meant}`)
+    if (meant !== undefined) {
+      throw new ConfigError(`${name} is not a setting; did you mean ${meant}?`)
+    }
   }
 }
 

@@ -58,7 +58,9 @@ function settingsOfCache (given: Settings, flags: GivenFlags): GivenSetting[] {
   if (names.length > 0 && ofFlags.length === 0 && flags['cache'] === undefined) return []
   const { cache } = given
   if (names.length > 0 && !names.includes(cache)) {
-    throw new ConfigError(`cache ${JSON.stringify(cache)} is none of caches: ${names.join(', ')}`)
+    throw new ConfigError(
+      `cache ${JSON.stringify(cache)} is not among the configured caches: ${names.join(', ')}`
+    )
   }
   return [...settingsIn({}, BY_DEFAULT, ['caches', cache]),
     ...ofFlags.map(it => ({ ...it, path: ['caches', cache, ...it.path] }))]
@@ -82,14 +84,15 @@ function assertNeedsNoDisk (settings: Settings, flags: GivenFlags): void {
   const [durability, budget] = [settings.at('durability'), settings.at('memoryBudgetBytes')]
   if (durability?.value === 'sync') {
     throw new ConfigError(
-      `${nameOfSetting(durability)} "sync": without a directory everything stays in memory; ` +
-        'give --data too'
+      `${nameOfSetting(durability)} "sync" needs a disk; give --data too`
     )
   }
   if (flags['salvage'] === true) {
-    throw new ConfigError('--salvage: only a store on disk has something to salvage; give --data')
+    throw new ConfigError('--salvage needs a store on disk; give --data')
   }
   if (budget !== undefined) {
-    throw new ConfigError(`${nameOfSetting(budget)}: shards beyond it need a disk; give --data too`)
+    throw new ConfigError(
+      `${nameOfSetting(budget)} needs a disk to evict shards to; give --data too`
+    )
   }
 }

@@ -30,12 +30,12 @@ export function textOfPermissions (
 ): string {
   if (name === undefined && !role.includes('node')) {
     throw new ConfigError(
-      '--name is missing: give the name under which the client connects, so that it alone can ' +
-        'read its answers'
+      '--name is missing. Give the name that the client connects with, so that no other user ' +
+        'can read its replies'
     )
   }
   if ((group !== undefined || allGroups === true) && !role.includes('reader')) {
-    throw new ConfigError('--group and --all-groups are for the role reader')
+    throw new ConfigError('--group and --all-groups apply only to the role reader')
   }
   const permissions = permissionsOf({
     cluster: checkToken('cluster name', settings.at('cluster')?.value as string),

@@ -138,7 +138,10 @@ export class Settings {
     const [named, { cacheNames }] = [this.at('cache')?.value, this]
     if (typeof named === 'string') return named
     if (named === undefined && cacheNames.length <= 1) return cacheNames[0] ?? USUAL_CACHE
-    throw new ConfigError(`give --cache, or the setting cache: one of ${cacheNames.join(', ')}`)
+    throw new ConfigError(
+      'there are several caches. Give --cache or the setting cache, with one of ' +
+        cacheNames.join(', ')
+    )
   }
 
   /** @throws ConfigError */

@@ -1,7 +1,7 @@
 /**
- * The model of sizing (SPEC I15, ADR 87), first half: how much of each unit one node has to keep
- * or to do. A figure of the node is the sum of these amounts, each times its cost (unit-costs.ts).
- * The benchmark fits the costs to the same amounts, so no formula has a second home.
+ * The model of sizing (SPEC I15), first half: how much of each unit one node has to keep or to do.
+ * A figure of the node is the sum of these amounts, each times its cost (unit-costs.ts). The
+ * benchmark fits the costs to the same amounts, so no formula has a second home.
  *
  * Keys are taken to be written and read evenly, and independently of each other. A write has all
  * fields of its record. Regions are taken to be alike: each has as many nodes and writers, and
@@ -54,7 +54,7 @@ export const SIZED_STEP_MS = timing.storeIntervalMs
 
 /**
  * A shard that is being asked of one region is asked of the next in a question of its own. Counted
- * in the simulation: up to 1.2 times the questions with three regions, and 1.6 with four (ADR 87).
+ * in the simulation: up to 1.2 times the questions with three regions, and 1.6 with four.
  */
 const QUESTIONS_PER_THIRD_REGION = 0.25
 
@@ -90,7 +90,7 @@ function ofRegions (situation: NodeSituation, writes: number, taken: number) {
     offer: offers,
     /** With each offer that it hears, a node goes through its placement groups. */
     offerAndGroup: offers * heldGroups,
-    /** An offer took longer in the largest simulation. Its cause is not known (ADR 87). */
+    /** An offer took longer in the largest simulation. Its cause is not known. */
     offerAndNode: offers * others * nodes,
     /** An offer has a bit for each placement group. */
     offerBit: offers * groups,

@@ -4,10 +4,10 @@ import type { NodeSituation } from './amounts.js'
 import { USABLE_SHARE, type ClusterPlan } from './cluster-plan.js'
 import { MEASURED_UP_TO } from './unit-costs.js'
 
-/** The storm has failed with so many (docs/reliability.md). */
+/** The storm has failed with so many (docs/failures.md). */
 const FAILED_SHARDS = 30_000
 
-/** A node looks up one or two thousand cold keys a second (docs/cold-shards.md). */
+/** A node looks up one or two thousand cold keys a second (docs/operations.md). */
 const COLD_GETS_PER_SECOND = 1000
 
 export const inFigures = (value: number): string => Math.round(value).toLocaleString('en-US')
@@ -35,9 +35,13 @@ export function beyondMeasured ({ fullest, nodes }: ClusterPlan): string[] {
   const extent = extentOf({ ...fullest, nodes })
   const beyond = (Object.keys(extent) as Array<keyof NodeExtent>)
     .filter(name => extent[name] > MEASURED_UP_TO[name])
-    .map(name => `${inFigures(extent[name])} ${name}; measured: ${inFigures(MEASURED_UP_TO[name])}`)
-  if (fullest.residentShare < 1) beyond.push('shards on disk: their reads and writes cost more')
-  if (fullest.regions > 1) beyond.push('regions: no real one had more than 2 nodes')
+    .map(name =>
+      `${inFigures(extent[name])} ${name}; measured up to ${inFigures(MEASURED_UP_TO[name])}`
+    )
+  if (fullest.residentShare < 1) {
+    beyond.push('some shards are only on disk, which makes their reads and writes cost more')
+  }
+  if (fullest.regions > 1) beyond.push('regions were measured with at most 2 real nodes each')
   return beyond
 }
 
@@ -46,18 +50,18 @@ export function beyondLimits (plan: ClusterPlan, limits: Limits): string[] {
   const perShard = fullest.records / shards
   const coldGets = extentOf(fullest)['gets a second on a node'] * (1 - fullest.residentShare)
   return [
-    !fits && `of up to ${limits.maxMembers} nodes, the fullest one always uses more than ` +
+    !fits && `even with ${limits.maxMembers} nodes, the fullest one uses more than ` +
       `${USABLE_SHARE * 100} % of a resource`,
     fullest.replicas === 1 &&
-    'one replica: the records of a node that is down are not there until it is back',
+    'with one replica, the records of a node are unavailable while it is down',
     coldGets > COLD_GETS_PER_SECOND &&
-    `${inFigures(coldGets)} gets a second from the disk of a node, if all keys are read alike; ` +
-      `it manages about ${inFigures(COLD_GETS_PER_SECOND)}`,
+    `${inFigures(coldGets)} gets a second from the disk of a node, if all keys are read ` +
+      `equally often; a node manages about ${inFigures(COLD_GETS_PER_SECOND)}`,
     perShard > limits.warnRecordsPerShard &&
-    `${inFigures(perShard)} records in a shard; one of more than ` +
-      `${inFigures(limits.warnRecordsPerShard)} reports itself as large`,
+    `${inFigures(perShard)} records in a shard; above ` +
+      `${inFigures(limits.warnRecordsPerShard)} a node warns that the shard is too large`,
     shards >= FAILED_SHARDS &&
-    `${inFigures(shards)} shards; a small cluster with ${inFigures(FAILED_SHARDS)} has failed ` +
+    `${inFigures(shards)} shards; a small cluster with ${inFigures(FAILED_SHARDS)} failed ` +
       'the fault test'
   ].filter(caveat => caveat !== false)
 }

@@ -1,7 +1,7 @@
 /**
- * The model of sizing (SPEC I15, ADR 87), second half: what each unit of amounts.ts costs a node.
- * This is the one home of these numbers. `npm run bench -- sizing` fits them, and tests hold them
- * against its recorded observations and against docs/sizing.md.
+ * The model of sizing (SPEC I15), second half: what each unit of amounts.ts costs a node. This is
+ * the one home of these numbers. `npm run bench -- sizing` fits them, and tests hold them against
+ * its recorded observations and against docs/sizing.md.
  */
 import { amountsOf, costOf, type CostsByUnit, type NodeSituation } from './amounts.js'
 

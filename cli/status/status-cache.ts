@@ -40,13 +40,13 @@ export function describeCache (cache: string, nodes: readonly Replica[]): string
     `total: ${describeTotals(totalsOf(nodes.map(({ status }) => status)))}`,
     describeSpread(nodes),
     table(
-      ['node', 'sees', 'records', 'writes/s', 'reads/s', 'groups', 'not ready', 'lag', 'published',
-        'unstored bytes'],
+      ['node', 'nodes seen', 'records', 'writes/s', 'reads/s', 'placement groups', 'not ready',
+        'lag', 'batches sent', 'unstored bytes'],
       rows
     ),
     '\n',
     table(
-      ['owners', 'groups'],
+      ['replicas on', 'placement groups'],
       [...placements].sort(([a], [b]) => a < b ? -1 : 1).map((
         [owners, groups]
       ) => [owners, String(groups)])
@@ -66,7 +66,7 @@ export function describeTotals (totals: CacheTotals): string {
   const { records, isUpperBound, uncountedGroups, writesPerSecond, readsPerSecond } = totals
   const missing = uncountedGroups === 0
     ? ''
-    : ` (without ${uncountedGroups} placement groups that no in-sync replica has counted)`
+    : ` (not counting ${uncountedGroups} placement groups that have no in-sync replica)`
   return `${isUpperBound ? 'at most ' : ''}${records} records${missing}, ` +
     `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ` +
     `replication lag ${totals.replicationLag} batches\n`
@@ -78,7 +78,7 @@ function resharding (node: string, status: CacheStatus): string[] {
   if (parentsLeft === 0) return []
   const doing = history.endsWith('m') ? 'merging' : 'splitting'
   const stuck = parentsKeptFor === undefined ? '' : `, and is stuck: ${parentsKeptFor}`
-  return [`${node} is ${doing}: it has ${parentsLeft} shards left${stuck}\n`]
+  return [`${node} is ${doing} shards, with ${parentsLeft} left${stuck}\n`]
 }
 
 /** Replicas may be identical and ready, and still be too few or lack records. */
@@ -87,9 +87,12 @@ function warnings (nodes: readonly Replica[]): string[] {
   const lost = new Set(nodes.flatMap(({ status }) => status.lostGroups)).size
   return [
     ...length < (nodes[0]?.status.replicas ?? 0)
-      ? [`fewer nodes than replicas run it: ${length}\n`]
+      ? [`too few nodes for all replicas: only ${length}\n`]
       : [],
-    ...lost > 0 ? [`data may be lost: ${lost} groups went on without a store that held them\n`] : []
+    ...lost > 0 ?
+      [`data may be lost: ${lost} placement groups went on without a node that had their ` +
+        'data\n'] :
+      []
   ]
 }
 
@@ -99,15 +102,16 @@ function doubts (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): st
     ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
     ...scrub.differingShards === 0
       ? []
-      : [`the scrub of ${node} has found replicas that differ in shards ` +
+      : [`the scrub of ${node} found that replicas differ in shards ` +
         `${scrub.differing.join(', ')}\n`],
     ...scrub.uncomparedShards === 0
       ? []
-      : [`the scrub of ${node} could not compare ${scrub.uncomparedShards} shards with all their ` +
-        'replicas, and tries again\n'],
+      : [`the scrub of ${node} could not compare ${scrub.uncomparedShards} shards with all ` +
+        'their replicas, and will try again\n'],
     ...lostGroups.length === 0
       ? []
-      : [`${node} went on without stores that had held placement groups ${lostGroups.join(', ')}\n`]
+      : [`${node} went on without nodes that had data of placement groups ` +
+        `${lostGroups.join(', ')}\n`]
   ]
 }
 
@@ -115,12 +119,13 @@ function doubts (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): st
 function fetches (node: string, status: CacheStatus): string[] {
   const { waitsFor, fetchedBytes, shardsToFetch, transfers } = status
   const lines = transfers.map(({ shard, node: from, bytes, percent }) =>
-    `${node} has ${bytes} bytes of shard ${shard} from ${from}, about ${percent} % of its entries\n`
+    `${node} has fetched ${bytes} bytes of shard ${shard} from ${from}, about ${percent} % ` +
+    'of its entries\n'
   )
   return waitsFor === undefined || shardsToFetch === 0
     ? lines
-    : [`${node} has fetched ${fetchedBytes} bytes, and asks for ${shardsToFetch} shards\n`,
-      ...lines]
+    : [`${node} has fetched ${fetchedBytes} bytes, and is still fetching ${shardsToFetch} ` +
+      'shards\n', ...lines]
 }
 
 /** A line for each shard that waits for an upgrade of its node. */
@@ -151,7 +156,7 @@ function ownersOf (nodes: readonly Replica[]): Map<number, string> {
 function differing (nodes: readonly Replica[]): string {
   const { length } = groupsThatDiffer(nodes.map(({ status }) => status))
   const waiting = nodes.filter(({ status }) => status.waitsFor !== undefined).length
-  if (length > 0) return `replicas differ in ${length} groups`
+  if (length > 0) return `replicas differ in ${length} placement groups`
   // Replicas that all lack the same are identical, too.
   return waiting > 0
     ? `${waiting} of ${nodes.length} nodes are not ready`

@@ -34,13 +34,13 @@ export function describeConsumers (
     more(unlistedConsumers, `on ${node}, of all caches`)
   ).join('')
   if (rows.length === 0) {
-    return unlisted === '' ? '' : `consumers in the processes of nodes\n${unlisted}`
+    return unlisted === '' ? '' : `consumers that run inside nodes\n${unlisted}`
   }
   return [
-    'consumers in the processes of nodes\n',
+    'consumers that run inside nodes\n',
     table(
-      ['node', 'cache', 'consumer group', 'phase', 'for', 'dirty shards', 'behind',
-        'unavailable groups', 'delivered', 'uncommitted', 'last delivery', 'last commit',
+      ['node', 'cache', 'consumer group', 'phase', 'uptime', 'unread shards', 'replicas behind',
+        'unavailable placement groups', 'delivered', 'uncommitted', 'last delivery', 'last commit',
         'last error'],
       rows
     ),
@@ -84,8 +84,8 @@ export function describeLags (byCache: Record<string, readonly MonitoredGroup[]>
       String(lag.deletes)
     ])
   )
-  const heads = ['cache', 'consumer group', 'members', 'paused shards', 'keys waiting', 'oldest',
-    'growth/s', 'caught up in', 'tombstones held']
+  const heads = ['cache', 'consumer group', 'members', 'paused shards', 'unread records', 'oldest',
+    'growth/s', 'caught up in', 'unread deletes']
   return rows.length === 0 ? '' : table(heads, rows)
 }
 

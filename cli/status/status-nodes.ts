@@ -3,9 +3,9 @@ import type { DepartedNode, NodeStatus } from '../../pubsub/requests/status-prot
 import { age } from './status-consumers.js'
 
 export function describeDeparture ({ node, state, agoMs }: DepartedNode): string {
-  if (state === 'unknown') return `${node} has not been heard for a moment\n`
+  if (state === 'unknown') return `${node} was unreachable a moment ago\n`
   return state === 'down'
-    ? `${node} is down: it fell silent ${age(agoMs)} ago\n`
+    ? `${node} is down: its heartbeats stopped ${age(agoMs)} ago\n`
     : `${node} was stopped ${age(agoMs)} ago\n`
 }
 
@@ -14,7 +14,7 @@ export function describeDrain ({ node, isDrained, caches }: NodeStatus): string 
   if (isDrained !== true) return ''
   const left = Object.values(caches).reduce((sum, { held }) => sum + held.length, 0)
   return left === 0
-    ? `${node} is drained: it holds no data\n`
+    ? `${node} is drained and holds no data\n`
     : `${node} is draining: ${left} placement groups left\n`
 }
 
@@ -25,7 +25,7 @@ export function describeTiming ({ node, timing }: NodeStatus): string {
     failureTimeoutMs === configured.failureTimeoutMs
   return isOwn
     ? ''
-    : `${node} uses the timing of slower nodes: heartbeat ${heartbeatMs} ms, failure timeout ` +
-      `${failureTimeoutMs} ms; its own timing is ${configured.heartbeatMs} ms, ` +
-      `${configured.failureTimeoutMs} ms\n`
+    : `${node} uses the heartbeat settings of slower nodes: heartbeat ${heartbeatMs} ms, ` +
+      `failure timeout ${failureTimeoutMs} ms (its own are ${configured.heartbeatMs} ms ` +
+      `and ${configured.failureTimeoutMs} ms)\n`
 }

@@ -16,15 +16,15 @@ export function describeRegions (
     `${of.forwardedGroups - of.unfollowedGroups} of ${of.forwardedGroups}`,
     ...[of.waitingShards, of.failingShards, of.entries, of.bytes, of.resets].map(String)]
   )
-  const heads = ['node', 'region', 'link', 'groups followed', 'shards waiting', 'failing',
-    'entries', 'bytes', 'resets']
+  const heads = ['node', 'region', 'link', 'placement groups followed', 'shards waiting', 'failing',
+    'entries', 'bytes', 'full resyncs']
   const details = new Set(links.flatMap(({ of }) => of.detail ?? []))
   // Such a node has no row, and no other node counts the placement groups that it would forward.
   const lacking = [...new Set(links.map(({ of }) => of.region))].flatMap(region =>
     nodes.filter(({ status }) => status.regions?.some(of => of.region === region) !== true)
       .map(({ node }) =>
-        `${node} has no link to region ${region}, so not all placement groups cross: give all ` +
-        'nodes the same --regions and --region-caches'
+        `${node} has no link to region ${region}, so some placement groups are not ` +
+        'replicated. Give all nodes the same --regions and --region-caches'
       )
   )
   return `\n${table(heads, rows)}${[...details, ...lacking].map(line => `${line}\n`).join('')}`

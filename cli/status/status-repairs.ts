@@ -1,23 +1,24 @@
-/** The part of `millpond status` that tells what anti-entropy has cost, and has repaired. */
+/** The part of `millpond status` about the nodes that are catching up with other replicas. */
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import { table } from '../table.js'
 
-/** Empty where no node has had a round, or waits for one. Each counts from its start. */
+/**
+ * Empty if no node is catching up. Every join and restart ends with repairs, so their totals and
+ * causes would make a healthy cluster look troubled. `--json` and the metrics have them.
+ */
 export function describeRepairs (
   nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
 ): string {
-  const rows = nodes.flatMap(({ node, status: { repair: of, shardsToFetch } }) => {
-    if (of.rounds + of.waitingGroups + shardsToFetch === 0) return []
-    const causes = Object.entries(of.repairedShards).filter(([, shards]) => shards > 0)
-    const [last] = of.recent
-    return [[
-      node,
-      ...[of.rounds, Object.values(of.bytes).reduce((a, b) => a + b, 0), of.boundBytes].map(String),
-      `${of.waitingGroups} groups, ${shardsToFetch} shards asked for`,
-      causes.map(([cause, shards]) => `${shards} ${cause}`).join(', ') || '-',
-      last === undefined ? '-' : `${new Date(last.atMs).toISOString()} from ${last.peer}`
-    ]]
-  })
-  const heads = ['node', 'rounds', 'bytes', 'bound', 'backlog', 'shards repaired', 'last']
+  const rows = nodes.filter(({ status }) => status.repair.waitingGroups + status.shardsToFetch > 0)
+    .map(({ node, status: { repair, shardsToFetch } }) => {
+      const [last] = repair.recent
+      return [
+        node,
+        String(repair.waitingGroups),
+        String(shardsToFetch),
+        last === undefined ? '-' : `${new Date(last.atMs).toISOString()} from ${last.peer}`
+      ]
+    })
+  const heads = ['node', 'placement groups to sync', 'shards being fetched', 'last repair']
   return rows.length === 0 ? '' : `\n${table(heads, rows)}`
 }

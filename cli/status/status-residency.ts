@@ -22,9 +22,10 @@ export function describeResidency (
       describeMoves(of.hydrated)
     ]]
   )
-  const heads = ['node', 'resident', 'cold', 'hydrating', 'MiB', 'hit rate', 'spilled', 'hydrated']
+  const heads = ['node', 'shards in memory', 'only on disk', 'loading', 'memory MiB', 'hit rate',
+    'evicted', 'loaded']
   const unread = nodes.filter(({ status }) => (status.residency?.unreadCursorGroups ?? 0) > 0).map((
     { node }
-  ) => `${node} is still reading committed cursors: consumer groups may be missing here\n`)
+  ) => `${node} is still loading committed cursors, so some consumer groups may not be listed\n`)
   return rows.length === 0 ? '' : `\n${table(heads, rows)}${unread.join('')}`
 }

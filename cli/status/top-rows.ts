@@ -73,7 +73,8 @@ export function describeTopRows (rows: readonly TopRow[]): string {
   const figure = (n: number | null): string =>
     n === null ? '' : Math.round(n).toLocaleString('en-US')
   return table(
-    ['cache', 'node', 'ready', 'records', 'batches/s', 'uses/s', 'lag', 'unstored', 'MiB', 'cold'],
+    ['cache', 'node', 'ready', 'records', 'batches/s', 'ops/s', 'lag', 'unstored', 'MiB',
+      'on disk'],
     rows.map(row => [
       row.cache,
       row.node,

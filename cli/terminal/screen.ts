@@ -81,8 +81,8 @@ export class Screen {
     this.#left = Math.max(0, Math.min(this.#left, longest - width))
     const shown = lines.slice(this.#top, this.#top + height)
       .map(line => line.slice(this.#left, this.#left + width))
-    const more = lines.length > height || longest > width ? '; there is more: arrows scroll' : ''
-    const keys = `\x1b[7m${`q ends${more}`.slice(0, width)}\x1b[m`
+    const more = lines.length > height || longest > width ? '; arrow keys scroll' : ''
+    const keys = `\x1b[7m${`q quits${more}`.slice(0, width)}\x1b[m`
     process.stdout.write(`${HOME}${[...shown, keys].join(`${CLEAR_RIGHT}\r\n`)}${CLEAR_BELOW}`)
   }
 }

@@ -1,5 +1,5 @@
 /**
- * A mark travels between the records of a pipeline, from a Source to its end (SPEC P1, ADR 65). No
+ * A mark travels between the records of a pipeline, from a Source to its end (SPEC P1). No
  * connector lets a record pass it. So the end has the effects of exactly the records before it, and
  * can save them with its cursors. These are the aligned barriers of Carbone et al., "Lightweight
  * Asynchronous Snapshots for Distributed Dataflows" (2015).
@@ -9,26 +9,29 @@ import type { Numbering } from '../../pubsub/consumer/options.js'
 import { resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
 
 export interface MarkFacts {
-  /** The position in all shards of its Source, for `restore`. */
+  /** The position of the Source in all its shards. Pass it to `restore`. */
   readonly cursor: string
-  /** The same for each shard that has moved since the mark before. Members store these. */
+  /**
+   * The position in each shard that has advanced since the previous mark. Store these if several
+   * Sources share a group.
+   */
   readonly shardCursors: ReadonlyMap<number, string>
-  /** The shards that had records since the mark before. */
+  /** The shards that had records since the previous mark. */
   readonly shards: ReadonlySet<number>
   /**
-   * Shards that are read anew, from the record behind the mark before on. As for `resets` of a
-   * batch, their keys that do not come again are gone. `knownKeys` makes deletes of them. Without
-   * it, the pipeline fails with DeletesMissedError if deletes may have been missed and its end
-   * commits the mark without reading this property.
+   * Shards that are read again from the start, beginning after the previous mark. As with `resets`
+   * of a batch, their keys that are not delivered again no longer exist. `knownKeys` turns those
+   * into deletes. Without it, if deletes may have been missed and the last step commits the mark
+   * without reading this property, the pipeline fails with DeletesMissedError.
    */
   readonly resets: readonly number[]
-  /** As that of a batch: the numbers by which `resets` goes. */
+  /** The shard numbering that `resets` uses, like `numbering` of a batch. */
   readonly numbering: Numbering
-  /** Whether each shard of its Source has been read to its end once. */
+  /** Whether every shard of the Source has been read to its end once. */
   readonly isCaughtUp: boolean
   /**
-   * An event time, in milliseconds since 1970, that each shard has reached which is not idle. It
-   * never goes back. Records with an earlier time can still come: they are late.
+   * The watermark: an event time, in milliseconds since 1970, that every shard has reached except
+   * idle ones. It never decreases. Late records with an earlier time can still arrive.
    */
   readonly watermarkMs: number | undefined
   /** Whether no shard has had a record for `idleAfterMs`. */
@@ -46,7 +49,10 @@ export class Mark implements MarkFacts {
   readonly #cursor: () => string
   readonly #commit: () => Promise<boolean>
 
-  /** A Source makes marks. @param cursor is long where there are many shards, so it comes late */
+  /**
+   * Marks are created by a Source.
+   * @param cursor computed on demand, because it is long if there are many shards
+   */
   constructor (
     facts: Omit<MarkFacts, 'cursor'>,
     cursor: () => string,
@@ -72,8 +78,9 @@ export class Mark implements MarkFacts {
   }
 
   /**
-   * Says that all records before it are done, and commits them for the group. The sinks of Millpond
-   * call it; an end of your own has to. It never rejects: a later mark makes up for a failure.
+   * Declares all records before this mark done, and commits them for the consumer group. Millpond's
+   * sinks call it, and your own last step must too. It never rejects, because a later mark makes up
+   * for a failed commit.
    * @returns whether the nodes have the commit
    */
   commit (): Promise<boolean> {

@@ -6,15 +6,18 @@ import { textOfCounts } from '../../node/observe/metrics.js'
 const CURRENT: ReadonlySet<string> = new Set(['waiting', 'inFlight', 'openMarks'])
 
 /**
- * Prometheus' text format: `millpond_connector_written_total{connector="prices"}` for the count
- * `written` of `{ prices: sink }`. `waiting`, `inFlight` and `openMarks` are gauges.
+ * Formats the counts of connectors in Prometheus' text format. For `{ prices: sink }`, the count
+ * `written` becomes `millpond_connector_written_total{connector="prices"}`. `waiting`, `inFlight`
+ * and `openMarks` are gauges.
  * @throws TypeError
  */
 export function connectorMetrics (
   connectors: Readonly<Record<string, { readonly counts: object }>>
 ): Promise<string> {
   const refuse = (given: unknown): never => {
-    throw new TypeError(`connectorMetrics takes connectors by their names, got ${describe(given)}`)
+    throw new TypeError(
+      `connectorMetrics takes an object of connectors by name, got ${describe(given)}`
+    )
   }
   if (!isPlainObject(connectors)) refuse(connectors)
   return textOfCounts(

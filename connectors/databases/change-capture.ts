@@ -1,7 +1,7 @@
 /**
- * A Transform of Debezium's change events into the events of a Sink (SPEC P8, ADR 66). Each table
- * owns its fields, and each field is sequenced by the position in the database's log. So events may
- * be repeated and reordered, with the exceptions in log-positions.ts.
+ * A Transform of Debezium's change events into the events of a Sink (SPEC P8). Each table owns its
+ * fields, and each field is sequenced by the position in the database's log. So events may be
+ * repeated and reordered, with the exceptions in log-positions.ts.
  */
 import { asError } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -21,20 +21,21 @@ import { checkNames, checkTables, isAmong, type TableMapping,
 
 export interface ChangeCaptureOptions {
   /**
-   * By `table`, `schema.table`, `db.table` or `db.schema.table`. Other tables are ignored,
-   * with one warning for each table.
+   * The mapping of each table, named `table`, `schema.table`, `db.table` or `db.schema.table`.
+   * Other tables are ignored, with one warning each.
    */
   readonly tables: Readonly<Record<string, TableMapping>>
   /** Tables that are ignored without a warning, even if they are named like partitions. */
   readonly ignore?: TableNames
   /**
-   * Where the log stood: an integer below 2^52, or null for before everything. Default: `lsn` of
-   * the source (PostgreSQL), or its `file`, `pos` and `row` (MySQL, MariaDB).
+   * Returns the event's position in the database log: an integer below 2^52, or null for "before
+   * all others". Default: `lsn` of the source (PostgreSQL), or its `file`, `pos` and `row` (MySQL,
+   * MariaDB).
    */
   readonly position?: (event: ChangeEvent) => number | null
   /**
-   * Is told of an event that cannot be used, and is awaited. Where it throws or is not given, the
-   * stream fails.
+   * Called and awaited for an event that cannot be used. If it throws or is not set, the stream
+   * fails.
    */
   readonly onFailed?: (error: Error, event: unknown) => unknown
 }
@@ -49,8 +50,9 @@ interface Table {
 const PARTITION_SUFFIX = /^_(?:(?:p|y|part)?_?\d\w*|default)$/
 
 /**
- * Takes the values of Debezium's messages: as JSON in a text or in bytes, parsed, or decoded from
- * Avro. It emits 'warning' with a message, once for each.
+ * Turns Debezium's change events into events for a Sink. It accepts message values as JSON strings
+ * or bytes, as parsed objects, or decoded from Avro. It emits 'warning' once for each distinct
+ * message.
  */
 export class ChangeCapture extends Stage<unknown, SinkEvent> {
   readonly counts = { captured: 0, ignored: 0, failed: 0 }
@@ -110,7 +112,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     const { position } = this.#options
     const given = position && givenAtOnce('position', position(message.event))
     if (position !== undefined && given === undefined) {
-      throw new ValueError(`position must give a number or null, got ${describe(given)}`)
+      throw new ValueError(`position must return a number or null, got ${describe(given)}`)
     }
     return table.rows.eventsOf(message, table.positions.sequencesOf(message.event, given))
   }
@@ -127,13 +129,15 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     )
     if (parent !== undefined) {
       throw new ValueError(
-        `${
-          names[0]
-        } seems to be a partition of ${parent}: name it in partitions of that mapping, ` +
-          'or set publish.via.partition.root=true in Debezium. If it is none, name it in ignore'
+        `${names[0]} seems to be a partition of ${parent}. List it in \`partitions\` of that ` +
+          'mapping, or set publish.via.partition.root=true in Debezium. If it is not a ' +
+          'partition, list it in `ignore`'
       )
     }
-    this.#warnOnce(`the table ${names[0]} is ignored: name it in tables, partitions or ignore`)
+    this.#warnOnce(
+      `the table ${names[0]} has no mapping, and is ignored. List it in \`tables\`, ` +
+        '`partitions` or `ignore`'
+    )
     return undefined
   }
 

@@ -26,36 +26,42 @@ import type { CursorDatabase, CursorOwner, StoredCursors } from './database.js'
 import { ClaimedShards } from './claimed-shards.js'
 
 export interface DatabaseSinkOptions<T, Tx> {
-  /** The name of its cursors in the database. All members of a group give the same. */
+  /**
+   * The name under which the cursors are stored in the database. Use the same in all members of a
+   * group.
+   */
   readonly name: string
   /**
-   * Makes the effects of the items since the last mark, which stem from one record for each key.
-   * It is not called without items or `mark.resets`. It must not end the transaction. After a
-   * temporary error it is called again with the same items, in a new transaction. Any other error
-   * ends the sink. It has to handle `mark.resets`, unless the Source has `knownKeys`: otherwise
-   * missed deletes end the sink with DeletesMissedError.
+   * Writes the items since the last mark, which come from one record per key, in the transaction
+   * `tx`. It must not end the transaction. It is not called if there are neither items nor
+   * `mark.resets`. After a temporary error it is called again with the same items in a new
+   * transaction. Any other error ends the sink.
+   *
+   * Unless the Source has `knownKeys`, it must handle `mark.resets`, or missed deletes end the sink
+   * with DeletesMissedError.
    */
   readonly write: (items: readonly T[], tx: Tx, mark: Mark) => unknown
   /** Attempts for a transaction that fails with a temporary error, from 1 up. Default: no limit. */
   readonly attempts?: number
   /**
-   * The time to aim at for one transaction, in milliseconds from 1 up. Longer ones spread the cost
-   * of a commit, and hold their locks longer. Default 1,000.
+   * The target duration of one transaction, in milliseconds from 1 up. Longer ones spread the cost
+   * of a commit, but hold their locks longer. Default: 1,000.
    */
   readonly transactionMs?: number
 }
 
-/** Another process has claimed a shard of which this one was about to store changes. */
+/** Another process has claimed a shard whose changes this one was about to store. */
 export class TakenOverError extends MillpondError {
   constructor (name: string, shard: number) {
-    const message = `another process of ${describe(name)} has taken shard ${shard} over`
+    const message = `another process of ${describe(name)} has taken over shard ${shard}`
     super('TAKEN_OVER', message, { changed: 'no', retryable: true })
   }
 }
 
 /**
- * Its Source has to begin at its cursors: `source.restore(sink.claim)`. One Source for each.
- * It retries temporary failures, and emits 'retry' with a RetryEvent each time.
+ * Writes items and their cursors to a database in one transaction. Use one Source per sink, and
+ * start it at the stored cursors with `source.restore(sink.claim)`. The sink retries temporary
+ * failures, and emits 'retry' with a RetryEvent each time.
  */
 export class DatabaseSink<T, Tx> extends Writable {
   readonly counts = { written: 0, transactions: 0, waiting: 0, retries: 0 }
@@ -80,7 +86,9 @@ export class DatabaseSink<T, Tx> extends Writable {
       ['name', 'write', 'attempts', 'transactionMs'],
       'DatabaseSink'
     )
-    if (typeof name !== 'string') throw new TypeError(`name must be a text, got ${describe(name)}`)
+    if (typeof name !== 'string') {
+      throw new TypeError(`name must be a string, got ${describe(name)}`)
+    }
     assertCalls('write', write, [])
     assertCounts({ transactionMs })
     this.#retries = new Retries(this, `the DatabaseSink ${describe(name)}`, attempts)
@@ -93,7 +101,10 @@ export class DatabaseSink<T, Tx> extends Writable {
     this.#write = write
   }
 
-  /** From now on no earlier process stores anything of these shards. @returns their cursors */
+  /**
+   * Claims shards, so that no earlier process can store their changes any more.
+   * @returns their stored cursors
+   */
   readonly claim = (shards: readonly number[]): Promise<string[]> => {
     this.#hasClaimed = true
     return this.#calls.run(() => this.#claimed.claim(shards))
@@ -114,7 +125,7 @@ export class DatabaseSink<T, Tx> extends Writable {
     finish(this.#items.length > 0 ? this.#withoutMark() : null)
   }
 
-  /** The program may close its connection once the stream has ended. */
+  /** You may close the database connection once the stream has ended. */
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#retries.stop()
     callBackAfter(this.#calls.run(async () => {}), () => {
@@ -125,8 +136,8 @@ export class DatabaseSink<T, Tx> extends Writable {
 
   #withoutMark (): Error {
     return new ConfigError(
-      `${this.#items.length} items have no mark behind them, and are not stored: each step of ` +
-        'the pipeline has to pass marks on in their place'
+      `${this.#items.length} items were not followed by a mark, so they are not stored. Make ` +
+        'each step of the pipeline pass marks on in order'
     )
   }
 

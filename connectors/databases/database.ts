@@ -4,28 +4,33 @@
  */
 
 export interface CursorOwner {
-  /** Of the pipeline. */
+  /** The name of the pipeline. */
   readonly name: string
-  /** Tells its processes apart. */
+  /** Identifies one process of the pipeline. */
   readonly owner: string
 }
 
-/** By shard. Null for one that was claimed and has no cursor yet. */
+/** The cursor of each shard. Null for a shard that is claimed but has no cursor yet. */
 export type StoredCursors = ReadonlyMap<number, string | null>
 
-/** @template Tx what the program's `write` is given to make its effects with */
+/**
+ * A database that stores cursors in the same transaction as your writes.
+ * @template Tx the transaction handle that your `write` receives
+ */
 export interface CursorDatabase<Tx> {
   /**
-   * Makes these shards the owner's. It waits for a transaction of an earlier owner.
-   * @returns the cursors that they have
+   * Assigns these shards to the owner. It waits for a running transaction of an earlier owner.
+   * @returns their stored cursors
    */
   claim(by: CursorOwner, shards: readonly number[]): Promise<string[]>
   /**
-   * In one transaction: does the work, which is told the shards of `cursors` that are still the
-   * owner's, and stores the cursors of these. Where anything throws, nothing is stored.
-   * The sink retries an error whose `retryable` is true. A commit may succeed and lose its answer,
-   * so give the work `stored` too: the cursors that the owned shards have in the database. Without
-   * them the sink retries no failure that follows the work.
+   * In one transaction, calls the work with those shards of `cursors` that the owner still has, and
+   * stores their cursors. If anything throws, nothing is stored. The sink retries an error whose
+   * `retryable` is true.
+   *
+   * A commit may succeed although its reply is lost. So also pass `stored` to the work: the cursors
+   * that the owned shards have in the database. Without it, the sink does not retry a failure that
+   * happens after the work.
    */
   store(
     by: CursorOwner,

@@ -12,7 +12,7 @@ import type { ConnectSchema } from './debezium-values.js'
 
 /** The value of a message of Debezium, with or without `{ schema, payload }` around it. */
 export interface ChangeEvent {
-  /** Read by a snapshot, created, updated, deleted. */
+  /** The operation: 'r' (snapshot read), 'c' (create), 'u' (update) or 'd' (delete). */
   readonly op: string
   readonly before?: Fields | null
   readonly after?: Fields | null
@@ -34,16 +34,18 @@ export function messageOfItem (item: unknown): Message | undefined {
     ('schema' in given || Object.keys(given).length === 1 || hasOp(given['payload']))
   const value = plain(isWrapped ? given['payload'] : given, limits.maxValueDepth + 2)
   if (value === null) return undefined
-  if (!isPlainObject(value)) throw new ValueError(`${describe(value)} is no change event`)
+  if (!isPlainObject(value)) throw new ValueError(`${describe(value)} is not a change event`)
   if ('specversion' in value) {
-    throw new ValueError('the message is a CloudEvent: give Debezium the JSON or Avro converter')
+    throw new ValueError(
+      'the message is a CloudEvent. Configure Debezium with the JSON or Avro converter'
+    )
   }
   const { op, source } = value
   if (op === undefined ? hasNoRow(value) : op === 'm') return undefined
   if (typeof op !== 'string' || !isPlainObject(source)) {
     throw new ValueError(
-      'the message is no change event: it needs op and source. If it is a flattened row, remove ' +
-        'the transformation ExtractNewRecordState'
+      'the message is not a change event, because it lacks op or source. If it is a ' +
+        'flattened row, remove the transformation ExtractNewRecordState'
     )
   }
   if ('collection' in source) {

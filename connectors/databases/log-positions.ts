@@ -38,7 +38,8 @@ export class LogPositions {
     if (position === null || (op === 'r' && Number.isNaN(position))) return { removal: 0, row: 0 }
     if (!isCount(position) || !isCount(position * 2 + 2)) {
       throw new ValueError(
-        `an event of ${this.table} has the position ${describe(position)}: give position`
+        `an event of ${this.table} has the unusable log position ${describe(position)}. Pass ` +
+          'the option `position`'
       )
     }
     const own = { removal: position * 2 + 1, row: position * 2 + 2 }
@@ -63,8 +64,8 @@ export class LogPositions {
   #beginSnapshot (position: number): void {
     if (this.#snapshot.position >= 0 || (this.#streamed >= 0 && this.#streamed <= position)) {
       this.warn(
-        `${this.table} has a new snapshot, which names no deleted rows. If Debezium has missed ` +
-          'changes, load it into a new cache'
+        `${this.table} has a new snapshot, which does not list deleted rows. If Debezium has ` +
+          'missed changes, load the snapshot into a new cache'
       )
     }
     this.#snapshot = { position, streamed: this.#streamed }
@@ -78,8 +79,9 @@ export class LogPositions {
       if (timeMs >= 0) this.#furthest = { position, timeMs: Math.max(timeMs, furthest.timeMs) }
     } else if (timeMs > furthest.timeMs + intervals.changeTimeMarginMs) {
       throw new ValueError(
-        `the log of ${this.table} went back from ${furthest.position} to ${position}, as after ` +
-          'a restore or failover, so old values would win: load a snapshot into a new cache'
+        `the log of ${this.table} went back from ${furthest.position} to ${position}, as ` +
+          'after a restore or failover, so old values would win. Load a snapshot into a new ' +
+          'cache'
       )
     }
   }

@@ -9,7 +9,7 @@ import { intervals } from '../../engine/timing.js'
 import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, cursorsIn,
   type CursorDatabase } from './database.js'
 
-/** A Client of pg is one. */
+/** A PostgreSQL connection, such as a Client of `pg`. */
 export interface PostgresConnection {
   query(sql: string, values?: unknown[]): Promise<{ rows: unknown[] }>
 }
@@ -19,7 +19,7 @@ interface ErrorEmitter {
   off(event: 'error', listener: () => void): unknown
 }
 
-/** A Pool of pg is one. */
+/** A pool of PostgreSQL connections, such as a Pool of `pg`. */
 export interface PostgresPool<C extends PostgresConnection = PostgresConnection>
   extends ErrorEmitter
 {
@@ -49,8 +49,9 @@ const STORE = `UPDATE millpond_cursors AS own SET cursor = given.cursor
   WHERE name = $1 AND owner = $2 AND own.shard = given.shard`
 
 /**
- * With a Pool, each transaction takes a connection, so the sink survives a restart of the server.
- * A single Client cannot connect again: the sink fails with it, and no other sink may share it.
+ * Adapts PostgreSQL for a DatabaseSink. With a Pool, each transaction takes a connection, so the
+ * sink survives a restart of the server. A single Client cannot reconnect, so the sink fails with
+ * it, and it must not be shared with another sink.
  * @throws TypeError
  */
 export function postgresDatabase<C extends PostgresConnection = PostgresConnection> (

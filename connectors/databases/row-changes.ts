@@ -13,9 +13,9 @@ import { nameOfChild, type CheckedTable, type OfRow } from './table-mappings.js'
 
 type FieldValue = readonly [field: string, value: Value | undefined]
 
-const NEEDS_FULL = 'give the table REPLICA IDENTITY FULL'
-const ROUNDED = 'which is too large for a number and was rounded: give ChangeCapture the text of ' +
-  'the message, or such integers as bigint or text'
+const NEEDS_FULL = 'set REPLICA IDENTITY FULL on the table'
+const ROUNDED = 'which is too large for a number and was rounded. Pass the unparsed message to ' +
+  'ChangeCapture, or parse such integers as bigints or strings'
 
 /** The columns that a mapping looks at, or hands on with the whole row. */
 function columnsReadBy (of: OfRow<Value> | 1, row: Fields): string[] {
@@ -49,7 +49,7 @@ export class RowChanges {
     const { op } = event
     const { counters, sets, nullableKey } = this.table
     if (op === 't') {
-      this.#refuse('is a truncate, which names no rows: load a snapshot into a new cache')
+      this.#refuse('is a truncate, which does not list its rows. Load a snapshot into a new cache')
     }
     if (!['r', 'c', 'u', 'd'].includes(op)) {
       this.#refuse(`has the op ${describe(op)}, which cannot be applied: only r, c, u and d can`)
@@ -64,7 +64,9 @@ export class RowChanges {
     const [was, is] = [before && this.#placeOf(before), row && this.#placeOf(row)]
     // PostgreSQL tells only the primary key of a deleted row, unless it is asked for more.
     if (op === 'd' && !nullableKey && (was === undefined || this.#hasGaps(before!.values))) {
-      this.#refuse(`deletes a row without a key: ${NEEDS_FULL}, or its mapping nullableKey`)
+      this.#refuse(
+        `deletes a row but lacks its key: ${NEEDS_FULL}, or set nullableKey in its mapping`
+      )
     }
     const hasMoved = was !== undefined && (was.key !== is?.key || was.id !== is.id)
     const removals = hasMoved
@@ -137,7 +139,7 @@ export class RowChanges {
     if (Number.isInteger(value)) this.#refuse(`${what}, ${ROUNDED}`)
     return this.#refuse(
       value
-        ? `${what}: map it to a text by a function`
+        ? `${what}: map it to a string with a function`
         : `${what}; if the row has one, ${NEEDS_FULL}`
     )
   }
@@ -155,8 +157,8 @@ export class RowChanges {
     if (typeof of === 'string' && undecoded.has(of)) {
       this.#refuse(
         `has no schema, and ${of} seems to be an encoded decimal: keep { schema, payload } ` +
-          'around it (schemas.enable=true), or set decimal.handling.mode=double or string. If it ' +
-          'is no decimal, map it by a function'
+          'around it (schemas.enable=true), or set decimal.handling.mode=double or string. If ' +
+          'it is not a decimal, map it with a function'
       )
     }
     const lost = rounded.size > 0 && columnsReadBy(of, values).find(column => rounded.has(column))
@@ -171,7 +173,7 @@ export class RowChanges {
 }
 
 function lackOf (of: OfRow<Value> | 1): string {
-  return typeof of === 'string' ? `has no column ${of}` : 'gives a function no value'
+  return typeof of === 'string' ? `has no column ${of}` : 'got no value from its mapping function'
 }
 
 /** A wide or large row goes field by field, so that only a value can be too large for a write. */

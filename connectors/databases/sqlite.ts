@@ -3,7 +3,7 @@ import { assertCalls } from '../../engine/checks/has-calls.js'
 import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, cursorsIn,
   type CursorDatabase } from './database.js'
 
-/** A Database of better-sqlite3 is one. */
+/** A SQLite connection, such as a Database of better-sqlite3. */
 export interface SqliteConnection {
   exec(sql: string): unknown
   prepare(sql: string): { all(...values: unknown[]): unknown[] }
@@ -19,8 +19,9 @@ const STORE = `UPDATE millpond_cursors SET cursor = ?
   WHERE name = ? AND owner = ? AND shard = ? RETURNING shard`
 
 /**
- * Give each sink a connection of its own. With two in one process, `write` must not be async: the
- * second would block the event loop while the first has the lock.
+ * Adapts SQLite for a DatabaseSink. Give each sink its own connection. With two sinks in one
+ * process, `write` must be synchronous, or the second would block the event loop while the first
+ * holds the lock.
  * @throws TypeError
  */
 export function sqliteDatabase<C extends SqliteConnection> (db: C): CursorDatabase<C> {

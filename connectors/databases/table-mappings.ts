@@ -1,4 +1,4 @@
-/** How the rows of tables become fields of one record, and the checks of that (ADR 66). */
+/** How the rows of tables become fields of one record, and the checks of that. */
 import { checkName, type Fields, type Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -12,27 +12,34 @@ export type TableNames = ReadonlyArray<string | RegExp>
 export type OfRow<T> = string | ((row: Fields) => T)
 
 export interface TableMapping {
-  /** The key of the record that a row belongs to. A row with null there belongs to none. */
+  /** The key of the record that a row belongs to. A row with a null key belongs to no record. */
   readonly key: OfRow<string | number | null>
   /**
-   * Whether a deleted row may have a null key, or a null or empty column that a function makes it
-   * of. Default false: that is taken for a `before` with gaps.
+   * Whether a deleted row may have a null key, or a null or empty value in a column that the key
+   * function reads. Default: false, which treats that as an incomplete `before` of the event.
    */
   readonly nullableKey?: boolean
   /** The tables under whose names Debezium sends the rows of this one, such as `[/^orders_\d/]`. */
   readonly partitions?: TableNames
-  /** For a table with one row for each record: its columns, or by field the column. */
+  /** For a table with one row per record: a list of its columns, or the column of each field. */
   readonly fields?: readonly string[] | Readonly<Record<string, OfRow<Value>>>
-  /** For a table with many rows for each record: its primary key. The next three need it. */
+  /**
+   * For a table with many rows per record: its primary key. `children`, `counters` and `sets` need
+   * it.
+   */
   readonly id?: OfRow<string | number>
-  /** By name, a value of each row. `childrenOf` reads them. They are exact for all operations. */
+  /**
+   * Named values to keep of each row. Read them with `childrenOf`. They stay correct under inserts,
+   * updates and deletes.
+   */
   readonly children?: Readonly<Record<string, OfRow<Value>>>
   /**
-   * By counter, what each row adds. Only for tables whose rows never change: a row counts once if
-   * its events come within 70 minutes, and a counter takes 1,024 rows in that time.
+   * For each counter, what a row adds to it. Only for tables whose rows never change. A row counts
+   * once if its repeated events arrive within 70 minutes, and a counter accepts 1,024 rows in that
+   * time.
    */
   readonly counters?: Readonly<Record<string, OfRow<number> | 1>>
-  /** By set, the element of each row. Only for tables whose rows never change. */
+  /** For each set, the element that a row adds. Only for tables whose rows never change. */
   readonly sets?: Readonly<Record<string, OfRow<string | number | boolean>>>
 }
 
@@ -47,7 +54,7 @@ export function nameOfChild (name: string, id = ''): string {
   return `${name}:${id}`
 }
 
-/** By id, the values of the rows that a mapping has under this name of its `children`. */
+/** Returns the values that a mapping keeps under this name of its `children`, by row id. */
 export function childrenOf (fields: Fields | null | undefined, name: string): Map<string, Value> {
   const prefix = nameOfChild(name)
   const own = Object.entries(fields ?? {}).filter(([field]) => field.startsWith(prefix))
@@ -71,7 +78,9 @@ export function checkNames (option: string, names: unknown = []): TableNames {
 /** @throws TypeError; ConfigError if two mappings would write one field */
 export function checkTables (tables: unknown): Map<string, CheckedTable> {
   if (!isPlainObject(tables)) {
-    throw new TypeError(`tables must be mappings by their names, got ${describe(tables)}`)
+    throw new TypeError(
+      `tables must be an object of mappings by table name, got ${describe(tables)}`
+    )
   }
   const all = new Map(Object.entries(tables).map(([name, it]) => [name, checkTable(name, it)]))
   const owners = new Map<string, string>()
@@ -85,8 +94,8 @@ export function checkTables (tables: unknown): Map<string, CheckedTable> {
       // Tables that are given the very same mapping are partitions of one.
       if (other !== undefined && (other === table || tables[other] !== tables[table])) {
         throw new ConfigError(
-          `${name} of ${table} is a field of ${other} too: ${rename}, or list the partitions of ` +
-            'a table in partitions of one mapping'
+          `${name} of ${table} is a field of ${other} too: ${rename}, or list the partitions ` +
+            'of a table in `partitions` of one mapping'
         )
       }
       owners.set(name, table)

@@ -110,8 +110,8 @@ export class ColumnTypes {
       const twin = [...spellings].find(cell => /[.,]\d+$/.test(cell) && spellings.has(`${cell}0`))
       if (twin === undefined) return true
       throw new ConfigError(
-        `column '${column}' holds ${twin} and ${twin}0, which are one number but may be two ` +
-          `versions: ${advice}`
+        `column '${column}' holds ${twin} and ${twin}0, which are the same number but may be ` +
+          `two different version strings: ${advice}`
       )
     }
     const cause = numbers.length > 0 ? code ?? others[0] : others.find(it => FORMATTED.test(it))

@@ -30,7 +30,7 @@ function verified (line: string): string {
   if (found === null) return line
   const open = line.slice(0, found.index)
   if (hash32(open) === Number(found[1])) return `${open}}`
-  throw new RangeError('it is damaged; take "checksum" out of a line that was edited')
+  throw new RangeError('it is damaged. If you edited the line, remove its "checksum"')
 }
 
 function escaped (value: unknown): unknown {

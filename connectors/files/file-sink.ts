@@ -29,14 +29,15 @@ export interface FileSinkOptions {
   /** Default: by the name of the file. */
   readonly format?: RowFormat
   /**
-   * Of a CSV, which needs them. A column is that of the item's `fields`, or else of the item, as
-   * `key` is. `$version` is only that of the item, and `fields.version` only the field. Lists and
-   * objects are written as JSON. An empty file gets a header, and any other must have this one.
+   * The columns of a CSV, for which this is required. A column is taken from the item's `fields`,
+   * or else from the item itself, like `key`. `$version` means only the item's version, and
+   * `fields.version` only the field. Arrays and objects are written as JSON. An empty file gets a
+   * header, and an existing file must have this header.
    */
   readonly columns?: readonly string[]
   /**
-   * As those of the FileSource that is to read the CSV. A value of another type is refused. A
-   * column of the type 'json' takes any value, and keeps null and the text "1" apart from 1.
+   * The column types, as for the FileSource that will read the CSV. A value of another type is
+   * refused. A 'json' column accepts any value, keeps null, and keeps the string "1" apart from 1.
    */
   readonly types?: Readonly<Record<string, ColumnType>>
   /**
@@ -46,7 +47,10 @@ export interface FileSinkOptions {
   readonly escapeFormulas?: boolean
 }
 
-/** Takes plain objects, such as the records of a Source. It fails with OUTPUT_UNWRITABLE. */
+/**
+ * Writes plain objects, such as the records of a Source, to a file. It fails with the code
+ * OUTPUT_UNWRITABLE.
+ */
 export class FileSink extends Writable {
   readonly counts = { written: 0, waiting: 0 }
   readonly #path: string
@@ -79,9 +83,9 @@ export class FileSink extends Writable {
     this.#columns = areNames ? [...columns] : undefined
     const mistake = formatOf(path, format) === 'csv'
       ? areNames ? undefined : `a CSV needs a list of columns, got ${describe(columns)}`
-      : (columns ?? types) && 'only a CSV has columns and types'
+      : (columns ?? types) && 'the options columns and types apply only to a CSV'
     if (mistake !== undefined) throw new ConfigError(mistake)
-    if (/\.gz$/i.test(path)) throw new ConfigError(`a FileSink writes no gzip: rename ${path}`)
+    if (/\.gz$/i.test(path)) throw new ConfigError(`a FileSink cannot write gzip. Rename ${path}`)
   }
 
   override _write (item: unknown, _: unknown, goOn: StreamCallback): void {

@@ -9,7 +9,7 @@ import { eventReader } from './row-events.js'
 import type { BadRow, FileRow, ReadOptions } from './row-types.js'
 import { CSV_OPTIONS, readRows } from './rows.js'
 
-/** With `key` it gives the events of a Sink, and else the rows. */
+/** With `key`, a FileSource emits events for a Sink. Without it, it emits plain rows. */
 export interface FileSourceOptions extends ReadOptions {
   /** Gets a row that cannot be used. If it throws or is not given, the stream fails. */
   readonly onBadRow?: (row: BadRow) => unknown
@@ -18,8 +18,9 @@ export interface FileSourceOptions extends ReadOptions {
 const NEED_KEY = ['at', 'atFormat', 'atZone', 'fields'] as const
 
 /**
- * It fails with ConfigError if the file cannot be opened or its header cannot be used, and else
- * with INPUT_UNREADABLE. It emits 'warning' with a message about how a column is read.
+ * Reads a CSV or NDJSON file. It fails with ConfigError if the file cannot be opened or its header
+ * is unusable, and otherwise with the code INPUT_UNREADABLE. It emits 'warning' with a message
+ * about how a column is read.
  */
 export class FileSource extends Readable {
   readonly counts = { read: 0, failed: 0 }
@@ -27,7 +28,10 @@ export class FileSource extends Readable {
   readonly #eventOf: ReturnType<typeof eventReader> | undefined
   readonly #onBadRow: (row: BadRow) => unknown
 
-  /** @param file a path, or '-' for standard input. @throws TypeError, ConfigError */
+  /**
+   * @param file a path, or '-' for standard input
+   * @throws TypeError, ConfigError
+   */
   constructor (file: string, options: FileSourceOptions = {}) {
     super({ objectMode: true })
     const { onBadRow, ...given } = knownOptions(
@@ -37,7 +41,7 @@ export class FileSource extends Readable {
     )
     const { key } = given
     if (key === undefined && NEED_KEY.some(name => name in given)) {
-      throw new TypeError(`${NEED_KEY.join(', ')} of a FileSource need a key`)
+      throw new TypeError(`the options ${NEED_KEY.join(', ')} of a FileSource need the option key`)
     }
     assertFunctions({ onBadRow })
     this.#eventOf = key === undefined ? undefined : eventReader({ ...given, key })
@@ -48,7 +52,7 @@ export class FileSource extends Readable {
     })
   }
 
-  /** As that of a Stage, for web streams. */
+  /** Overridden so that the stream also works as a web stream. */
   override read (size?: number): ReturnType<Readable['read']> {
     return this.destroyed ? null : super.read(size)
   }
@@ -57,7 +61,7 @@ export class FileSource extends Readable {
     this.#next().then(item => this.push(item), (error: unknown) => this.destroy(asError(error)))
   }
 
-  /** It does not wait for a read that is under way: a pipe may stay quiet for good. */
+  /** Does not wait for a pending read, because a pipe may stay silent forever. */
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     callBackAfter(this.#rows.return?.(), () => {})
     destroyed(error)

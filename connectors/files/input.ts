@@ -107,7 +107,7 @@ async function* gunzipped (
     if (!errorCodeOf(error).startsWith('Z_')) throw error
     const where = `after ${bytes} uncompressed bytes`
     const fault = errorCodeOf(error) === 'Z_BUF_ERROR'
-      ? `is cut off ${where}; is the file complete?`
+      ? `is truncated ${where}; is the file complete?`
       : `is damaged ${where}: ${messageOf(error)}`
     throw new InputError(`${data} ${fault}`, error)
   } finally {

@@ -26,7 +26,10 @@ export async function* ndjsonRows (
     if (!first || first === type || name === options.key || options.types?.[name]) return
     if (options.fields?.includes(name) === false) return
     seen.set(name, null)
-    warn(`column '${name}' holds numbers and texts; give --types ${name}=number or ${name}=string`)
+    warn(
+      `column '${name}' holds numbers and strings; give --types ${name}=number or ` +
+        `${name}=string`
+    )
   }
 
   const rowOf = (line: number, text: string): FileRow => {

@@ -11,21 +11,30 @@ export const TOO_LONG = `the line is longer than the ${limits.maxRowBytes} bytes
 export type RowFormat = typeof FORMATS[number]
 export type ColumnType = typeof COLUMN_TYPES[number]
 
-/** Each is also a flag of `millpond ingest`, which messages name: `--at-zone` is `atZone`. */
+/**
+ * Each option is also a flag of `millpond ingest`. Messages use the flag, such as `--at-zone` for
+ * `atZone`.
+ */
 export interface ReadOptions extends TimeOptions {
-  /** The column that holds the key. It is no field, unless `fields` names it. */
+  /** The column that holds the key. It is not stored as a field, unless `fields` lists it. */
   readonly key?: string
   /** The column that holds the event time. */
   readonly at?: string
   /** The columns to take as fields. Default: all but the key. */
   readonly fields?: readonly string[]
-  /** By column. Others of a CSV are inferred if there is a `key`, and are text if not. */
+  /**
+   * The type of each column. Other columns of a CSV are inferred if `key` is set, and are strings
+   * otherwise.
+   */
   readonly types?: Readonly<Record<string, ColumnType>>
   /** Default: by the name of the file. */
   readonly format?: RowFormat
   /** A label that TextDecoder knows, such as 'windows-1252'. Default 'utf-8'. */
   readonly encoding?: string
-  /** Of a CSV, as the rest. Default: comma, semicolon or tab, whichever the header has most of. */
+  /**
+   * The delimiter. This and the following options apply only to a CSV. Default: comma, semicolon or
+   * tab, whichever is most frequent in the header.
+   */
   readonly delimiter?: string
   /** The line of the header, from 1. Default: the first one that is not blank. */
   readonly headerLine?: number

@@ -54,7 +54,9 @@ async function isPipe (file: string): Promise<boolean> {
 
 /** The format that is given, or else that of the file's name. @throws TypeError, ConfigError */
 export function formatOf (file: string, format?: RowFormat): RowFormat {
-  if (typeof file !== 'string') throw new TypeError(`a path must be a text, got ${describe(file)}`)
+  if (typeof file !== 'string') {
+    throw new TypeError(`a path must be a string, got ${describe(file)}`)
+  }
   if (format !== undefined) assertOneOf('format', format, FORMATS)
   const [, ending] = /\.(csv|tsv|ndjson|jsonl)(?:\.gz)?$/i.exec(file) ?? []
   if (format ?? ending) return format ?? (/sv/i.test(ending ?? '') ? 'csv' : 'ndjson')
@@ -81,7 +83,7 @@ function checkOptions (options: ReadOptions, format: RowFormat): void {
     throw new ConfigError(`--delimiter ${describe(delimiter)}: give a character such as |`)
   }
   if (!Array.isArray(options.missing ?? []) || !Array.isArray(options.fields ?? [])) {
-    throw new TypeError('fields and missing must be lists of texts')
+    throw new TypeError('fields and missing must be lists of strings')
   }
   assertTypes(options.types)
   assertCounts({ headerLine })

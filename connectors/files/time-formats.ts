@@ -6,8 +6,9 @@ import { countOf, parseEventTime } from './event-time.js'
 
 export interface TimeOptions {
   /**
-   * A pattern of Luxon, such as 'd/M/yyyy H:mm'; 'excel' for the serial numbers of spreadsheets;
-   * 'unix' or 'unix-ms' for any count since 1970. Default: ISO 8601, or a count from 1980 on.
+   * The format of event times: a Luxon pattern such as 'd/M/yyyy H:mm', 'excel' for the serial
+   * numbers of spreadsheets, or 'unix' or 'unix-ms' for any Unix time. Default: ISO 8601, or a Unix
+   * time from 1980 on.
    */
   readonly atFormat?: string
   /** The zone of times that have none, such as 'Europe/Berlin' or '+01:00'. Default: UTC. */
@@ -35,9 +36,9 @@ export function timeReader (
     const why = atZone !== undefined && !unitMs && parseEventTime(toIso(value)) !== undefined
       ? `is skipped or repeated by a clock change in ${atZone}: write it with its offset`
       : atFormat === undefined
-      ? 'is neither ISO 8601 nor a count since 1970 within 1980 to 2099: give --at-format, ' +
+      ? 'is neither ISO 8601 nor a Unix timestamp between 1980 and 2099: give --at-format, ' +
         "such as 'd/M/yyyy H:mm', yyyyMMdd, excel or unix"
-      : `is no time from 1970 on in --at-format ${describe(atFormat)}`
+      : `does not match --at-format ${describe(atFormat)}, or is before 1970`
     return `${describe(value)} ${why}`
   }
 }

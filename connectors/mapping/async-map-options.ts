@@ -10,34 +10,44 @@ import { ORDER_OPTIONS, type OrderOptions } from './concurrent-map.js'
 import type { Loader } from './loads.js'
 
 interface AttemptOptions<In> extends OrderOptions<In> {
-  /** Of each lookup, and of each load. Default 10,000. */
+  /** The timeout of each lookup and each load, in milliseconds. Default: 10,000. */
   readonly timeoutMs?: number
-  /** For an item whose load throws, or whose lookup fails with a `retryable` error. Default 3. */
+  /**
+   * Attempts for an item whose load throws, or whose lookup fails with a `retryable` error.
+   * Default: 3.
+   */
   readonly attempts?: number
-  /** The pause after the first failure. It doubles, up to 30 s. Default 100. */
+  /** The pause after the first failure, in milliseconds. It doubles up to 30 s. Default: 100. */
   readonly backoffMs?: number
 }
 
 export interface ByKeyOptions<In, Out> extends AttemptOptions<In> {
-  /** The record that an item needs. Undefined looks nothing up, and gives `map` null. */
+  /**
+   * Returns the key of the record that an item needs. With undefined, `map` gets null without a
+   * lookup.
+   */
   readonly key: (item: In) => string | undefined
-  /** The result of an item. Undefined leaves it out. */
+  /** Returns the output for an item. Undefined drops the item. */
   readonly map: (item: In, record: Fields | null) => Out | undefined | Promise<Out | undefined>
-  /** Where no record is there or loaded, `map` is given null (the default), or the item fails. */
+  /** What happens if no record is found or loaded: `map` gets null (default), or the item fails. */
   readonly miss?: 'null' | 'error'
-  /** Is called for a miss, once for all items that wait for the key. The cache gets the record. */
+  /**
+   * Called on a miss, once for all items that wait for the key. Its result is written to the cache.
+   */
   readonly load?: Loader
-  /** Of the records that were loaded, counted from the end of the load. Default: they stay. */
+  /** The time to live of loaded records, counted from the end of the load. Default: no expiry. */
   readonly ttlMs?: number
-  /** Keeps records in this process until they change, as `cache.near`. Its misses travel singly. */
+  /**
+   * Keeps records in this process until they change, like `cache.near`. Its misses are not batched.
+   */
   readonly near?: boolean | NearOptions
 }
 
 export interface ByQueryOptions<In, Out> extends AttemptOptions<In> {
-  /** Conditions as of `query`, which asks every holder for each item. */
+  /** Returns conditions as for `query`. Each item queries all shards. */
   readonly where: (item: In) => Where
   readonly map: (item: In, records: CacheRecord[]) => Out | undefined | Promise<Out | undefined>
-  /** Most records for an item. Default 100. */
+  /** The most records for one item. Default: 100. */
   readonly limit?: number
 }
 
@@ -58,7 +68,9 @@ export function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQuery
   assertCounts({ timeoutMs, attempts, backoffMs, limit })
   assertTimeout(timeoutMs)
   assertOneOf('miss', miss, ['null', 'error'])
-  if (ttlMs !== undefined && load === undefined) throw new TypeError('ttlMs needs a load')
+  if (ttlMs !== undefined && load === undefined) {
+    throw new TypeError('the option ttlMs needs the option load')
+  }
   const lanes = options.order === 'key' && key !== null && { orderKey: options.orderKey ?? key }
   return { ...options, ...lanes, miss, limit, timeoutMs, attempts, backoffMs }
 }

@@ -34,7 +34,7 @@ export class NotFoundError extends MillpondError {
   }
 }
 
-/** `reads` are calls of get, getMany and query; `misses` count before a load. */
+/** `reads` counts calls of `get`, `getMany` and `query`. `misses` are counted before any load. */
 export type AsyncMapCounts = Readonly<
   Record<
     | 'mapped'
@@ -50,7 +50,10 @@ export type AsyncMapCounts = Readonly<
   >
 >
 
-/** Takes items of any kind but null. Marks pass it in their place. */
+/**
+ * Enriches each item with records from a cache. Items may be anything but null. Marks pass through
+ * in order.
+ */
 export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<In, Out> {
   readonly #cache: Cache
   readonly #ports: Ports

@@ -13,18 +13,18 @@ import { Stage } from '../common/stage.js'
 
 export interface OrderOptions<In> {
   /**
-   * `'input'`, the default, keeps the order of all items. `'any'` gives each result when it is
-   * there. `'key'` keeps the order of those with one `orderKey`.
+   * The order of the results. `'input'` (default) keeps the order of all items. `'any'` emits each
+   * result when it is ready. `'key'` keeps the order of items with the same `orderKey`.
    */
   readonly order?: 'input' | 'any' | 'key'
-  /** Default: the key that the item looks up, where it has one. */
+  /** The key for `order: 'key'`. Default: the key that the item looks up, if it has one. */
   readonly orderKey?: (item: In) => string | number | undefined
-  /** Items that are open at once, from 1 up. Default 1,024. */
+  /** The most items in progress at once, from 1 up. Default: 1,024. */
   readonly capacity?: number
   /**
-   * Is told of an item that has failed for good. Its result takes the place of the item's, and
-   * undefined leaves the item out. Where it throws or is not given, or the cache is closed, the
-   * stream fails. It is told of outages too, so throw where the error is `retryable`.
+   * Called for an item whose attempts have all failed. Its result replaces the item's, and
+   * undefined drops the item. If it throws or is not set, or the cache is closed, the stream fails.
+   * It is called for outages too, so rethrow an error that is `retryable`.
    */
   readonly onFailed?: (error: Error & { readonly code?: string }, item: In) => unknown
 }
@@ -50,7 +50,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     assertCounts({ capacity })
     assertFunctions({ orderKey, onFailed })
     if ((orderKey !== undefined) !== (order === 'key')) {
-      throw new TypeError("orderKey and order: 'key' need each other")
+      throw new TypeError("orderKey and order: 'key' must be set together")
     }
     this.#capacity = capacity ?? limits.maxOpenItems
     this.#onFailed = onFailed

@@ -13,7 +13,7 @@ import { Stage, type StreamCallback } from '../common/stage.js'
 import type { TurnPorts } from '../../engine/turns.js'
 import { givenAtOnce } from '../../node/guards/checks.js'
 
-/** A function of each item that returns at once. Undefined leaves the item out. */
+/** Applies a synchronous function to each item. Returning undefined drops the item. */
 export class MapItems<In, Out> extends Stage<In, Out> {
   readonly counts = { passed: 0, dropped: 0 }
   protected readonly open = 0
@@ -32,9 +32,15 @@ export class MapItems<In, Out> extends Stage<In, Out> {
   }
 }
 
-/** Passes the items of a share of all keys: the same keys everywhere, and as `filter.sample`. */
+/**
+ * Passes only the items of a fraction of all keys. It selects the same keys in every process, and
+ * the same as `filter.sample`.
+ */
 export class SampleByKey<T> extends MapItems<T, T> {
-  /** @param share above 0, and up to 1. @throws TypeError, ConfigError */
+  /**
+   * @param share the fraction, above 0 and up to 1
+   * @throws TypeError, ConfigError
+   */
   constructor (share: number, keyOf = (item: T): string => (item as { key: string }).key) {
     if (typeof share !== 'number' || !(share > 0 && share <= 1)) {
       throw new ConfigError(`the share must be above 0 and at most 1, got ${describe(share)}`)
@@ -43,14 +49,14 @@ export class SampleByKey<T> extends MapItems<T, T> {
     super(item => {
       const key = givenAtOnce('SampleByKey', keyOf(item))
       if (typeof key === 'string') return isInSample(key, share) ? item : undefined
-      throw new TypeError(`SampleByKey needs a text as the key of an item, got ${describe(key)}`)
+      throw new TypeError(`SampleByKey needs a string as the key of an item, got ${describe(key)}`)
     })
   }
 }
 
 /**
- * So many items per second for all its throttles together, which take turns (SPEC P6). Processes
- * share a rate by the `groupRatePerSecond` of their Sources.
+ * A rate in items per second that several Throttles share in turn. To share a rate between
+ * processes, use `groupRatePerSecond` of their Sources.
  */
 export class SharedRate {
   readonly #limit: RateLimit
@@ -58,7 +64,10 @@ export class SharedRate {
   readonly #waiting = new Set<() => void>()
   #timer: Timer | undefined
 
-  /** @param perSecond from 0.001 up. @throws ConfigError */
+  /**
+   * @param perSecond from 0.001 up
+   * @throws ConfigError
+   */
   constructor (perSecond: number, private readonly ports: TurnPorts = systemPorts) {
     const least = leastRatePerSecond()
     if (typeof perSecond !== 'number' || !(perSecond >= least)) {
@@ -67,7 +76,10 @@ export class SharedRate {
     this.#limit = new RateLimit(ports.clock, perSecond)
   }
 
-  /** Calls `go` when one more item may pass. @returns withdraws that */
+  /**
+   * Calls `go` when one more item may pass.
+   * @returns a function that cancels the wait
+   */
   whenAllowed (go: () => void): () => void {
     this.#waiting.add(go)
     if (this.#timer === undefined) this.#wait(0)
@@ -94,13 +106,16 @@ export class SharedRate {
   }
 }
 
-/** Pushes its source back to a rate. It drops nothing. */
+/** Limits a stream to a rate by backpressure. It drops nothing. */
 export class Throttle<T> extends Stage<T, T> {
   readonly counts = { passed: 0, waiting: 0 }
   readonly #rate: SharedRate
   #withdraw: (() => void) | undefined
 
-  /** @param rate or the items per second of this one alone. @throws ConfigError */
+  /**
+   * @param rate a shared rate, or the items per second of this throttle alone
+   * @throws ConfigError
+   */
   constructor (rate: SharedRate | number) {
     super()
     this.#rate = rate instanceof SharedRate ? rate : new SharedRate(rate)

@@ -23,7 +23,9 @@ import type { PutParts } from '../../node/cache/put-parts.js'
 import type { ReadContext } from '../../pubsub/context.js'
 import { readHistory } from '../../pubsub/views/field-versions.js'
 
-/** Null and undefined say that there is no such record. The signal ends with its time. */
+/**
+ * Loads a record. Null or undefined means that there is none. The signal is aborted at the timeout.
+ */
 export type Loader = (
   key: string,
   call: { readonly signal: AbortSignal }
@@ -84,7 +86,7 @@ export class Loads {
     const { signal } = call
     const timer = ports.timers.after(
       timeoutMs,
-      () => call.abort(new TimeoutError(`the load of ${key}`, timeoutMs, { changed: 'no' }))
+      () => call.abort(new TimeoutError(`loading ${key}`, timeoutMs, { changed: 'no' }))
     )
     const stopListening = onAbort(ending, () => call.abort())
     try {

@@ -9,17 +9,17 @@ import { assertCounts, assertFunctions, knownOptions } from '../common/options.j
 import { Stage, type StreamCallback } from '../common/stage.js'
 
 export interface MicroBatchOptions<T> {
-  /** Default 1,024. */
+  /** The most items in a batch. Default: 1,024. */
   readonly maxItems?: number
-  /** Only a list of one item has more. Default: no bound. */
+  /** The most bytes in a batch. A single larger item forms its own batch. Default: no limit. */
   readonly maxBytes?: number
-  /** From its first item on. Default 1,000. */
+  /** The longest wait after the first item of a batch, in milliseconds. Default: 1,000. */
   readonly maxWaitMs?: number
   /** Default: the bytes of the item as JSON. */
   readonly bytesOf?: (item: T) => number
 }
 
-/** No list is empty. A mark ends a list, and passes behind it. */
+/** Groups items into non-empty arrays. A mark ends the current array, and follows it. */
 export class MicroBatches<T> extends Stage<T, T[]> {
   readonly counts = { batches: 0, passed: 0, waiting: 0 }
   protected readonly hasRoom = true
@@ -52,7 +52,7 @@ export class MicroBatches<T> extends Stage<T, T[]> {
   protected takeItem (item: T): void {
     const { maxItems, maxBytes, maxWaitMs, bytesOf } = this.#options
     const bytes = givenAtOnce('bytesOf', bytesOf(item))
-    if (!(bytes >= 0)) throw new TypeError(`bytesOf must give a number, got ${describe(bytes)}`)
+    if (!(bytes >= 0)) throw new TypeError(`bytesOf must return a number, got ${describe(bytes)}`)
     if (this.#bytes + bytes > maxBytes) this.hurry()
     this.#bytes += bytes
     this.counts.waiting++

@@ -8,9 +8,11 @@ import type { StreamCallback } from '../common/stage.js'
 import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from '../mapping/concurrent-map.js'
 
 export interface RequestCaches {
-  /** Its records are `{ request, leftMs }`. */
+  /** The cache of requests. Its records are `{ request, leftMs }`. */
   readonly requests: Cache
-  /** Its records are `{ answer: { response } }` or `{ answer: { error } }`. */
+  /**
+   * The cache of responses. Its records are `{ answer: { response } }` or `{ answer: { error } }`.
+   */
   readonly responses: Cache
 }
 
@@ -22,7 +24,9 @@ export function checkCaches (
   const { requests, responses } = knownOptions(given, ['requests', 'responses'], where)
   partsOfCache(responses, where)
   const { ports } = partsOfCache(requests, where)
-  if (requests === responses) throw new ConfigError('requests and responses must be two caches')
+  if (requests === responses) {
+    throw new ConfigError('requests and responses must be two different caches')
+  }
   return { requests, responses, ports }
 }
 

@@ -24,14 +24,20 @@ import type { OrderOptions } from '../mapping/concurrent-map.js'
 import { checkCaches, RequestStream, type RequestCaches } from './request-caches.js'
 
 export interface RequesterOptions {
-  /** With the name of an earlier process, the `id`s of that are known. Default: a random one. */
+  /**
+   * The requester's name. Reuse the name of an earlier process to get the responses to its `id`s.
+   * Default: a random name.
+   */
   readonly name?: string
-  /** Of each request that does not say. Default 10,000. */
+  /** The default timeout of a request, in milliseconds. Default: 10,000. */
   readonly timeoutMs?: number
 }
 
 export interface RequestOptions extends CallOptions {
-  /** It is given the kept answer of an earlier request of its name and id. Default: a new one. */
+  /**
+   * If an earlier request had the same requester name and id, its stored response is returned.
+   * Default: a new id.
+   */
   readonly id?: string
 }
 
@@ -52,7 +58,7 @@ const OVER = 'the request has ended'
 type AnswerWaiter = (outcome: Fields | Error) => void
 
 export class Requester {
-  /** `late` are answers that nobody waited for: behind a timeout, or a second time. */
+  /** `late` counts responses that nobody waited for, because they came after a timeout or twice. */
   readonly counts = { answered: 0, timedOut: 0, repeated: 0, late: 0, inFlight: 0 }
   readonly #requests: Cache
   readonly #timers: Timers
@@ -80,9 +86,10 @@ export class Requester {
   }
 
   /**
-   * @returns what the function of a responder has returned, or null
-   * @throws rejects with TimeoutError or AbortedError (it may be answered all the same),
-   *   ResponderError, BusyError, ClosedError, and as put for its arguments
+   * Sends a request.
+   * @returns what the responder's function returned, or null
+   * @throws rejects with TimeoutError or AbortedError (the request may still be handled),
+   *   ResponderError, BusyError, ClosedError, and the errors of `put` for invalid arguments
    */
   async request (fields: Fields, options: RequestOptions = {}): Promise<Value> {
     const { id = randomUUID(), timeoutMs = this.#timeoutMs, signal } = knownOptions(options, ['id',
@@ -93,7 +100,10 @@ export class Requester {
     const record = checkFields({ request: checkFields(fields, limits) }, limits)
     if (this.#end !== undefined) throw this.#end
     if (this.counts.inFlight >= limits.maxOpenRequests) {
-      throw new BusyError(`${this.counts.inFlight} requests wait for their answers`)
+      throw new BusyError(
+        `${this.counts.inFlight} requests are already waiting for responses. Make fewer ` +
+          'requests at a time'
+      )
     }
     let tell: AnswerWaiter = () => {}
     const outcome = new Promise<Fields | Error>(resolve => tell = resolve)
@@ -121,12 +131,15 @@ export class Requester {
     }
   }
 
-  /** A Transform of the fields of requests into `{ request, response }`. @throws as AsyncMap */
+  /**
+   * A Transform that takes the fields of requests, and emits `{ request, response }`.
+   * @throws the errors of AsyncMap
+   */
   stream (options: OrderOptions<Fields> = {}): RequestStream {
     return new RequestStream((fields, signal) => this.request(fields, { signal }), options)
   }
 
-  /** Requests that wait fail with ClosedError. The close of the node or client does so too. */
+  /** Rejects pending requests with ClosedError. Closing the node or client does that too. */
   async close (): Promise<void> {
     this.#endWith(new ClosedError('the requester', 'maybe'))
     await this.#answers.return()

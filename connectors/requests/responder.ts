@@ -18,8 +18,9 @@ import { assertCounts, knownOptions } from '../common/options.js'
 import { checkCaches, type RequestCaches } from './request-caches.js'
 
 /**
- * The requester is told the message of an error that it throws, also when it asks again.
- * `key` is the same for each copy of a request. `signal` is that of a call of `handle`.
+ * Answers a request. If it throws, the requester gets the error's message, also when it repeats the
+ * request. `key` is the same for all copies of a request. `signal` works as in a handler of
+ * `handle`.
  */
 export type Respond = (
   request: Fields,
@@ -27,20 +28,22 @@ export type Respond = (
 ) => Value | undefined | Promise<Value | undefined>
 
 export interface ResponderOptions extends Pick<HandleOptions, 'member' | 'signal'> {
-  /** Those of one group share the requests. Default 'responders'. */
+  /** Responders of the same consumer group share the requests. Default: 'responders'. */
   readonly group?: string
   /** Calls of the function at a time, 1 to 10,000. Default 64. */
   readonly concurrency?: number
-  /** How long an answer is kept for a request that comes again. Default 600,000. */
+  /** How long a response is kept for a repeated request, in milliseconds. Default: 600,000. */
   readonly rememberMs?: number
-  /** Of the answers. Default 'in-sync'. */
+  /** The write concern of responses. Default: 'in-sync'. */
   readonly ack?: WriteConcern
 }
 
 export class Responder {
-  /** `repeated` were answered from the cache; `failed` are those whose function threw. */
+  /**
+   * `repeated` counts requests answered from the cache, and `failed` those whose function threw.
+   */
   readonly counts = { answered: 0, failed: 0, repeated: 0, expired: 0 }
-  /** As that of a handling. */
+  /** Settles like `ended` of `cache.handle`. */
   readonly ended: Promise<void>
   readonly #requests: Cache
   readonly #responses: Cache
@@ -76,7 +79,10 @@ export class Responder {
     this.ended = this.#handling.ended
   }
 
-  /** Answers what it has read, and leaves its group. @returns `ended` */
+  /**
+   * Answers the requests that it has read, and leaves its group.
+   * @returns `ended`
+   */
   drain (): Promise<void> {
     return this.#handling.drain()
   }

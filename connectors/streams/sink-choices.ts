@@ -14,13 +14,19 @@ import type { SinkEvent } from './sink-events.js'
 const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
   'EVENT_TOO_OLD'])
 
-/** The names under which a plain row has its key, and its event time or its sequence number. */
+/** The columns in which a plain row has its key, and its event time or sequence number. */
 export interface SinkColumns extends TimeOptions {
-  /** A text or a safe integer. It is no field. */
+  /** The column of the key, which is a string or a safe integer. It is not stored as a field. */
   readonly key: string
-  /** A Date, or a time as `millpond ingest --at` reads it. A Date is no field. */
+  /**
+   * The column of the event time: a Date, or a time as `millpond ingest --at` reads it. A Date is
+   * not stored as a field.
+   */
   readonly at?: string
-  /** All fields are sequenced then. It is no field. */
+  /**
+   * The column of the sequence number, which makes all fields sequenced. It is not stored as a
+   * field.
+   */
   readonly sequence?: string
 }
 
@@ -31,10 +37,10 @@ export function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEven
   const columns = knownOptions(given, ['key', 'at', 'atFormat', 'atZone', 'sequence'], 'columns')
   for (const [name, column] of Object.entries({ key: undefined, ...columns as object })) {
     if (typeof column === 'string') continue
-    throw new TypeError(`columns.${name} must be a text, got ${describe(column)}`)
+    throw new TypeError(`columns.${name} must be a string, got ${describe(column)}`)
   }
   if (columns.at !== undefined && columns.sequence !== undefined) {
-    throw new TypeError('columns has both at and sequence; one of them orders the events')
+    throw new TypeError('columns has both `at` and `sequence`. Set only one of them')
   }
   const timeOf = timeReader(columns)
   return row => {

@@ -18,13 +18,13 @@ export interface PutEvent {
   readonly key: string
   readonly fields: Fields
   /**
-   * As that of put. Default: the time at which the event leaves the sink. So one that has waited
-   * wins over a delete, or an event time, of the meantime.
+   * The event time, as in `put`. Default: the time at which the sink sends the event. An event that
+   * waited in the sink therefore wins over deletes and events from the meantime.
    */
   readonly at?: Date | number | undefined
 }
 
-/** A `patch` of sequenced fields. One that is undefined is unset. */
+/** A `patch` of sequenced fields. A field that is undefined is unset. */
 export interface SequencedEvent {
   readonly key: string
   readonly fields: Readonly<Record<string, Value | undefined>>
@@ -93,7 +93,7 @@ export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes)
 function assertNotFarAhead (at: unknown, { ports }: PutParts): void {
   const atMs = at instanceof Date ? at.getTime() : at
   if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + intervals.farAheadMs)) return
-  throw new ValueError(`the time of an event lies more than a day ahead: ${describe(at)}`)
+  throw new ValueError(`the time of an event is more than a day in the future: ${describe(at)}`)
 }
 
 function checkCopied (given: CopiedEvent, times: CopyTimes): CheckedEvent {

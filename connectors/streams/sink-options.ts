@@ -13,19 +13,19 @@ export type Overload = typeof OVERLOADS[number]
 
 export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
   /**
-   * For an event that finds no room on the way to the cache. Default 'wait'.
+   * What to do with an event when `maxInFlight` is reached.
    *
-   *   'wait'       the stream is pushed back
-   *   'coalesce'   it is kept, and of events with one key and one list of names only the latest is
-   *                put. The stream is pushed back once `maxWaiting` events, or 64 MiB, are kept
-   *   'sample'     it is dropped, even if it is the last one of its key. Nothing waits for room
+   * - 'wait' (default): apply backpressure.
+   * - 'coalesce': queue it, and keep only the latest of the events with the same key and field
+   *   names. Backpressure starts at `maxWaiting` events or 64 MiB.
+   * - 'sample': drop it, even if it is the last event of its key. Nothing waits.
    *
-   * A stream that is pushed back buffers without a bound where its source writes all the same.
+   * If the source ignores backpressure, the stream buffers without limit.
    */
   readonly overload?: Overload
-  /** Events put and not acknowledged, from 1 up. Default 8,192, or 2 MiB of keys and values. */
+  /** The most unacknowledged events, from 1 up. Default: 8,192, or 2 MiB of keys and values. */
   readonly maxInFlight?: number
-  /** Events that 'coalesce' keeps, from 1 up. Default 131,072. */
+  /** The most events that 'coalesce' queues, from 1 up. Default: 131,072. */
   readonly maxWaiting?: number
   /**
    * Attempts for an event that fails with a `retryable` error, from 1 up. Each has `timeoutMs`.
@@ -33,19 +33,19 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    */
   readonly attempts?: number
   /**
-   * For an event that is refused, or fails and is not retried. Default 'fail'.
+   * What to do with an event that is refused, or fails and is not retried.
    *
-   *   'fail'       the sink ends with the error. It puts the events that it has taken first, unless
-   *                the error is `retryable`
-   *   'skip'       it is counted, where it can never be written: for a TypeError, VALUE_REFUSED,
-   *                LIMIT_EXCEEDED, FIELD_KIND or EVENT_TOO_OLD. Else as 'fail'
-   *   a cache      as 'skip', and that takes `{ reason, code, event }` under a key of its own
-   *   a function   is told; the error says whether the event may stand. A promise that it returns
-   *                is awaited, and takes room as a put does. Where it throws, as 'fail'. It must
-   *                not await `flush`, which waits for it
+   * - 'fail' (default): end the sink with the error. Events that it has already accepted are
+   *   written first, unless the error is `retryable`.
+   * - 'skip': count and skip an event that can never be written (TypeError, VALUE_REFUSED,
+   *   LIMIT_EXCEEDED, FIELD_KIND or EVENT_TOO_OLD). Other errors act as with 'fail'.
+   * - A cache: as 'skip', and write `{ reason, code, event }` to that cache under a new key.
+   * - A function: call it. The error's `changed` says whether the event may have been written. A
+   *   returned promise is awaited, and counts toward `maxInFlight`. If it throws, the sink acts as
+   *   with 'fail'. It must not await `flush`, which waits for it.
    */
   readonly onFailed?: OnFailedEvent | 'fail' | 'skip' | DeadLetters
-  /** Makes the sink take plain rows in the place of events. */
+  /** Makes the sink accept plain rows instead of events. */
   readonly columns?: SinkColumns
 }
 
@@ -64,7 +64,9 @@ export function checkSinkOptions (options: SinkOptions) {
   } = given
   assertOneOf('overload', overload, OVERLOADS)
   if (maxWaiting !== 1 && overload !== 'coalesce') {
-    throw new ConfigError(`maxWaiting needs the overload 'coalesce', and that is '${overload}'`)
+    throw new ConfigError(
+      `maxWaiting applies only to overload: 'coalesce', but overload is '${overload}'`
+    )
   }
   for (const [name, count] of Object.entries({ maxInFlight, maxWaiting })) {
     if (Number.isSafeInteger(count) && count >= 1) continue

@@ -37,8 +37,8 @@ import { checkSinkOptions, type SinkOptions } from './sink-options.js'
 import { WaitingEvents } from './waiting-events.js'
 
 /**
- * Events, by what has become of them. `waiting` includes the stream's buffer, with its marks.
- * `retries` counts how often the sink has waited to send failed events again.
+ * Counts of events by outcome. `waiting` includes the stream's buffer and the marks in it.
+ * `retries` counts how often the sink paused to resend failed events.
  */
 export type SinkCounts = Readonly<
   Record<
@@ -51,10 +51,11 @@ export type SinkCounts = Readonly<
 const FLUSH = Object.freeze({})
 
 /**
- * Takes SinkEvents and Marks. An event must not be changed before the callback of its `write`.
- * That callback acknowledges nothing; 'finish' does, for all events that were put and did not fail.
- * End the sink before its node or client is closed. `destroy` drops the events that wait.
- * It retries temporary failures, and emits 'retry' with a RetryEvent each time.
+ * A Writable that writes SinkEvents to a cache, and commits Marks. Do not modify an event before
+ * the callback of its `write`. That callback is not an acknowledgment; 'finish' is, for all events
+ * that were sent and did not fail. End the sink before you close its node or client. `destroy`
+ * drops the queued events. The sink retries temporary failures, and emits 'retry' with a RetryEvent
+ * each time.
  */
 export class Sink<S extends Schema = Schema> extends Writable {
   readonly #cache: Cache
@@ -82,7 +83,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** Events in the buffer of the stream that are taken whatever the budget says. */
   #backlog = 0
 
-  /** @throws TypeError, ConfigError on options that cannot work; ClosedError */
+  /** @throws TypeError or ConfigError for invalid options; ClosedError */
   constructor (cache: Cache<S>, options: SinkOptions = {}) {
     super({ objectMode: true })
     const parts = putPartsOf.get(cache)
@@ -118,8 +119,8 @@ export class Sink<S extends Schema = Schema> extends Writable {
   }
 
   /**
-   * Resolves once all events that were written before have ended. Later ones wait for that.
-   * @throws rejects with the error that has ended the sink, or that of a write after its end
+   * Resolves when all events written so far have finished. Later events wait until then.
+   * @throws rejects with the error that ended the sink, or with that of a write after its end
    */
   flush (): Promise<void> {
     if (this.writableEnded) return finished(this)

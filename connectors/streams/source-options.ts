@@ -7,29 +7,30 @@ import { assertCounts, knownOptions } from '../common/options.js'
 
 export interface SourceRecord extends Change {
   /**
-   * Its event time in milliseconds since 1970: the latest `at` or time of a write in it. A delete
-   * of `knownKeys` has none.
+   * The record's event time in milliseconds since 1970: the latest `at` or write time in it.
+   * Undefined for a delete that comes from `knownKeys`.
    */
   readonly at: number | undefined
 }
 
 export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
-  /** A mark follows the records within so long. Default 1,000. */
+  /** The longest time between a record and the next mark, in milliseconds. Default: 1,000. */
   readonly markEveryMs?: number
-  /** And at the end of the batch that has made them so many. Default 10,000. */
+  /** Also sends a mark after the batch that reaches this many records. Default: 10,000. */
   readonly markEveryRecords?: number
-  /** A shard without a record for so long is idle. Default 5,000. */
+  /** A shard counts as idle after this many milliseconds without a record. Default: 5,000. */
   readonly idleAfterMs?: number
-  /** By so much the watermark stays behind, from 0 up. Default 0. */
+  /** How far the watermark is held back, in milliseconds from 0 up. Default: 0. */
   readonly latenessMs?: number
   /**
-   * The functions of `restore` and `knownKeys` are called once all marks are committed. The Source
-   * fails with TimeoutError where that takes longer, and so does a `checkpoint`. Default 600,000.
+   * How long to wait for all marks to be committed, which must happen before the functions of
+   * `restore` and `knownKeys` are called. After that time the Source fails with TimeoutError, and
+   * so does a `checkpoint`. Default: 600,000.
    */
   readonly markTimeoutMs?: number
   /**
-   * Calls of the function of `restore` or `knownKeys` that fail with a temporary error, from 1 up.
-   * Default: no limit.
+   * Attempts for a call of the `restore` or `knownKeys` function that fails with a temporary error,
+   * from 1 up. Default: no limit.
    */
   readonly attempts?: number
 }

@@ -37,11 +37,13 @@ export type SourceCounts = Readonly<
 >
 
 const STALLED =
-  'changes wait that no holder gives the source: nodes are away, or its group is paused'
+  'the source cannot read pending changes, because nodes are down or its consumer group is ' +
+  'paused'
 
 /**
- * Gives SourceRecords and Marks. The end of its pipeline has to commit each mark. It fails with
- * ClosedError where its node or client closes first: call `stop`, and await the pipeline.
+ * A Readable of a cache's changes, as SourceRecords and Marks. The last step of the pipeline must
+ * commit each mark. The stream fails with ClosedError if its node or client closes first, so call
+ * `stop` and await the pipeline before you close.
  */
 export class Source<S extends Schema = Schema> extends Readable {
   readonly #parts: ConsumerParts
@@ -71,7 +73,9 @@ export class Source<S extends Schema = Schema> extends Readable {
   #stoodMs = 0
   #standsSinceMs: number | undefined
 
-  /** @throws as `consume` at once; the stream fails as its loop does */
+  /**
+   * @throws the errors that `consume` throws at once. The stream fails with the errors of its loop
+   */
   constructor (cache: Cache<S>, options: SourceOptions) {
     super({ objectMode: true })
     this.#parts = partsOfCache(cache, 'a Source')
@@ -87,13 +91,16 @@ export class Source<S extends Schema = Schema> extends Readable {
   }
 
   /**
-   * Begins behind marks that were saved, of any number of Sources: in each shard the furthest
-   * counts. Call it before the first read.
-   * @param cursors as `from` of a consumer: `[]` before the first mark. A member gives a function
+   * Starts after saved marks, which may come from several Sources. In each shard the most advanced
+   * one counts. Call it before the first read.
+   * @param cursors as in `from` of `consume`, or `[]` if no mark is saved yet. Pass a function if
+   *   several Sources share the group
    * @throws TypeError, ConfigError
    */
   restore (cursors: Exclude<From, Date | number | 'earliest' | 'latest'>): this {
-    if (this.#batches !== undefined) throw new TypeError('restore must come before the first read')
+    if (this.#batches !== undefined) {
+      throw new TypeError('restore must be called before the first read')
+    }
     this.#consuming = this.#parts.check({ ...this.#options.consuming, from: cursors })
     this.#transactions = typeof cursors === 'function' ? transactionsOf.get(cursors) : undefined
     if (this.#transactions !== undefined) {
@@ -106,10 +113,10 @@ export class Source<S extends Schema = Schema> extends Readable {
   }
 
   /**
-   * Sends a mark now. Do not await it in the loop that would have to take that mark.
-   * @returns the mark, once it is committed; undefined where nothing was read yet
-   * @throws rejects as the commit of a batch; with TimeoutError after `markTimeoutMs`; with
-   *   ClosedError where the Source has ended, or is destroyed before the commit
+   * Sends a mark now. Do not await it in the loop that has to receive that mark.
+   * @returns the mark once it is committed, or undefined if nothing was read yet
+   * @throws rejects with the errors of a batch's `commit`; with TimeoutError after `markTimeoutMs`;
+   *   with ClosedError if the Source has ended, or is destroyed before the commit
    */
   async checkpoint (): Promise<Mark | undefined> {
     await Promise.resolve() // a listener of 'data' calls it in the middle of a batch
@@ -121,7 +128,7 @@ export class Source<S extends Schema = Schema> extends Readable {
     return mark
   }
 
-  /** Reads no more, and ends the stream behind a last mark. So a pipeline ends in order. */
+  /** Stops reading, and ends the stream after a final mark, so that the pipeline ends cleanly. */
   stop (): void {
     this.#isStopped = true
     this.#retries.stop()
@@ -223,7 +230,8 @@ export class Source<S extends Schema = Schema> extends Readable {
   async #inTime (commit: Promise<void>): Promise<void> {
     const { markTimeoutMs } = this.#options
     if (await settledWithin(commit, this.#parts.ports.timers, markTimeoutMs)) return
-    const what = 'the commit of a mark (the end of a pipeline has to call mark.commit())'
+    const what = 'waiting for a mark to be committed (the last step of the pipeline must call ' +
+      'mark.commit())'
     throw new TimeoutError(what, markTimeoutMs, { changed: 'no', retryable: false })
   }
 

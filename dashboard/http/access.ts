@@ -14,16 +14,18 @@ import { RefusedRequest } from '../refusal.js'
 
 export interface AccessOptions {
   /**
-   * For a viewer without the token. `'status'`: figures, and the names of nodes, caches, consumer
-   * groups and members. `'records'`: keys and values too, whatever NATS would let that viewer read.
-   * Default: `'status'`.
+   * What a viewer without the token sees. `'status'` (default): statistics, and the names of nodes,
+   * caches, consumer groups and members. `'records'`: keys and values too, regardless of that
+   * viewer's NATS permissions.
    */
   readonly show?: 'status' | 'records'
-  /** Host names under which the page is opened. IP addresses and localhost need none. */
+  /**
+   * Host names under which the page may be opened. IP addresses and localhost are always allowed.
+   */
   readonly hosts?: readonly string[]
   /**
-   * Lets its bearer read records, pause and reset consumer groups, and replay dead letters: 16 or
-   * more visible characters of ASCII. Default: none, and nothing can be changed.
+   * A token of 16 or more printable ASCII characters. Its bearer can read records, pause and reset
+   * consumer groups, and replay dead letters. Default: none, so nothing can be changed.
    */
   readonly adminToken?: string
 }
@@ -54,7 +56,7 @@ export function checkAccess (
     : [given]
   if (wrong.length > 0) {
     throw new ConfigError(
-      `hosts of the dashboard must be a list of names without a scheme or port, such as ` +
+      'hosts of the dashboard must be a list of names without a scheme or port, such as ' +
         `a.example, got ${describe(wrong[0])}`
     )
   }
@@ -62,7 +64,7 @@ export function checkAccess (
     adminToken !== undefined && !(typeof adminToken === 'string' && /^[!-~]{16,}$/.test(adminToken))
   ) {
     throw new ConfigError(
-      'the admin token must have 16 or more visible characters of ASCII: make one with ' +
+      'the admin token must have 16 or more printable ASCII characters. Create one with ' +
         '"openssl rand -hex 16"'
     )
   }
@@ -90,7 +92,7 @@ export function checkAccess (
 /** Even a read costs the node something. @throws RefusedRequest where another site has asked */
 export function assertOwnSite ({ 'sec-fetch-site': site }: IncomingHttpHeaders): void {
   if (site === undefined || site === 'same-origin' || site === 'none') return
-  throw new RefusedRequest(403, 'the dashboard answers no page of another site')
+  throw new RefusedRequest(403, 'the dashboard refuses requests from pages of other sites')
 }
 
 /** @throws RefusedRequest */

@@ -7,7 +7,7 @@ import { discardLetter, replayLetter } from '../records/letters.js'
 import { RefusedRequest } from '../refusal.js'
 import { cacheNamed, parsedJson } from './reads.js'
 
-/** For a log. It has no key. */
+/** An action on the dashboard, for an audit log. It contains no record key. */
 export interface DashboardAction {
   readonly action: 'pause' | 'resume' | 'preview' | 'reset' | 'replay' | 'discard'
   readonly cache: string

@@ -173,7 +173,10 @@ export class Routes {
   ): Promise<void> {
     const [{ most, forMs }, underWay] = [KINDS_OF_WORK[kind], this.#underWay[kind]]
     if (underWay.size >= most) {
-      throw new RefusedRequest(429, `the node has ${most} ${kind}s of viewers under way: try again`)
+      throw new RefusedRequest(
+        429,
+        `the node is already serving ${most} ${kind}s for viewers. Try again`
+      )
     }
     const ending = new AbortController()
     const timer = setTimeout(() => ending.abort(), forMs).unref()

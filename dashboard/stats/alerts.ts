@@ -1,7 +1,7 @@
 /**
  * Finds what is wrong, much as the alert rules do, but without their waiting times: a person who
  * looks wants to know now (SPEC W7). Each cause gives one alert with one action, and its effects
- * are details of that alert. The runbook in docs/operations.md has the same advice.
+ * are details of that alert. The runbook in docs/monitoring.md has the same advice.
  */
 import { intervals } from '../../engine/timing.js'
 import type { MillpondEvent } from '../../node/events.js'

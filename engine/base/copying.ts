@@ -2,7 +2,7 @@
  * Copies of the fields of a record: of the smallest size, and cheap to freeze.
  *
  * V8 gives an object another hidden class when the object is frozen. Copies of equal fields should
- * get the same class, because that decides how fast records are read (docs/adr/0011):
+ * get the same class, because that decides how fast records are read:
  *
  *   Object.assign({}, fields)   one class; the object has room for four fields, and a second
  *                               object holds the others

@@ -1,5 +1,5 @@
 /**
- * Versions: a hybrid logical clock packed into a safe integer, microseconds since 1970 (D2).
+ * Versions: a hybrid logical clock packed into a safe integer, microseconds since 1970.
  *
  * The wall clock gives the milliseconds, or the time that the nodes agree on (SharedTime) where it
  * is later; the low three digits count within a millisecond. Each version is greater than every
@@ -74,8 +74,8 @@ export class HybridClock {
     if (own > horizon) {
       const { owner, name } = this.#time
       throw new FutureVersionError(
-        `the clock of ${owner} is ${this.secondsAhead(own)} s ahead of ${name}, so it dates no ` +
-          `write; correct whichever clock is wrong, or give the event time`
+        `the clock of ${owner} is ${this.secondsAhead(own)} s ahead of ${name}, so it cannot ` +
+          'timestamp writes. Correct the clock that is wrong, or pass the event time as `at`'
       )
     }
     this.#noteLead(own, now)
@@ -210,7 +210,8 @@ export class HybridClock {
     const ms = typeof at === 'number' ? at : at instanceof Date ? at.getTime() : NaN
     if (!Number.isFinite(ms) || ms < 0) {
       throw new TypeError(
-        `at must be a Date or milliseconds since 1970, not before it, got ${describe(at)}`
+        'at must be a Date or a non-negative number of milliseconds since 1970, got ' +
+          describe(at)
       )
     }
     // 0 is the version of nothing: an event of that time would count as late in an empty shard.
@@ -219,12 +220,12 @@ export class HybridClock {
       const { owner, name } = this.#time
       const own = this.#own()
       const cause = this.#time.isShared && own > this.horizon()
-        ? `the clock of ${owner} is ${this.secondsAhead(own)} s ahead of it, too`
-        : 'check the clock of its source'
+        ? `the clock of ${owner} is also ${this.secondsAhead(own)} s ahead`
+        : "check the clock of the event's source"
       throw new FutureVersionError(
-        `event time ${ms <= MAX_DATE_MS ? new Date(ms).toISOString() : `${ms} ms`} lies ${
-          this.secondsAhead(version)
-        } s in the future, at most ${this.#maxFutureMs / 1000} are allowed, by ${name}; ${cause}`
+        `event time ${ms <= MAX_DATE_MS ? new Date(ms).toISOString() : `${ms} ms`} is ` +
+          `${this.secondsAhead(version)} s ahead of ${name}, but at most ` +
+          `${this.#maxFutureMs / 1000} s are allowed; ${cause}`
       )
     }
     return version

@@ -99,12 +99,12 @@ export function decodeStateVector (
     const incarnation = reader.count()
     const clock = reader.count()
     if (incarnation >= previous || incarnation === 0 || clock === 0) {
-      throw new RangeError(`state vector is not canonical at incarnation ${incarnation}`)
+      throw new RangeError(`the state vector is malformed at incarnation ${incarnation}`)
     }
     previous = incarnation
     sv.set(incarnation, clock)
   }
-  if (reader.left > 0) throw new RangeError('state vector has bytes behind its end')
+  if (reader.left > 0) throw new RangeError('unexpected bytes after the state vector')
   return sv
 }
 

@@ -18,7 +18,7 @@ export function messageOf (thrown: unknown): string {
       ? shortened(message, MAX_MESSAGE)
       : describe(thrown)
   } catch {
-    return 'something without a form as text'
+    return 'a value that cannot be printed'
   }
 }
 

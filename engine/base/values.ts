@@ -113,9 +113,10 @@ function isListed (this: object, name: symbol): boolean {
 export function checkUnset (names: unknown, fields: Fields, limits: Limits): readonly string[] {
   if (!Array.isArray(names) || names.length === 0) {
     throw new TypeError(
-      `unset needs an array with the names of the fields to unset, got ${
-        Array.isArray(names) ? 'an empty one' : describe(names)
-      }`
+      'unset needs an array of field names, got ' +
+        Array.isArray(names) ?
+        'an empty one' :
+        describe(names)
     )
   }
   if (names.length > limits.maxFieldsPerWrite) {
@@ -143,8 +144,8 @@ function checkBytes (approximate: number, exact: () => number, limits: Limits): 
   const bytes = (isFar ? approximate : exact()) + maxOverheadBytes(limits)
   if (bytes > limits.maxEntryBytes) {
     throw new LimitError(
-      `a record of ${isFar ? 'up to' : 'about'} ${bytes} bytes is larger than the ` +
-        `${limits.maxEntryBytes} allowed in one write`
+      `a record of ${isFar ? 'up to' : 'about'} ${bytes} bytes exceeds the limit of ` +
+        `${limits.maxEntryBytes} bytes for one write`
     )
   }
 }
@@ -197,8 +198,8 @@ function checkNested (value: unknown, path: string, depth: number, limits: Limit
   switch (typeof value) {
     case 'string':
       throw new ValueError(
-        `field ${path} holds a lone surrogate, which has no UTF-8 form; use toWellFormed() or ` +
-          'bytes'
+        `field ${path} contains a lone surrogate, which has no UTF-8 form; use ` +
+          'toWellFormed() or bytes'
       )
     case 'number':
       throw new ValueError(
@@ -226,9 +227,8 @@ function checkNested (value: unknown, path: string, depth: number, limits: Limit
   }
   if (!isPlainObject(value)) {
     throw new ValueError(
-      `field ${path} is ${
-        describe(value)
-      }, which would not read back as it is; store its plain data (a Date as milliseconds)`
+      `field ${path} is ${describe(value)}, which would not be read back unchanged. Convert ` +
+        'it to plain data, such as a Date to milliseconds'
     )
   }
   checkNoSymbols(value)
@@ -298,7 +298,8 @@ export function checkText (text: string, what: string, maxBytes: number): void {
   }
   if (!text.isWellFormed()) {
     throw new ValueError(
-      `${what} ${JSON.stringify(text.slice(0, 40))} holds a lone surrogate, which has no UTF-8 form`
+      `${what} ${JSON.stringify(text.slice(0, 40))} contains a lone surrogate, which has no ` +
+        'UTF-8 form'
     )
   }
 }

@@ -1,6 +1,6 @@
 /**
  * A fold makes the blocks and the snapshot of a shard, a block at a time, while the shard goes on
- * taking writes and updates (SPEC S9, ADR 32).
+ * taking writes and updates (SPEC S9).
  *
  *   indexed blocks -----------> key pages -----------> late blocks -----------> snapshot
  *   the log as far as it went   of the indexed blocks,  what was logged since,

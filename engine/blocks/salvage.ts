@@ -1,5 +1,5 @@
 /**
- * The intact blocks and deltas of a damaged shard, put together as one diff (SPEC S11, ADR 37).
+ * The intact blocks and deltas of a damaged shard, put together as one diff (SPEC S11).
  *
  *   clocks of a life   | block | damaged | block | delta | damaged | delta |
  *   the diff           | as is | given up| as is | as is | given up| as is |

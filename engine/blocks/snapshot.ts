@@ -1,5 +1,5 @@
 /**
- * The snapshot of a shard in its store: the few bytes that make sense of its blocks (ADR 32).
+ * The snapshot of a shard in its store: the few bytes that make sense of its blocks.
  *
  *   snapshot   form, row, bytes of all blocks, directory, number of key pages, checksums
  *   row        state vector, floor, facts                          all that a cold shard keeps

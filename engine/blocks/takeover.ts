@@ -1,6 +1,6 @@
 /**
  * A takeover copies the live entries of ended incarnations into one new incarnation, the heir. The
- * ended ones own nothing then, and can be retired (SPEC E29, ADR 44).
+ * ended ones own nothing then, and can be retired (SPEC E29).
  *
  * A copy has the dates of its original, and names its dot (record/entry.ts). So it takes the place
  * of the original, and stands to every other write as that did.

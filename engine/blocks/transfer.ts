@@ -1,6 +1,6 @@
 /**
  * A diff that is too large for one answer travels in blocks, while its shard goes on changing
- * (SPEC R28, ADR 36). The sender remembers nothing: the receiver says how far it is.
+ * (SPEC R28). The sender remembers nothing: the receiver says how far it is.
  *
  *   the pass ------------------------> the rest --------------------> one merge
  *   the log as far as it went at the   all that was logged since,     of all blocks, which the
@@ -154,11 +154,11 @@ export function sendBlocks (
 
 /** Why a transfer has to begin anew, in words about its sender. */
 export type TransferSetback =
-  | 'cannot continue the blocks of another'
-  | 'has dropped tombstones that had yet to travel'
-  | 'has heard of tombstones that are dropped here'
-  | 'has taken more writes than one answer holds'
-  | 'takes writes as fast as they travel'
+  | 'cannot continue a transfer from another node'
+  | 'purged tombstones that it had not sent yet'
+  | 'has seen tombstones that were purged here'
+  | 'accepted more writes than fit into one reply'
+  | 'accepts writes as fast as it sends them'
 
 export class IncomingDiff implements TransferPosition {
   readonly since: StateVector
@@ -219,16 +219,18 @@ export class IncomingDiff implements TransferPosition {
       this.until = sender.known
       return null
     }
-    if (!this.#mayFollow(last, sender)) return 'cannot continue the blocks of another'
+    if (!this.#mayFollow(last, sender)) return 'cannot continue a transfer from another node'
     // A diff must not turn into a reset half-way. A reset needs no tombstone that the sender had
     // from the beginning: that one hides nothing that was sent.
     const harmless = covers(this.since, first.below) ? this.since : join(first.known, this.reached)
-    if (!covers(harmless, sender.below)) return 'has dropped tombstones that had yet to travel'
+    if (!covers(harmless, sender.below)) return 'purged tombstones that it had not sent yet'
     if (!isRest || isLast) return null
-    if (!this.cutsRest) return 'has taken more writes than one answer holds'
+    if (!this.cutsRest) return 'accepted more writes than fit into one reply'
     const passBytes = this.#blockBytes - this.#passFrom
     this.#vainPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE ? this.#vainPasses + 1 : 0
-    if (this.#vainPasses >= this.#limits.maxVainPasses) return 'takes writes as fast as they travel'
+    if (this.#vainPasses >= this.#limits.maxVainPasses) {
+      return 'accepts writes as fast as it sends them'
+    }
     this.#lastPassBytes = passBytes
     this.#passFrom = this.#blockBytes
     this.until = sender.known
@@ -248,20 +250,21 @@ export class IncomingDiff implements TransferPosition {
   /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */
   keep (block: Uint8Array): void {
     const runs = decodeUpdate(block, this.#limits)
-    if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no run')
+    if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no entries')
     const objects = entriesIn(runs).reduce((sum, entry) => sum + 1 + claimsOf(entry).length, 0)
     this.#keptBytes += block.length + (runs.length + objects) * OBJECT_BYTES
     this.#blockBytes += block.length
     const { maxTransferBytes } = this.#limits
     if (this.#keptBytes > maxTransferBytes) {
       throw new LimitError(
-        `a shard of over ${maxTransferBytes} bytes in memory is not fetched; use more shards`
+        `a shard that takes more than ${maxTransferBytes} bytes of memory cannot be ` +
+          'transferred. Use more shards'
       )
     }
     for (const run of runs) {
       const { incarnation, clock, length } = run
       if (clock !== (this.reached.get(incarnation) ?? clock)) {
-        throw new UpdateRefusedError('clock', `a block goes on at clock ${clock}`)
+        throw new UpdateRefusedError('clock', `a block continues at the wrong position: ${clock}`)
       }
       this.reached.set(incarnation, clock + length)
       this.#runs.push(run)

@@ -73,7 +73,7 @@ export class ByteReader {
   /** @throws RangeError at the end of the bytes, as all others */
   byte (): number {
     const byte = this.#bytes[this.#at++]
-    if (byte === undefined) throw new RangeError('it ends too early')
+    if (byte === undefined) throw new RangeError('the data ends too early')
     return byte
   }
 
@@ -93,7 +93,7 @@ export class ByteReader {
       count = i < MOST_SHIFTED_BYTES ? count | (byte & 127) << i * 7 : count + (byte & 127) * weight
       if (byte > 127) continue
       if (!Number.isSafeInteger(count)) throw new RangeError('a number is too large to be exact')
-      if (byte === 0 && i > 0) throw new RangeError('a number is longer than it has to be')
+      if (byte === 0 && i > 0) throw new RangeError('a number is not in its shortest encoding')
       return count
     }
   }
@@ -101,7 +101,7 @@ export class ByteReader {
   difference (): number {
     const first = this.byte()
     const high = first < 128 ? 0 : this.count()
-    if (first > 127 && high === 0) throw new RangeError('a number is longer than it has to be')
+    if (first > 127 && high === 0) throw new RangeError('a number is not in its shortest encoding')
     const size = high * 64 + (first >> 1 & 63)
     if (!Number.isSafeInteger(size)) throw new RangeError('a number is too large to be exact')
     return (first & 1) === 0 ? size : -size - 1
@@ -114,7 +114,7 @@ export class ByteReader {
     if (
       text.includes(REPLACEMENT) && !Buffer.from(text).equals(this.#bytes.subarray(from, this.#at))
     ) {
-      throw new RangeError('a text is no UTF-8')
+      throw new RangeError('a string is not valid UTF-8')
     }
     return text
   }
@@ -141,7 +141,9 @@ export class ByteReader {
 
   list<T> (read: () => T): T[] {
     const length = this.count()
-    if (length > this.left) throw new RangeError(`${length} items, with ${this.left} bytes left`)
+    if (length > this.left) {
+      throw new RangeError(`expected ${length} items, but only ${this.left} bytes are left`)
+    }
     // Array.from took a sixth of the time in which a start reads its rows.
     const items: T[] = []
     while (items.length < length) items.push(read())
@@ -151,7 +153,9 @@ export class ByteReader {
   /** Goes past a number of bytes and the bytes. @returns where they begin */
   #skip (): number {
     const length = this.count()
-    if (length > this.left) throw new RangeError(`${length} bytes, with ${this.left} left`)
+    if (length > this.left) {
+      throw new RangeError(`expected ${length} bytes, but only ${this.left} are left`)
+    }
     const from = this.#at
     this.#at += length
     return from

@@ -12,13 +12,13 @@ import { onAbort } from './on-abort.js'
 
 export interface CallOptions {
   /**
-   * How long the call may take, in milliseconds from 0 to 3,600,000, with all its attempts. Longer
-   * lasts through the restart of a node or of a server, shorter fails sooner. With 0 only this
-   * process can answer. Default: `timing.requestTimeoutMs` (3000), writes 5000. A commit and
-   * `forgetGroup` have that for each 2,048 shards.
+   * How long the call may take with all its attempts, in milliseconds from 0 to 3,600,000. A long
+   * timeout can outlast the restart of a node or NATS server. With 0, only this process can answer.
+   * Default: `timing.requestTimeoutMs` (3000); for writes, see `AckOptions`. A commit and
+   * `forgetGroup` get that default once for every 2,048 shards.
    */
   readonly timeoutMs?: number
-  /** Ends the call, with AbortedError, when aborted. */
+  /** Aborts the call, which then rejects with AbortedError. */
   readonly signal?: AbortSignal
 }
 
@@ -65,8 +65,7 @@ export function assertNoOptions (options: unknown, where: string): void {
   const [name] = isPlainObject(options) ? Object.keys(options) : []
   if (name === undefined) return
   throw new TypeError(
-    `${where} takes no options, got ${name}; give timeoutMs or signal to the writes that it ` +
-      'waits for'
+    `${where} takes no options, got ${name}. Pass timeoutMs or signal to the writes themselves`
   )
 }
 

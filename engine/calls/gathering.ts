@@ -1,5 +1,5 @@
 /**
- * When things that gather are sent on: at once after quiet, and in batches under load (ADR 47).
+ * When things that gather are sent on: at once after quiet, and in batches under load.
  *
  * The pause after a run follows from the number of things in it. So few things hardly wait. Many
  * make the pause longer, in which more gather, until it is the whole interval. Timers count whole

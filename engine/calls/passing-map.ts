@@ -4,7 +4,7 @@
  * V8 replaces the table of a Map after a few deletes, and leaves the values in the old table. Once
  * the Map is old, so is each of its tables, and a scavenge takes all that they name for alive. The
  * values then stay until the whole heap is collected. Here a table names only boxes, which are
- * emptied (ADR 50).
+ * emptied.
  */
 export class PassingMap<K, V> {
   readonly #boxes = new Map<K, { value: V | undefined }>()

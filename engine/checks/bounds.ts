@@ -8,7 +8,7 @@ import { describe } from './plain.js'
  */
 export function assertBounds (given: unknown, names: readonly string[]): void {
   if (typeof given !== 'object' || given === null) {
-    throw new TypeError(`limits must be those of limitsWith, got ${describe(given)}`)
+    throw new TypeError(`limits must be the result of limitsWith(), got ${describe(given)}`)
   }
   for (const name of names) {
     const bound = (given as { readonly [name: string]: unknown })[name]

@@ -20,11 +20,13 @@ export function assertKnown (options: unknown, known: ReadonlySet<string>, where
     if (known.has(name)) isNamed = true
     if (known.has(name) || !Object.hasOwn(options, name)) continue
     if ((options as { readonly [name: string]: unknown })[name] === undefined) continue
-    throw new TypeError(`${shortened(name)} is no option of ${where}; ${knownNames(name, known)}`)
+    throw new TypeError(
+      `${shortened(name)} is not an option of ${where}; ${knownNames(name, known)}`
+    )
   }
   if (isNamed || isBare(options) || namesOne(options, known)) return
   throw new TypeError(
-    `the options of ${where} must be an object with their names, got ${describe(options)}`
+    `the options of ${where} must be an object with named options, got ${describe(options)}`
   )
 }
 
@@ -48,15 +50,14 @@ function namesOne (options: object, known: ReadonlySet<string>): boolean {
 /** The names that can stand in place of an unknown one, the likeliest first. */
 export function knownNames (name: string, known: Iterable<string>): string {
   const names = [...known]
-  if (names.length === 0) return 'there are none'
+  if (names.length === 0) return 'it has none'
   const distances = new Map(names.map(other => [other, distance(name, other)]))
   const nearest = names.reduce((a, b) =>
     (distances.get(b) ?? Infinity) < (distances.get(a) ?? Infinity) ? b : a
   )
   const isNear = (distances.get(nearest) ?? Infinity) <= Math.max(2, nearest.length / 2)
-  return `known are ${
-    (isNear ? [nearest, ...names.filter(other => other !== nearest)] : names).join(', ')
-  }`
+  return 'valid names are ' +
+    ((isNear ? [nearest, ...names.filter(other => other !== nearest)] : names).join(', '))
 }
 
 /** How many letters to write, leave out or exchange to get from one name to the other. */

@@ -46,7 +46,7 @@ export function describe (value: unknown): string {
   try {
     return inWords(value)
   } catch {
-    return 'something without a form as text'
+    return 'a value that cannot be printed'
   }
 }
 
@@ -76,7 +76,9 @@ function inWords (value: unknown): string {
   if (Array.isArray(value)) return 'an array'
   if (value instanceof Date) return `a Date (${dateInWords(value)})`
   const name: unknown = value.constructor?.name
-  return typeof name === 'string' && name !== '' ? `a ${shortened(name)}` : 'a foreign object'
+  return typeof name === 'string' && name !== ''
+    ? `a ${shortened(name)}`
+    : 'an object of an unknown class'
 }
 
 function namedAs (what: string, name: unknown): string {

@@ -33,7 +33,8 @@ export async function checkedBlock (
   const bytes = await read(index)
   if (bytes !== undefined && checksum32(bytes) === snapshot?.checksums[index]) return bytes
   throw new DamageError(
-    `block ${index} is not that of its snapshot: it is damaged, or the shard was folded again`
+    `block ${index} does not match its snapshot: it is damaged, or the shard was compacted ` +
+      'meanwhile'
   )
 }
 

@@ -1,6 +1,6 @@
 /**
- * Passes over all blocks of a stored shard, with a few of them in memory at a time (ADR 59). They
- * find the records that no key names: those that are due, or are next in the order of keys.
+ * Passes over all blocks of a stored shard, with a few of them in memory at a time. They find the
+ * records that no key names: those that are due, or are next in the order of keys.
  *
  * Each throws DamageError for a block that is missing, damaged or replaced.
  */

@@ -1,7 +1,7 @@
 /**
- * The source of a fold that makes new blocks from the old ones of a cold shard (ADR 59). Only the
- * touched records are in memory, as an excerpt: those of the tail, and those with a tombstone that
- * may go. The entries of all others pass through as they are.
+ * The source of a fold that makes new blocks from the old ones of a cold shard. Only the touched
+ * records are in memory, as an excerpt: those of the tail, and those with a tombstone that may go.
+ * The entries of all others pass through as they are.
  *
  *   old blocks --untouched entries--> queue --+
  *   excerpt ----------------------------------+--in dot order--> indexed blocks
@@ -138,7 +138,7 @@ export class Refold implements FoldSource {
       if (!visit(next.entry)) return false
       this.#queuedBytes -= next.bytes
     }
-    if (!this.#isRead) throw new TypeError('a fold has run out of blocks')
+    if (!this.#isRead) throw new TypeError('a compaction ran out of blocks')
     return true
   }
 

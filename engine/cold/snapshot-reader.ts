@@ -1,7 +1,7 @@
 /**
- * Makes excerpts of a stored shard without loading it (SPEC S10, ADR 57). An excerpt is a Shard
- * with the whole state vector and floor, and only some records, each of them whole. A write, a
- * merge or a read that touches no other record does there what it would do in the whole shard.
+ * Makes excerpts of a stored shard without loading it (SPEC S10). An excerpt is a Shard with the
+ * whole state vector and floor, and only some records, each of them whole. A write, a merge or a
+ * read that touches no other record does there what it would do in the whole shard.
  *
  *   select   waits for the store: the entries of some records in the indexed blocks
  *   make     at once: merges them with the tail as it is by then
@@ -239,7 +239,9 @@ export class SnapshotReader {
       runsOf(life, 0, end, byLife.get(life)?.sort((a, b) => a.clock - b.clock) ?? [])
     )
     const result = empty.merge(runs, true)
-    if (result.outcome === 'refused') throw new LogError('no excerpt can be made', result.reason)
+    if (result.outcome === 'refused') {
+      throw new LogError('cannot load part of a cold shard', result.reason)
+    }
     empty.restoreFloor(floor)
   }
 }

@@ -1,6 +1,6 @@
 /**
  * A burial says which tombstones a step of a collection has dropped. It rests among the deltas of
- * its shard, and never travels. So a few deletes do not make a large shard be stored anew (ADR 53).
+ * its shard, and never travels. So a few deletes do not make a large shard be stored anew.
  *
  *   burial   form, then for each tombstone: incarnation, clock, when it was buried
  *

@@ -114,7 +114,9 @@ export const counter: FieldKindCells<CounterKind> = {
     )
     const nextTotal = (total?.total ?? 0) + sum + (once === true ? 0 : by)
     if (Math.max(Math.abs(all), Math.abs(nextTotal)) > Number.MAX_SAFE_INTEGER) {
-      throw new LimitError(`counter ${field} would leave the range of safe integers with ${by}`)
+      throw new LimitError(
+        `adding ${by} would take counter ${field} out of the range of safe integers`
+      )
     }
     const made: CounterClaim[] = kept.map(claim => ({ ...claim, epoch, clock, at: writer.now }))
     if (once === true) {
@@ -125,8 +127,8 @@ export const counter: FieldKindCells<CounterKind> = {
           .length
       if (left >= writer.limits.maxIdsPerCounter && !isRepeated) {
         throw new CounterFullError(
-          `counter ${field} remembers the ids of ${left} increments already; it has room again ` +
-            'as they get old, and an increment without an id needs none'
+          `counter ${field} already remembers the maximum of ${left} increment ids. Wait ` +
+            'until older ids expire, or increment without an id'
         )
       }
       made.push({

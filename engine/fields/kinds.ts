@@ -24,12 +24,12 @@ export interface Kinds {
   readonly min: ExtremeKind<'min'>
 }
 
-/** The kinds whose fields are more than registers. */
+/** The field kinds other than register. */
 export type ClaimedKind = keyof Kinds
 export type FieldKind = 'register' | ClaimedKind
 export type Claim = Kinds[ClaimedKind]['claim']
 export type Operation = Kinds[ClaimedKind]['operation']
-/** Per kind of field the value it reads as. */
+/** The type of the value that each field kind is read as. */
 export type ValueOfKind =
   & { readonly register: Value }
   & {

@@ -90,8 +90,8 @@ export const set: FieldKindCells<SetKind> = {
     if (Object.is(element, -0)) return { kind, field, element: 0, ...mark }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(
-        `set ${field} cannot hold ${describe(element)}: an element is a boolean, ` +
-          `a finite number or a text of at most ${limits.maxElementLength} characters`
+        `set ${field} cannot hold ${describe(element)}. An element must be a boolean, a ` +
+          `finite number or a string of at most ${limits.maxElementLength} characters`
       )
     }
     return {

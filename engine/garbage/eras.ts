@@ -1,5 +1,5 @@
 /**
- * Eras: retired incarnations that state vectors name together (SPEC E30, ADR 44).
+ * Eras: retired incarnations that state vectors name together (SPEC E30).
  *
  *   a:5 b:2 c:9 own:7   --an era of a, b and c-->   era:1 own:7
  *
@@ -105,10 +105,12 @@ export function readEras (reader: ByteReader, limits: Limits): Eras {
     const members = decodeStateVector(reader.bytes(), limits)
     const [last, era] = [eras.at(-1), eraOf(members)]
     if (!canBeEra(members, limits) || (last !== undefined && lowerFirst(last, era) >= 0)) {
-      throw new RangeError(`era ${eras.length} of a floor is not canonical`)
+      throw new RangeError(`summary ${eras.length} of retired writers is malformed`)
     }
     if (eras.push(era) > limits.maxEras) {
-      throw new RangeError(`a floor has more eras than limits.maxEras, ${limits.maxEras}`)
+      throw new RangeError(
+        `a shard has more than limits.maxEras (${limits.maxEras}) summaries of retired writers`
+      )
     }
   }
   return eras

@@ -235,7 +235,7 @@ export function lastForgotten (floor: Floor, key: string): number {
  * older than the grave live already, it is known to be of another name (merging.ts).
  *
  * The hash must not be the one that routes keys, with whatever seed: the keys of one shard agree in
- * a part of that one (ADR 8).
+ * a part of that one.
  */
 function hashOf (key: string, field?: string): bigint {
   // A key with NUL in it would pass for a key and a field.

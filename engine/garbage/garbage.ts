@@ -1,7 +1,7 @@
 /**
- * Tombstones and their end (D6). An entry is mute when it shows nothing and only hides: a delete,
- * an unset, a removal from a set. A mute entry has to stay for as long as an entry that it hides
- * could still arrive. Once every replica and every consumer has seen it, it may be dropped.
+ * Tombstones and their end. An entry is mute when it shows nothing and only hides: a delete, an
+ * unset, a removal from a set. A mute entry has to stay for as long as an entry that it hides could
+ * still arrive. Once every replica and every consumer has seen it, it may be dropped.
  *
  *   floor   every dropped dot lies below its state vector (floor.ts). A replica or consumer that
  *           has not seen as much cannot be patched, because no replica can tell it any more what to

@@ -1,8 +1,8 @@
 /**
- * The sketch of graves that a shard has forgotten (SPEC E28, ADR 41). A cell stands for all names
- * whose hashes begin with the same bits, and has the greatest version of their graves. A sketch
- * with too many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of
- * one row, with maxima for counts (Cormode and Muthukrishnan, 2005).
+ * The sketch of graves that a shard has forgotten (SPEC E28). A cell stands for all names whose
+ * hashes begin with the same bits, and has the greatest version of their graves. A sketch with too
+ * many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of one row,
+ * with maxima for counts (Cormode and Muthukrishnan, 2005).
  *
  * A store of schema 1 has graves whose cell is unknown: it kept a short hash of their names
  * (graves.ts), or no name at all. Their greatest version is the `base`, valid for every name.
@@ -144,19 +144,24 @@ export function readSketch (reader: ByteReader, mostCells: number): GraveSketch 
   const bits = head & ~HAS_BASE
   const base = head === bits ? -1 : reader.count()
   if (count > mostCells || bits > MOST_BITS) {
-    throw new RangeError(`a sketch of ${count} cells and ${bits} bits, at most ${mostCells} cells`)
+    throw new RangeError(
+      `a filter of purged tombstones has ${count} cells and ${bits} bits, at most ` +
+        `${mostCells} cells are allowed`
+    )
   }
   const [cells, versions] = [new Uint32Array(count), new Float64Array(count)]
   for (let i = 0, previous = -1; i < count; i++) {
     const cell = reader.count()
     if (cell <= previous || cell >= 2 ** bits) {
-      throw new RangeError(`a sketch is not canonical at cell ${cell}`)
+      throw new RangeError(`a filter of purged tombstones is malformed at cell ${cell}`)
     }
     cells[i] = previous = cell
     versions[i] = reader.count()
   }
   if (base >= 0 && (cells[0] !== 0 || (versions[0] as number) < base)) {
-    throw new RangeError(`a sketch is not canonical: its first cell lacks the base ${base}`)
+    throw new RangeError(
+      `a filter of purged tombstones is malformed: its first cell lacks the base ${base}`
+    )
   }
   return withBase({ bits, cells, versions }, base)
 }

@@ -160,14 +160,14 @@ export function bytesOfGraves ({ size, rows }: Graves, from = 0, to = size): Uin
 export function readGraves (bytes: Uint8Array, most: number): Graves {
   const size = bytes.length / GRAVE_BYTES
   if (!Number.isInteger(size) || size > most) {
-    throw new RangeError(`${size} graves in a floor, at most ${most} are allowed`)
+    throw new RangeError(`${size} compacted tombstones, at most ${most} are allowed`)
   }
   const graves = tableOf([bytes])
   let previous = -1n
   for (let i = 0; i < size; i++) {
     const { hash, version, stamp } = graveAt(graves, i)
     if (hash <= previous || !isTime(version) || !isTime(stamp)) {
-      throw new RangeError(`a floor is not canonical at grave ${hash}`)
+      throw new RangeError(`the list of compacted tombstones is malformed at ${hash}`)
     }
     previous = hash
   }

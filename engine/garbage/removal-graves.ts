@@ -1,5 +1,5 @@
 /**
- * The graves of removals from sets: a part of the floor (SPEC E21, ADR 26).
+ * The graves of removals from sets: a part of the floor (SPEC E21).
  *
  * An add that was sent again has a copy at each holder that took it. One of them may be away for
  * longer than the removal is kept. Its copy then meets the grave, from which the removal is made
@@ -88,12 +88,14 @@ export function readRemovalGraves (
   if (reader.left === 0) return graves
   const count = reader.count()
   if ((count === 0 && reader.left === 0) || count > maxRemovalGraves) {
-    throw new RangeError(`${count} removals in a floor, 1 to ${maxRemovalGraves} are allowed`)
+    throw new RangeError(`${count} compacted set removals, 1 to ${maxRemovalGraves} are allowed`)
   }
   let previous = -1
   for (let i = 0; i < count; i++) {
     const hash = reader.count()
-    if (hash <= previous) throw new RangeError(`a floor is not canonical at removal ${hash}`)
+    if (hash <= previous) {
+      throw new RangeError(`the list of compacted set removals is malformed at ${hash}`)
+    }
     graves.set(hash, { sequence: reader.count(), epoch: reader.count() })
     previous = hash
   }

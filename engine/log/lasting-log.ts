@@ -73,7 +73,10 @@ export class LastingLog {
       log.append(runs)
     } catch (error) {
       this.#thrown = { error }
-      throw new LogError('the log takes no entries', error)
+      throw new LogError(
+        'the log of a shard refused new entries. This is a bug; please report it',
+        error
+      )
     }
   }
 
@@ -112,7 +115,10 @@ export class LastingLog {
         fresh.append(runsOf(incarnation, 0, end, entries.sort((a, b) => a.clock - b.clock)))
       }
     } catch (error) {
-      throw new LogError('the log cannot be made anew', error)
+      throw new LogError(
+        'the log of a shard cannot be rebuilt. This is a bug; please report it',
+        error
+      )
     }
     this.#log.destroy()
     this.#log = fresh

@@ -4,9 +4,9 @@
  *
  * Each incarnation is one item, whose content is a sparse list of the live entries (slots.ts). The
  * first append of an incarnation makes its item, in a transaction. Later ones lengthen the item
- * where it stands (ADR 55). So a flush costs its own length, however many incarnations there are.
- * Yjs only knows how many clocks an item covers. Superseded entries leave the list, and the log is
- * never copied to be rid of them.
+ * where it stands. So a flush costs its own length, however many incarnations there are. Yjs only
+ * knows how many clocks an item covers. Superseded entries leave the list, and the log is never
+ * copied to be rid of them.
  *
  *   invariants   clocks of an incarnation are contiguous from 0; an entry of the log is live;
  *                nothing is ever pending inside Yjs; the document's state vector equals

@@ -1,6 +1,6 @@
 /**
  * Deltas that count only at a replica which has seen certain entries. Anywhere else they are behind
- * a gap. Upkeep makes them, and they travel and rest as other deltas do (ADR 44).
+ * a gap. Upkeep makes them, and they travel and rest as other deltas do.
  *
  *   delta   form, premise, update      copies of entries (blocks/takeover.ts)
  *           form, premise              an era, of which the premise names the members
@@ -46,7 +46,7 @@ export function partsOfDelta (delta: Uint8Array, limits: Limits): DeltaParts {
     const premise = decodeStateVector(reader.bytes(), limits)
     if (reader.left > 0) return { premise, update: delta.subarray(-reader.left) }
     if (canBeEra(premise, limits)) return { premise, update: null }
-    throw new RangeError(`an era of ${premise.size} members`)
+    throw new RangeError(`a summary of retired writers has an invalid size: ${premise.size}`)
   } catch (error) {
     if (!(error instanceof RangeError)) throw error
     throw new UpdateRefusedError('malformed', error.message)

@@ -1,7 +1,7 @@
 /**
  * The head of an update is its form and its shapes (update.ts). Among thousands of shards a delta
  * has one record as a rule, and the head is a third of it. So a message and the row of a commit
- * have each head once (SPEC E27, ADR 38).
+ * have each head once (SPEC E27).
  *
  *   invariants   any bytes are their head followed by their rest; the head may be empty
  */

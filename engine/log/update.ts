@@ -9,8 +9,8 @@
  *   entry     marks, key, lineage?, version - base, stamp - version?, shape?, row?, extra?
  *
  * The encoding is canonical: shapes are numbered by their first use, sections and runs have one
- * order. Two replicas with equal state vectors and equal floors (D6) encode to the same bytes. A
- * row is copied as it is (row.ts). Only a nested value is decoded, once, to check it.
+ * order. Two replicas with equal state vectors and equal floors encode to the same bytes. A row is
+ * copied as it is (row.ts). Only a nested value is decoded, once, to check it.
  *
  * The decoder takes what can be read safely, also where the encoder would have written the same
  * otherwise. A malformed update is refused before anything is changed, and the work is bounded by
@@ -103,11 +103,13 @@ function decode (bytes: Uint8Array, limits: Limits, wants: WantsEntry | undefine
     if (form !== UPDATE_FORM) {
       throw new UpdateRefusedError(
         'form',
-        `it begins with ${form}, this release reads ${UPDATE_FORM}`
+        `it has format ${form}, but this release reads format ${UPDATE_FORM}`
       )
     }
     const runs = readSections(reader, limits, wants)
-    if (reader.left > 0) throw new UpdateRefusedError('trailing-bytes', 'bytes follow its end')
+    if (reader.left > 0) {
+      throw new UpdateRefusedError('trailing-bytes', 'unexpected bytes at the end')
+    }
     return runs
   } catch (error) {
     if (!(error instanceof RangeError)) throw error
@@ -120,7 +122,10 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
   const base = reader.count()
   const sections = reader.count()
   if (sections > limits.maxIncarnationsPerShard) {
-    throw new UpdateRefusedError('too-many-incarnations', `${sections} incarnations`)
+    throw new UpdateRefusedError(
+      'too-many-incarnations',
+      `invalid number of incarnations: ${sections}`
+    )
   }
   const runs: Run[] = []
   let previous = Infinity
@@ -131,7 +136,10 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
     let clock = reader.count()
     const count = reader.count()
     if (incarnation >= previous || !isIncarnation(incarnation)) {
-      throw new UpdateRefusedError('incarnation', `incarnation ${incarnation} behind ${previous}`)
+      throw new UpdateRefusedError(
+        'incarnation',
+        `incarnation ${incarnation} is out of order after ${previous}`
+      )
     }
     previous = incarnation
     const dot = { of: incarnation, clock } // one for all its entries: none keeps it
@@ -146,7 +154,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
         throw new UpdateRefusedError('length', `${length} entries, with ${reader.left} bytes left`)
       }
       if (clock + length > MAX_CLOCK) {
-        throw new UpdateRefusedError('clock', `clock ${clock + length}`)
+        throw new UpdateRefusedError('clock', `invalid clock: ${clock + length}`)
       }
       // The length may be a lie, so no more room is made in advance than one flush needs.
       const entries = isLive ? new Array<Entry>(Math.min(length, limits.maxPendingEntries)) : null

@@ -32,8 +32,9 @@ const HAS_ORIGIN = 0x80
 const ANY_BYTES = 116
 
 /**
- * @param update a delta, a diff or a whole shard, as peers and stores have them
- * @throws UpdateRefusedError when it is none
+ * Converts an update of Millpond to the update format of Yjs.
+ * @param update a delta, a diff or a whole shard, as nodes send and store them
+ * @throws UpdateRefusedError if it is not a valid update
  */
 export function toYjsUpdate (update: Uint8Array, limits: Limits): Uint8Array {
   const runs = decodeUpdate(update, limits)
@@ -72,8 +73,8 @@ function writeRun (writer: Encoder, { incarnation, clock, length, entries }: Run
 }
 
 /**
- * The update that toYjsUpdate was given.
- * @throws UpdateRefusedError when it has not made these bytes
+ * The inverse of `toYjsUpdate`.
+ * @throws UpdateRefusedError if `toYjsUpdate` did not produce these bytes
  */
 export function fromYjsUpdate (bytes: Uint8Array, limits: Limits): Uint8Array {
   if (bytes.length > limits.maxUpdateBytes) {
@@ -88,7 +89,9 @@ export function fromYjsUpdate (bytes: Uint8Array, limits: Limits): Uint8Array {
     if (readVarUint(reader) !== 0) {
       throw new UpdateRefusedError('delete-set', 'it carries a delete set')
     }
-    if (hasContent(reader)) throw new UpdateRefusedError('trailing-bytes', 'bytes follow its end')
+    if (hasContent(reader)) {
+      throw new UpdateRefusedError('trailing-bytes', 'unexpected bytes at the end')
+    }
     return encodeUpdate(runs)
   } catch (error) {
     throw error instanceof UpdateRefusedError
@@ -101,7 +104,10 @@ function readSpans (reader: Decoder, bytes: number, limits: Limits): Run[] {
   const runs: Run[] = []
   const count = readVarUint(reader)
   if (count > limits.maxIncarnationsPerShard) {
-    throw new UpdateRefusedError('too-many-incarnations', `${count} incarnations`)
+    throw new UpdateRefusedError(
+      'too-many-incarnations',
+      `invalid number of incarnations: ${count}`
+    )
   }
   let previous = Infinity
   for (let i = 0; i < count; i++) {
@@ -112,13 +118,16 @@ function readSpans (reader: Decoder, bytes: number, limits: Limits): Run[] {
       throw new UpdateRefusedError('struct-count', `${structs} structs in ${bytes} bytes`)
     }
     if (incarnation >= previous || !isIncarnation(incarnation)) {
-      throw new UpdateRefusedError('incarnation', `incarnation ${incarnation} behind ${previous}`)
+      throw new UpdateRefusedError(
+        'incarnation',
+        `incarnation ${incarnation} is out of order after ${previous}`
+      )
     }
     previous = incarnation
     for (let s = 0; s < structs; s++) {
       const run = readRun(reader, incarnation, clock, limits)
       clock += run.length
-      if (clock > MAX_CLOCK) throw new UpdateRefusedError('clock', `clock ${clock}`)
+      if (clock > MAX_CLOCK) throw new UpdateRefusedError('clock', `invalid clock: ${clock}`)
       runs.push(run)
     }
   }

@@ -170,7 +170,8 @@ export function* mergeRuns (
     return refuse(
       state,
       'own-incarnation',
-      `it holds entries of ${incarnation} that this process never wrote`
+      `it has entries under this process's incarnation id ${incarnation} that this process ` +
+        'never wrote'
     )
   }
   const unknown = [...ends.keys()].filter(each => !stateVector.has(each)).length

@@ -1,7 +1,7 @@
 /**
- * Entries of newer releases that a shard could not read (ADR 12): which one it stands before, and
- * when that was told. A shard that is written to all the time meets such an entry hundreds of times
- * a second, so it is told at once and then once a minute, with the number of updates refused since.
+ * Entries of newer releases that a shard could not read: which one it stands before, and when that
+ * was told. A shard that is written to all the time meets such an entry hundreds of times a second,
+ * so it is told at once and then once a minute, with the number of updates refused since.
  *
  * A shard stands before such an entry until its log has got past the entry: because the node was
  * upgraded, or because the entry has become history, and arrives as history. An entry that was not

@@ -1,5 +1,5 @@
 /**
- * Removals from sets that meet an add only when they are old (SPEC E21, ADR 26).
+ * Removals from sets that meet an add only when they are old (SPEC E21).
  *
  * An add that was sent again may have a copy on each side of a cut. A removal on one side takes
  * back both, where it meets them. But replicas drop a removal at different times: one that had

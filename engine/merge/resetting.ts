@@ -1,8 +1,8 @@
 /**
- * How a shard takes over the whole state of a peer (D6). The peer has dropped tombstones that this
- * shard had not seen, so no replica can tell this shard any more what those tombstones hid. The
- * shard finds out by comparing: of every entry that the peer has seen, it drops the fields and
- * claims that the peer no longer has, and the entry when nothing is left.
+ * How a shard takes over the whole state of a peer. The peer has dropped tombstones that this shard
+ * had not seen, so no replica can tell this shard any more what those tombstones hid. The shard
+ * finds out by comparing: of every entry that the peer has seen, it drops the fields and claims
+ * that the peer no longer has, and the entry when nothing is left.
  */
 import { isEndedBy } from '../fields/claims.js'
 import { kindOf } from '../fields/lookup.js'

@@ -1,6 +1,6 @@
 /**
- * The keys of a large shard in their order, for the pages of scans, queries and exports (ADR 54).
- * Without it each page goes through all keys (first-keys.ts), which is quadratic over all pages.
+ * The keys of a large shard in their order, for the pages of scans, queries and exports. Without it
+ * each page goes through all keys (first-keys.ts), which is quadratic over all pages.
  *
  *   none --a reader asks--> filling, in steps --> whole --too many changes without a read--> none
  *

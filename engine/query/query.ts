@@ -35,7 +35,10 @@ export interface Operators {
   readonly lte?: Ordered
   readonly gt?: Ordered
   readonly gte?: Ordered
-  /** The field is a set or an array with this element, or with all of these. Stands alone. */
+  /**
+   * Matches a set or array that has this element, or all of these. Cannot be combined with other
+   * operators on the field.
+   */
   readonly contains?: Scalar | readonly Scalar[]
 }
 export type Where = { readonly [field: string]: Scalar | Operators }
@@ -116,8 +119,8 @@ function parseCondition (
     const [path, given] = [`${field}.contains`, condition['contains']]
     if (Object.keys(condition).length > 1) {
       throw new QueryError(
-        `${path} is for sets and arrays, and the other operators are for scalars, so nothing can ` +
-          'match both; use contains alone'
+        `${path} applies to sets and arrays, and the other operators to scalars, so nothing ` +
+          'can match both. Use contains alone'
       )
     }
     const elements = Array.isArray(given) ? parseList(path, given, limits) : [given]
@@ -162,8 +165,8 @@ function isEmpty ({ from, to }: Range): boolean {
 
 function contradiction (field: string): QueryError {
   return new QueryError(
-    `no value meets all operators on ${field}, so nothing can match; all of them must hold, and ` +
-      '{ in: [...] } asks for one of several values'
+    `no value can meet all operators on ${field} at once. To match one of several values, ` +
+      'use { in: [...] }'
   )
 }
 
@@ -172,7 +175,9 @@ function parseList (path: string, list: unknown, { maxQueryInValues }: Limits): 
     throw new TypeError(`${path} must be an array of scalars, got ${describe(list)}`)
   }
   if (list.length === 0) {
-    throw new QueryError(`${path} lists nothing, so nothing can match; leave the query out`)
+    throw new QueryError(
+      `${path} is empty, so nothing can match. Skip the query if there are no values`
+    )
   }
   if (list.length > maxQueryInValues) {
     throw new LimitError(
@@ -188,8 +193,8 @@ function assertScalar (path: string, value: unknown): asserts value is Scalar {
   if (typeof value === 'number') {
     if (!Number.isFinite(value)) {
       throw new QueryError(
-        `${path} is ${value}; only finite numbers are stored (for a range without an end leave ` +
-          'the bound out)'
+        `${path} is ${value}, but only finite numbers are stored. For an open-ended range, ` +
+          'leave that bound out'
       )
     }
   } else if (typeof value !== 'string') {
@@ -197,7 +202,7 @@ function assertScalar (path: string, value: unknown): asserts value is Scalar {
       `${path} is compared with ${describe(value)}; use a string, number, boolean or null`
     )
   } else if (!value.isWellFormed()) {
-    throw new QueryError(`${path} holds a lone surrogate, which no stored text does`)
+    throw new QueryError(`${path} contains a lone surrogate, which no stored string can contain`)
   }
 }
 
@@ -210,7 +215,7 @@ function tighter (path: string, range: Range | undefined, operator: string, valu
   const type = typeof value as Range['type']
   if (range !== undefined && range.type !== type) {
     throw new QueryError(
-      `${path} is a ${type} and the other bound a ${range.type}; no value lies between them`
+      `${path} is a ${type}, but the other bound is a ${range.type}. Use the same type for both`
     )
   }
   const inclusive = operator.endsWith('e')
@@ -268,7 +273,7 @@ export function assertKindCanMeet (kind: FieldKind, condition: Condition): void 
   if (kind === 'set') {
     if (element === undefined) throw comparedSet(field)
     if (element !== null) return
-    throw new QueryError(`field ${field} is a set, and null is no element: nothing can match`)
+    throw new QueryError(`field ${field} is a set, which cannot contain null, so nothing can match`)
   }
   if (range?.type === 'number' || [...values ?? []].some(value => typeof value === 'number')) return
   throw new QueryError(
@@ -292,15 +297,15 @@ export function indexed (
   const names = Object.entries(declaration).map(([field, kind]) => `${field} (${kind})`)
   if (names.length === 0) {
     throw new NotIndexedError(
-      "no field is indexed: declare what is asked for in the cache's settings, like " +
-        `indexes: { ${JSON.stringify(conditions[0]?.field ?? 'country')}: 'equality' }`
+      'the cache has no index. Declare the fields to query in its settings, such as indexes: ' +
+        `{ ${JSON.stringify(conditions[0]?.field ?? 'country')}: 'equality' }`
     )
   }
   throw new NotIndexedError(
-    `no index answers a condition on ${conditions.map(({ field }) => field).join(', ')}; ` +
-      `indexed are ${names.join(', ')}: an equality index answers eq, in and contains, a range ` +
-      'index every comparison with numbers and strings. Add a condition on one of them, ' +
-      "or declare another index in the cache's settings"
+    `no index covers a condition on ${conditions.map(({ field }) => field).join(', ')}. The ` +
+      `indexed fields are ${names.join(', ')}. An equality index covers eq, in and contains, ` +
+      'and a range index covers every comparison with numbers and strings. Add a condition on ' +
+      "an indexed field, or declare another index in the cache's settings"
   )
 }
 

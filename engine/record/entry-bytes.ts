@@ -9,7 +9,7 @@
  *
  * Two things can be wrong with bytes from outside: no writer could have made them, or a writer of a
  * newer release did. The second is told by a mark, a part of an extra or a code of a claim that is
- * not known here. It is thrown, because the operator of this node has to hear of it (ADR 12).
+ * not known here. It is thrown, because the operator of this node has to hear of it.
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
 import { isCount, isIncarnation } from '../checks/decoded-values.js'
@@ -122,7 +122,7 @@ function writeLineage (writer: ByteWriter, { of, clock, copies }: Lineage): void
 function readLineage (reader: ByteReader): Lineage {
   const lineage = { of: reader.count(), clock: reader.count(), copies: reader.count() }
   if (isIncarnation(lineage.of) && lineage.copies > 0) return lineage
-  throw new RangeError('a copy names no original')
+  throw new RangeError('a copied entry does not name its original')
 }
 
 /** The key of the next entry, which stays unread. @throws RangeError */
@@ -137,7 +137,7 @@ export function keyAhead (reader: ByteReader): string {
 /** Goes past an entry by its lengths. @throws RangeError when the bytes end too early */
 export function skipEntry (reader: ByteReader): void {
   const marks = reader.byte()
-  if (marks > ALL_MARKS) throw new RangeError(`an entry is marked ${marks}`)
+  if (marks > ALL_MARKS) throw new RangeError(`an entry has invalid flags: ${marks}`)
   reader.piece()
   if ((marks & IS_COPY) !== 0) readLineage(reader)
   reader.difference()

@@ -35,7 +35,7 @@ export interface Extra {
   claims: readonly Claim[]
 }
 
-/** The dot under which an entry was first logged, and how often it was copied since (ADR 44). */
+/** The dot under which an entry was first logged, and how often it was copied since. */
 export interface Lineage extends Dot {
   readonly copies: number
 }

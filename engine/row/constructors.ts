@@ -1,6 +1,6 @@
 /**
  * A function for each shape that is read often, which makes its records as object literals. One
- * loop for all shapes has V8 look up each name of each record (ADR 48).
+ * loop for all shapes has V8 look up each name of each record.
  *
  * Names come from outside. They enter the code only as JSON texts, which are string literals. A
  * process that forbids code from strings gets no constructors, and the same records.

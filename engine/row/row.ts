@@ -48,7 +48,7 @@ export function rowOf (fields: EntryFields): Row {
 
 /**
  * A class, as BareWrite is. Where the objects of a literal once lived long, as writes do in a
- * failover, V8 makes all later ones among the old objects (ADR 50).
+ * failover, V8 makes all later ones among the old objects.
  */
 class CheckedRow implements Row {
   constructor (readonly shape: Shape, readonly bytes: string) {}

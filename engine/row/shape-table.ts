@@ -36,7 +36,7 @@ export class ShapeTable {
   /** @throws TypeError when the shape was not added: its row would pass for one of another shape */
   numberOf (shape: Shape): number {
     const number = shape === this.#shapes[0] ? 0 : this.#numbers?.get(shape)
-    if (number === undefined) throw new TypeError(`the shape ${shape.text} was not added`)
+    if (number === undefined) throw new TypeError(`the field layout ${shape.text} was not added`)
     return number
   }
 
@@ -66,20 +66,22 @@ export function readShapes (
   most = limits.maxFieldsPerWrite * 2
 ): Shape[] {
   const count = reader.count()
-  if (count > reader.left) throw new RangeError(`${count} shapes, with ${reader.left} bytes left`)
+  if (count > reader.left) {
+    throw new RangeError(`expected ${count} field layouts, but only ${reader.left} bytes are left`)
+  }
   const shapes: Shape[] = []
   const met = new Set<string>()
   for (let i = 0; i < count; i++) {
     const length = reader.count()
     const set = reader.count()
     if (length === 0 || length > Math.min(most, reader.left) || set > length) {
-      throw new RangeError(`a shape of ${length} names, ${set} with values`)
+      throw new RangeError(`an invalid field layout of ${length} names, ${set} with values`)
     }
     const shape = readShape(reader, length, set)
     if (shape === null || !shape.names.every(name => isName(name, limits))) {
-      throw new RangeError('a shape has names that no record has')
+      throw new RangeError('a field layout has invalid names')
     }
-    if (met.has(shape.text)) throw new RangeError('a shape is there twice')
+    if (met.has(shape.text)) throw new RangeError('a field layout is listed twice')
     met.add(shape.text)
     shapes.push(shape)
   }

@@ -102,7 +102,9 @@ export class Shape {
   /** Its names, then those of another one. Both have values only, and do not meet. */
   followedBy (other: Shape): Shape {
     const pair = this.#with(other)
-    if (pair === null) throw new TypeError(`the shapes ${this.text} and ${other.text} meet`)
+    if (pair === null) {
+      throw new TypeError(`the field layouts ${this.text} and ${other.text} overlap`)
+    }
     return pair.joined ??= shapeOf([...this.names, ...other.names])
   }
 

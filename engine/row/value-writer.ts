@@ -3,8 +3,8 @@
  * so that equal values of one order have equal bytes. Nested ones are written by cbor-x, with
  * their names in the order in which the caller gave them.
  *
- * The bytes are kept as a string of one character for each (docs/adr/0021): V8 moves and frees it.
- * So the string is made from the buffer at once, where a ByteWriter would first make a copy.
+ * The bytes are kept as a string of one character for each: V8 moves and frees it. So the string is
+ * made from the buffer at once, where a ByteWriter would first make a copy.
  */
 import { Buffer } from 'node:buffer' // the global one is behind a getter
 import { latin1Of } from '../bytes/byte-reader.js'

@@ -1,9 +1,8 @@
 /**
- * A rateless sketch of numbered items, each with a value of 64 bits (D16, SPEC R32, ADR 76). The
- * sketch is an endless row of symbols. Symbol 0 sums all items, and symbol i sums a share of
- * 1 / (1 + i / 2) of them. The sums are linear: the sketches of two replicas subtract to the sketch
- * of the items that differ, and about 1.4 symbols for each of these tell which they are
- * (peeling.ts).
+ * A rateless sketch of numbered items, each with a value of 64 bits (SPEC R32). The sketch is an
+ * endless row of symbols. Symbol 0 sums all items, and symbol i sums a share of 1 / (1 + i / 2) of
+ * them. The sums are linear: the sketches of two replicas subtract to the sketch of the items that
+ * differ, and about 1.4 symbols for each of these tell which they are (peeling.ts).
  *
  *   symbol   three sums modulo a prime: low halves, high halves, low halves * (item + 1)
  *

@@ -125,7 +125,7 @@ export class ShardSplit {
       const heir = this.#heirs.get((routes[i] as Route)[0]) as Heir
       const result = heir.found.merge(part, true)
       if (result.outcome === 'gap' || result.outcome === 'refused') {
-        throw new LogError(`shard ${shard} could not be copied to its heirs`, result)
+        throw new LogError(`shard ${shard} could not be copied to its new shards`, result)
       }
       heir.snapshot = null
     }

@@ -1,6 +1,6 @@
 /**
- * Gives the incarnations of a shard other ids, so that it can be merged with its sibling (SPEC R60,
- * ADR 84). Every replica adds the same number, and so comes to the same dots.
+ * Gives the incarnations of a shard other ids, so that it can be merged with its sibling (SPEC
+ * R60). Every replica adds the same number, and so comes to the same dots.
  *
  * Ids are drawn from 2^32, so a shifted one meets another as seldom as two are drawn alike. Their
  * order stays, which decides between writes of equal dates. The claims of an entry take their dots

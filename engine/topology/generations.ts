@@ -1,6 +1,6 @@
 /**
- * The numbers of shards through the splits and merges of a cache (SPEC R60, ADR 83, 84). Each
- * change makes a generation of shards, whose numbers follow those of the one before:
+ * The numbers of shards through the splits and merges of a cache (SPEC R60). Each change makes a
+ * generation of shards, whose numbers follow those of the one before:
  *
  *   0 1   --split-->   2 3 4 5   --split-->   6 .. 13   --merge-->   14 15 16 17
  *

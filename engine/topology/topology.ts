@@ -7,10 +7,10 @@
  * of a shard (SPEC E13). Stored data and committed cursors are filed under these numbers; golden
  * values in the test hold them.
  *
- * A split doubles the shards, and a merge halves them again (D9, generations.ts). Heirs have new
- * numbers, and stay in the placement group and the slice of their parents. Shard numbers are
- * names: callers iterate over allShards() or shardsOf(), and never count from 0, compute a sibling,
- * or take a remainder.
+ * A split doubles the shards, and a merge halves them again (generations.ts). Heirs have new
+ * numbers, and stay in the placement group and the slice of their parents. Shard numbers are names:
+ * callers iterate over allShards() or shardsOf(), and never count from 0, compute a sibling, or
+ * take a remainder.
  */
 import { Generations, doublingsOf, type Route } from './generations.js'
 import { groupOf, pathOf, shardOf, shardsOfGroup } from './routing.js'

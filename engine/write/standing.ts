@@ -1,9 +1,9 @@
 /**
  * Finds the entry that stands above a write, where the write is about to be taken. It looks at
  * writes that are dated by their writer's clock (hasNoEventTime). Where something newer came first,
- * such a write would lose some of its effect. So it is not taken, and its writer dates it anew
- * (D18). A copy may arrive after the writer has given up: nobody dates that one anew, so it is
- * never taken (SPEC E9).
+ * such a write would lose some of its effect. So it is not taken, and its writer dates it anew. A
+ * copy may arrive after the writer has given up: nobody dates that one anew, so it is never taken
+ * (SPEC E9).
  */
 import { isEndedBy } from '../fields/claims.js'
 import type { Operation } from '../fields/kinds.js'

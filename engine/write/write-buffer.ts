@@ -1,6 +1,6 @@
 /**
- * The write buffer (D3): writes take their place in the index at once and wait for their place in
- * the log.
+ * The write buffer: writes take their place in the index at once and wait for their place in the
+ * log.
  *
  *   write ---> buffered-fields.ts       registers, deletes, replacements
  *         ---> buffered-operations.ts   operations on counters, sets and the like

@@ -95,7 +95,7 @@ export function decodeWrites (
   if (count > limits.maxWritesPerBatch) throw new RangeError(`${count} writes in one batch`)
   const base = reader.count()
   const writes = listOf(count, () => take(reader, base, shapes, sender, limits))
-  if (reader.left > 0) throw new RangeError('bytes follow the last write')
+  if (reader.left > 0) throw new RangeError('unexpected bytes after the last write')
   return writes
 }
 
@@ -107,7 +107,7 @@ function take (
   limits: Limits
 ): ArrivedWrite {
   const marks = reader.byte()
-  if (marks > ALL_MARKS) throw new RangeError(`a write is marked ${marks}`)
+  if (marks > ALL_MARKS) throw new RangeError(`a write has invalid flags: ${marks}`)
   const key = reader.text()
   const version = countOf(base + reader.difference())
   const stamp = (marks & HAS_STAMP) !== 0 ? countOf(version + reader.difference()) : version
@@ -131,13 +131,13 @@ function take (
   if (!has(HAS_OPERATIONS)) return write
   const sequence = reader.count()
   const entered = { writer: has(HAS_WRITER) ? reader.count() : sender, sequence }
-  if (!isIncarnation(entered.writer)) throw new RangeError('a writer that is no process life')
+  if (!isIncarnation(entered.writer)) throw new RangeError('a write has an invalid incarnation id')
   const operations = decodePlain(reader.bytes(), limits.maxValueDepth + 4) ?? null
   if (has(HAS_ROW)) throw new RangeError('a write has registers and operations')
   return { ...write, entered, operations }
 }
 
 function countOf (time: number): number {
-  if (!isCount(time)) throw new RangeError('a time that is none')
+  if (!isCount(time)) throw new RangeError('a write has an invalid time')
   return time
 }

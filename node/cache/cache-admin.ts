@@ -42,8 +42,8 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * The consumer groups that have committed cursors, sorted by name. `timeoutMs` is for each
-   * placement group.
+   * Lists the consumer groups that have committed cursors, sorted by name. `timeoutMs` applies to
+   * each placement group.
    * @throws TypeError at once; rejects with UnavailableError, TimeoutError, AbortedError
    */
   consumerGroups (options: CallOptions = NONE): Promise<ListedGroup[]> {
@@ -54,14 +54,15 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * Forgets a consumer group that is not needed any more: its committed cursors hold back no
-   * dropping of tombstones from then on, and its name is free. End its consumers first: while one
-   * runs, the call rejects with GroupInUseError. Who consumes under the name later begins anew,
-   * with all shards that have something in `resets`. A paused group needs the role `admin`.
-   * @returns whether there was such a group; false needs a proven holder of each placement group
-   * @throws TypeError, ConfigError, LimitError, ValueError at once, and FutureVersionError where
-   *   the clock of this process is too far ahead; rejects with UnavailableError or TimeoutError
-   *   when a placement group has no holder that answers, AbortedError: the call may be repeated
+   * Removes a consumer group. Its cursors no longer keep tombstones from being purged, and its name
+   * can be reused. Stop its consumers first: while one runs, the call rejects with GroupInUseError.
+   * A later consumer of that name starts from the beginning, with every non-empty shard in
+   * `resets`. Removing a paused group needs the role `admin`.
+   * @returns whether the group existed. It returns false only after an in-sync replica of every
+   *   placement group has answered
+   * @throws TypeError, ConfigError, LimitError or ValueError at once, and FutureVersionError if the
+   *   clock of this process is too far ahead. Rejects with UnavailableError or TimeoutError if no
+   *   replica of a placement group answers, or with AbortedError; the call can then be repeated
    */
   forgetGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
     this.assertOpen()
@@ -73,8 +74,9 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * All records with their kinds, times, expiries and tombstones, for `import`: a head, entries,
-   * and an end (docs/export.md). Records written meanwhile may or may not be among them.
+   * Exports all records with their field kinds, times, expiries and tombstones, for `import`. It
+   * yields a header, the entries and an end marker. Records written during the export may or may
+   * not be included.
    * @throws TypeError, ConfigError, ValueError, LimitError at once; while reading UnavailableError,
    *   TimeoutError, AbortedError
    */
@@ -90,13 +92,13 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * Merges an export of any cache into this one: `await to.import(from.export())`. Of two writes of
-   * a field the later one stands. Whatever cannot be merged with what is here is left out, and
-   * told: look at `leftOut`. A second import changes no record, and gives consumers the records
+   * Merges an export of any cache into this one: `await to.import(from.export())`. Of two writes to
+   * a field, the later one wins. Whatever cannot be merged with the existing data is skipped and
+   * counted in `leftOut`. Importing again changes no record, but delivers the records to consumers
    * again.
-   * @throws TypeError, ValueError, LimitError at once; rejects with the code INPUT_UNREADABLE where
-   *   an item cannot be used or the end is missing, with ConfigError for more `stores` than
-   *   replicas, and as a durable put does. A part may be imported then
+   * @throws TypeError, ValueError, LimitError at once. Rejects with the code INPUT_UNREADABLE if an
+   *   item is invalid or the end marker is missing, with ConfigError if `stores` exceeds the
+   *   replicas, and with the errors of a durable put. Part of the export may be imported by then
    */
   import (
     items: AsyncIterable<Exported> | Iterable<Exported>,
@@ -125,10 +127,10 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * The shard of a key, as `change.shard` and `resets` name it. A program that keeps the shard with
-   * its records needs it after an import into another number of shards.
-   * @throws TypeError, ValueError, LimitError; UnavailableError before a node was heard of that
-   *   runs the cache
+   * The shard of a key, numbered as in `change.shard` and `resets`. If you store the shard with
+   * your rows, use this after an import into a cache with a different number of shards.
+   * @throws TypeError, ValueError, LimitError; UnavailableError if no node that runs the cache has
+   *   been found yet
    */
   shardOf (key: string): number {
     const { router, limits } = this.#options.readers

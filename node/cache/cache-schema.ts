@@ -17,8 +17,8 @@ import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { checkName, type Fields, type Value } from '../../engine/base/values.js'
 
 /**
- * Per field its kind: `{ price: 'register', views: 'counter', tags: 'set', best: 'min', position:
- * 'sequenced' }`.
+ * The kind of each field: `{ price: 'register', views: 'counter', tags: 'set', best: 'min',
+ * position: 'sequenced' }`.
  */
 export interface Schema {
   readonly [field: string]: FieldKind
@@ -27,7 +27,7 @@ export interface Schema {
 // These types take their schema through `infer`. The compiler relates two types that ask for
 // `keyof S` only where the schemas are the same, and a Cache<S> would be no Cache (SPEC U4).
 
-/** Names of the fields that are of one of these kinds; any text for a cache without a schema. */
+/** The names of the fields of these kinds. Any string for a cache without a schema. */
 export type NameOf<S extends Schema, K extends FieldKind = FieldKind> = S extends
   infer T extends Schema ? string extends keyof T ? string
   : { [F in keyof T]: T[F] extends K ? F : never }[keyof T] & string
@@ -43,7 +43,7 @@ export type RegistersOf<S extends Schema> = S extends infer T extends Schema
   ? string extends keyof T ? Fields : { readonly [F in NameOf<T, 'register'>]?: Value }
   : never
 
-/** The conditions of a query: on declared fields only, where there is a schema. */
+/** The conditions of a query. With a schema, only declared fields are allowed. */
 export type WhereOf<S extends Schema> = S extends infer T extends Schema
   ? string extends keyof T ? Where : { readonly [F in keyof T]?: Where[string] }
   : never
@@ -97,8 +97,8 @@ export class FieldKinds {
       const before = this.#kinds.get(field)
       if (before !== undefined && before !== kind) {
         throw new ConfigError(
-          `schema of cache ${this.#cache}: field ${field} was declared a ${before} in this ` +
-            `process and cannot be a ${kind} as well`
+          `schema of cache ${this.#cache}: field ${field} is already declared as a ${before} ` +
+            `in this process, and cannot also be a ${kind}`
         )
       }
     }
@@ -110,11 +110,11 @@ export class FieldKinds {
     const declared = this.#kinds.get(field)
     if (declared === undefined || declared === kind) return
     const hint = declared === 'sequenced' && kind === 'register'
-      ? '; give it a sequence number with patch'
+      ? '; write it with patch and a sequence number'
       : ''
     throw new KindError(
-      `field ${field} of cache ${this.#cache} is declared a ${declared} and cannot be used as a ` +
-        `${kind}${hint}`
+      `field ${field} of cache ${this.#cache} is declared as a ${declared} and cannot be ` +
+        `used as a ${kind}${hint}`
     )
   }
 

@@ -62,15 +62,17 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Sets fields of a record; its other fields stay. Readable at once where it was written.
-   * @throws TypeError, ValueError, LimitError, KindError (a field declared as another kind),
-   *   FutureVersionError (`at`, or without it the clock of this process, is too far ahead),
-   *   ConfigError (a write concern that cannot be reached), ClosedError (nothing changed).
-   *   Rejects with BusyError (256 MiB of writes wait already); KindError, or a RemoteError of its
-   *   code FIELD_KIND, when the record has a field as another kind (nothing changed),
-   *   WriteConcernError (the write stands), TimeoutError or UnavailableError; without `at` with
-   *   ShadowedError, when a clock that was far ahead has dated what is there, and rarely with
-   *   OvertakenError; with `at` with the code EVENT_TOO_OLD (see `ifForgotten`)
+   * Sets fields of a record and leaves its other fields unchanged. The write is readable at once on
+   * the node that accepted it.
+   * @throws at once, with nothing changed: TypeError, ValueError, LimitError, ClosedError;
+   *   KindError if the schema declares a field as another kind; FutureVersionError if `at`, or
+   *   without it the clock of this process, is too far ahead; ConfigError if the write concern
+   *   cannot be reached
+   * @throws by rejecting: BusyError if 256 MiB of writes are queued; KindError, or a RemoteError
+   *   with the code FIELD_KIND, if the record has a field as another kind (nothing changed);
+   *   WriteConcernError (the write was applied); TimeoutError; UnavailableError. Without `at`:
+   *   ShadowedError if the record has a timestamp from a clock that was far ahead, and rarely
+   *   OvertakenError. With `at`: the code EVENT_TOO_OLD (see `ifForgotten`)
    */
   put (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
     assertOptions(options, PUT, 'put')
@@ -78,15 +80,16 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * As a put for each pair of key and fields, in their order, with one promise for all (SPEC K10).
-   * All are checked first: where the call throws, nothing was sent.
+   * Like one `put` for each pair of key and fields, in order, with one promise for all. Every
+   * record is validated first, so nothing was sent if the call throws.
    *
-   * Not one atomic step. When records fail, the promise rejects once all have ended, and others may
-   * have taken effect. Its error is that of one record: a retryable one, if any. The next flush
-   * names keys that failed.
-   * @param records a list or a Map, for example: at most limits.maxRecordsPerCall (4,096)
-   * @param given the options of put, for each record
-   * @throws as put does; LimitError also for more records or bytes than can be on their way
+   * The call is not atomic. If some records fail, the promise rejects after all have finished, and
+   * the others may have been written. It rejects with the error of one record, preferring a
+   * retryable one. The next `flush` lists keys that failed.
+   * @param records an iterable such as an array or a Map, of at most `limits.maxRecordsPerCall`
+   *   (4,096) records
+   * @param given the options of `put`, applied to each record
+   * @throws the errors of `put`; also LimitError for more records or bytes than may be in flight
    */
   putMany (
     records: Iterable<readonly [key: string, fields: RegistersOf<S>]>,
@@ -99,26 +102,27 @@ export class CacheWrites<S extends Schema = Schema> {
     return this.dispatcher.sendAll(this.dispatcher.allStamped(checked, options), options)
   }
 
-  /** Sets the whole record: every other field goes, of whatever kind it is. Fails as put does. */
+  /** Sets the whole record, and removes all its other fields of any kind. Fails as `put` does. */
   replace (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
     assertOptions(options, PUT, 'replace')
     return this.dispatcher.send({ ...this.#putOf(key, fields, options), clears: true }, options)
   }
 
   /**
-   * Sets or unsets fields that each have a time, or a place in their source's own order:
-   * `patch('k', { price: { value: 2.6, at: eventTime }, stock: { value: 5, sequence: 1234 }, old: {
-   * value: undefined } })`. A field without a value is unset; one without a time has that of the
-   * options, or now. A field written with a sequence number is ordered by the greatest number,
-   * whatever the clocks say, and takes no writes without one.
+   * Sets or unsets fields that each have their own event time, or a sequence number from their
+   * source: `patch('k', { price: { value: 2.6, at: eventTime }, stock: { value: 5, sequence: 1234
+   * }, old: { value: undefined } })`.
    *
-   * Not one atomic step: fields of one time are one write, those of another time are another, and
-   * those with sequence numbers are one more. When one of them fails, the promise rejects once all
-   * have ended, and others may have taken effect; the same patch again does no harm. Otherwise
-   * fails as put does.
+   * A field without a value is unset. A field without a time gets `at` of the options, or the
+   * current time. In a sequenced field the greatest sequence number wins regardless of clocks, and
+   * writes without a sequence number are refused.
+   *
+   * The call is not atomic. It makes one write for each distinct time, and one for all sequenced
+   * fields. If one fails, the promise rejects after all have finished, and the others may have been
+   * applied. Repeating the patch is harmless. Otherwise it fails as `put` does.
    */
   patch (key: string, fields: Patch<S>, options: WriteOptions = NONE): Promise<void> {
-    refuse(options, 'ttlMs', 'patch: put the fields that expire')
+    refuse(options, 'ttlMs', 'patch. Write fields that expire with put')
     assertOptions(options, WRITE, 'patch')
     const checked = checkKey(key, this.#limits)
     const parts = cutPatch(fields, this.#kinds, this.#limits)
@@ -135,8 +139,8 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Removes fields of a record, of whatever kind. Counters, sets and the like begin anew after it.
-   * Fails as put does.
+   * Removes fields of any kind from a record. A counter, set or similar field starts from empty if
+   * it is written again. Fails as `put` does.
    */
   unset (key: string, names: readonly NameOf<S>[], options: WriteOptions = NONE): Promise<void> {
     assertOptions(options, WRITE, 'unset')
@@ -159,16 +163,16 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Adds to a counter. Increments of any number of writers add up, each counted once.
+   * Adds to a counter. The increments of all writers add up, and each counts once.
    *
-   * Every other write that gets no answer is sent to another node. An increment is sent there only
-   * if it has an id, because it could count twice: without one the call rejects with
-   * OutcomeUnknownError, and the increment counted once or not at all. After a WriteConcernError
-   * the increment counted, and will replicate. Otherwise fails as put does; LimitError (or a
-   * RemoteError of its code LIMIT_EXCEEDED) when what one node added would leave the safe integers;
-   * CounterFullError (or its code COUNTER_FULL) when the counter remembers limits.maxIdsPerCounter
-   * ids.
-   * @param by any finite number, also below 0
+   * Other writes are retried on another node if they get no reply. An increment is retried there
+   * only if it has an `id`, because it could count twice. Without an `id` the call rejects with
+   * OutcomeUnknownError, and the increment counted once or not at all. After a WriteConcernError it
+   * has counted, and will still replicate.
+   * @param by any finite number, including negative ones
+   * @throws the errors of `put`; LimitError (or a RemoteError with the code LIMIT_EXCEEDED) if the
+   *   total that one node has added would leave the safe integers; CounterFullError (or the code
+   *   COUNTER_FULL) if the counter already remembers `limits.maxIdsPerCounter` ids
    */
   increment (
     key: string,
@@ -180,10 +184,10 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Adds one element, or several, to a set. An element is a boolean, a finite number, or a text of
-   * at most limits.maxElementLength characters; at most limits.maxClaimsPerEntry in one call.
-   * Against a removal at the same time elsewhere the add wins. A call that is repeated with its id
-   * does not bring back an element that was removed meanwhile. Fails as put does.
+   * Adds one or more elements to a set, at most `limits.maxClaimsPerEntry` in one call. An element
+   * is a boolean, a finite number, or a string of at most `limits.maxElementLength` characters. An
+   * add wins over a concurrent removal. Repeating a call with the same `id` does not bring back an
+   * element that was removed in between. Fails as `put` does.
    */
   addToSet (
     key: string,
@@ -200,8 +204,8 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Removes one element, or several, from a set: as many of their adds as the holder has seen.
-   * Fails as addToSet does.
+   * Removes one or more elements from a set. It cancels the adds that the replica has seen, so a
+   * concurrent add survives. Fails as `addToSet` does.
    */
   removeFromSet (
     key: string,
@@ -216,7 +220,9 @@ export class CacheWrites<S extends Schema = Schema> {
     )
   }
 
-  /** Sets a maximum to a finite number, unless it is as great already. Fails as put does. */
+  /**
+   * Raises a maximum field to a finite number, unless it is already that high. Fails as `put` does.
+   */
   raiseTo (
     key: string,
     field: NameOf<S, 'max'>,
@@ -226,7 +232,9 @@ export class CacheWrites<S extends Schema = Schema> {
     return this.#operate(key, [{ kind: 'max', field, value }], options)
   }
 
-  /** Sets a minimum to a finite number, unless it is as small already. Fails as put does. */
+  /**
+   * Lowers a minimum field to a finite number, unless it is already that low. Fails as `put` does.
+   */
   lowerTo (
     key: string,
     field: NameOf<S, 'min'>,
@@ -247,19 +255,20 @@ export class CacheWrites<S extends Schema = Schema> {
     refuse(
       options,
       'at',
-      'operations on counters, sets, maxima and minima: their value does not depend on time'
+      'operations on counters, sets, maxima and minima, because their value does not depend ' +
+        'on time'
     )
     refuse(
       options,
       'ttlMs',
-      'operations on counters, sets, maxima and minima: unset the field when its time is over'
+      'operations on counters, sets, maxima and minima. Unset the field when it should expire'
     )
     assertOptions(
       options,
       known,
       known === REPEATABLE
         ? 'operations on counters, sets, maxima and minima'
-        : 'operations that come to the same when they are repeated'
+        : 'operations that are already idempotent'
     )
     const { id } = options
     const follows = this.#recentAdds.has(checked)

@@ -28,19 +28,20 @@ import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
 import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/record/reading.js'
 
 /**
- * `timeoutMs` is for each page: a scan takes as long as there are records, and its reader needs.
+ * Options of `scan` and `query`. `timeoutMs` applies to each page, so the whole read has no limit.
  */
 export interface ReadOptions extends CallOptions {
   /**
-   * Read the replica of the node of this name, to compare replicas: only the shards that it held
-   * when the read began, but for `stray` ones. A page fails when the node is away, still fetches
-   * the shard, or has given it up. Default: any holder of each shard, so that all records come.
+   * Reads only from the node of this name, for comparing replicas. It covers the shards that the
+   * node had when the read started, except `stray` ones. A page fails if the node is down, is still
+   * fetching the shard, or has handed it over. Default: any replica of each shard, which covers all
+   * records.
    */
   readonly node?: string
 }
 
 export interface QueryOptions extends ReadOptions {
-  /** Most records to return, from 1 up. Default: all, which asks for pages of every shard. */
+  /** The most records to return, from 1 up. Default: all, which reads every shard. */
   readonly limit?: number
 }
 
@@ -59,14 +60,16 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * A record's current fields, or undefined: registers as they were written, counters, maxima and
-   * minima as numbers, sets as arrays of their elements. A holder answers: with the writes that it
-   * took itself at once, with others as soon as they have replicated. The object is frozen, and
-   * stays as it is when the record changes. Bytes in it cannot be frozen: copy them
-   * before changing them. A change to them is never stored, and later gets may show it.
-   * @throws TypeError, ValueError, LimitError; ClosedError, as every call after the node or client
-   *   was closed; rejects with UnavailableError or TimeoutError when no holder answers in time,
-   *   AbortedError
+   * Returns a record's current fields, or undefined if there is no such record. Registers are read
+   * as they were written, counters, maxima and minima as numbers, and sets as arrays.
+   *
+   * One replica answers. It shows the writes that it accepted itself at once, and others as soon as
+   * they have replicated. The returned object is frozen, and does not change with the record. Byte
+   * arrays in it cannot be frozen, so copy them before you modify them: a modification is never
+   * stored, but later gets may show it.
+   * @throws TypeError, ValueError, LimitError; ClosedError, like every call after the node or
+   *   client was closed. Rejects with UnavailableError or TimeoutError if no replica answers in
+   *   time, or with AbortedError
    */
   get (key: string, options: CallOptions = NONE): Promise<RecordOf<S> | undefined> {
     return this.#read(key, options, undefined)
@@ -145,10 +148,10 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Records by their keys, in the same order, undefined where there is none. Keys that one node
-   * holds are asked for together. Records are frozen, as by get. Not a snapshot: records written
-   * meanwhile may be as before or after. At most limits.maxKeysPerRead keys (10,000). Fails as get
-   * does.
+   * Returns the records of up to `limits.maxKeysPerRead` (10,000) keys, in the order of the keys,
+   * with undefined for a missing record. Keys on the same node are fetched together. Records are
+   * frozen, as with `get`. The result is not a snapshot: it may or may not include concurrent
+   * writes. Fails as `get` does.
    */
   getMany (
     keys: readonly string[],
@@ -170,9 +173,9 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Whether a set holds an element. Fails as get does, and refuses at once the field names and
-   * elements that addToSet refuses; rejects with KindError when the field is neither a set nor a
-   * register that holds an array.
+   * Whether a set contains an element. Fails as `get` does, and throws at once for a field name or
+   * element that `addToSet` would refuse. Rejects with KindError if the field is neither a set nor
+   * a register with an array.
    */
   hasElement (
     key: string,
@@ -189,16 +192,18 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Reads a record and writes what `fn` makes of it: fields to put, null to delete it, undefined to
-   * leave it as it is.
+   * Reads a record, and writes what `fn` returns: fields to put, null to delete the record, or
+   * undefined to leave it unchanged.
    *
-   * Not linearizable: `fn` sees what get would return. A write of others between the reading and
-   * the writing is not looked at again: the two merge field by field, and the later time wins. To
-   * count or to collect use increment and addToSet, which lose nothing.
-   * @param fn returns at once, not a promise
-   * @param given the options of put; time and signal are for the reading and the writing together
+   * This is not a transaction or a compare-and-set. `fn` sees what `get` would return. If someone
+   * else writes between the read and the write, the two writes merge field by field, and the later
+   * one wins. To count or collect without losing updates, use `increment` and `addToSet`.
+   * @param fn must be synchronous
+   * @param given the options of `put`. The timeout and the signal cover the read and the write
+   *   together
    * @returns whether anything was written
-   * @throws what get throws; rejects with what get and put fail with, and what `fn` throws
+   * @throws what `get` throws; rejects with the errors of `get` and `put`, and with what `fn`
+   *   throws
    */
   update (
     key: string,
@@ -243,8 +248,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Every live record, shard by shard and by key within a shard, in pages of bounded size. Shards
-   * come by placement group. Records written meanwhile may or may not be among them.
+   * Yields every record, fetched in pages of bounded size. Records are ordered by placement group,
+   * then by shard, then by key. Records written during the scan may or may not be included.
    * @throws TypeError at once; while reading UnavailableError, TimeoutError
    */
   scan (options: ReadOptions = {}): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {
@@ -257,13 +262,13 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * The records that meet all conditions on indexed fields: `cache.query({ country: 'France',
-   * price: { lt: 2 } }, { limit: 100 })`. Operators are eq (a plain value), in, lt, lte, gt and
-   * gte, and contains for the elements of a set or array. At least one of the fields must be
-   * declared under `indexes` in the nodes' settings. In pages of bounded size; records written
-   * meanwhile may or may not be among them.
-   * @throws TypeError, QueryError, LimitError at once; while reading NotIndexedError, QueryError
-   *   for a comparison with a set that no schema declares (or a RemoteError of their codes),
+   * Yields the records that meet all conditions: `cache.query({ country: 'France', price: { lt: 2 }
+   * }, { limit: 100 })`. The operators are `eq` (or a plain value), `in`, `lt`, `lte`, `gt`, `gte`,
+   * and `contains` for the elements of a set or array. At least one of the fields must be declared
+   * under `indexes` in the nodes' settings. Results are fetched in pages of bounded size. Records
+   * written during the query may or may not be included.
+   * @throws TypeError, QueryError, LimitError at once. While reading: NotIndexedError, QueryError
+   *   for a comparison with a set that no schema declares (or a RemoteError with their codes),
    *   UnavailableError or TimeoutError
    */
   query (
@@ -283,12 +288,15 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Logs and publishes what is buffered here, and ends when every write so far has ended. It tells
-   * of those that failed since the last call, awaited or not; a part of a patch counts as a write.
-   * Where the logging takes several turns, the writes of these count too.
-   * One call tells of each failure: tasks that share a cache await their own writes instead.
-   * @throws TypeError, ClosedError at once; rejects with WritesFailedError, and LogError when what
-   *   is buffered cannot be logged
+   * Sends the writes buffered in this process, and resolves when all writes made so far have
+   * finished. It rejects if any write failed since the last `flush`, whether or not you awaited it.
+   * Each part of a patch counts as a write. If flushing takes several turns of the event loop,
+   * writes made during them are included too.
+   *
+   * Each failure is reported to one `flush` only, so tasks that share a cache should await their
+   * own writes instead.
+   * @throws TypeError, ClosedError at once; rejects with WritesFailedError, or with LogError if the
+   *   buffered writes cannot be logged
    */
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')
@@ -303,8 +311,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * Takes no more calls, and ends the iterations of consumers.
-   * @returns when each update that was called before has made its write
+   * Refuses further calls, and ends the iterations of consumers.
+   * @returns a promise that resolves when every earlier `update` has made its write
    */
   async close (): Promise<void> {
     this.dispatcher.close()
@@ -318,5 +326,5 @@ function isIn (fields: Fields | undefined, field: string, element: Element): boo
   const elements = fields !== undefined && Object.hasOwn(fields, field) ? fields[field] : undefined
   if (elements === undefined) return false
   if (Array.isArray(elements)) return elements.includes(element)
-  throw new KindError(`field ${field} is no set: it reads as ${describe(elements)}`)
+  throw new KindError(`field ${field} is not a set; its value is ${describe(elements)}`)
 }

@@ -34,8 +34,9 @@ export function eventVersion (clock: HybridClock, at: Date | number): number {
   const ms = Number(at)
   if (ms < SECONDS.from || ms >= SECONDS.below) return version
   throw new ValueError(
-    `at is ${ms} ms since 1970 (${new Date(ms).toISOString()}), and would lose to every recent ` +
-      `write; if it counts seconds (${new Date(ms * 1000).toISOString()}), multiply it by 1000`
+    `at is ${ms} ms since 1970 (${new Date(ms).toISOString()}), so the write would lose to ` +
+      `every recent one. If the number is in seconds (${new Date(ms * 1000).toISOString()}), ` +
+      'multiply it by 1000'
   )
 }
 
@@ -50,7 +51,10 @@ export function expiryOf (from: number, ttlMs: number): number {
   }
   const expires = from + Math.ceil(ttlMs * VERSION_UNITS_PER_MS)
   if (!Number.isSafeInteger(expires)) {
-    throw new LimitError(`ttlMs ${ttlMs} ends after the year 2255; leave it out for never`)
+    throw new LimitError(
+      `ttlMs ${ttlMs} would expire after the year 2255. Leave it out for fields that never ` +
+        'expire'
+    )
   }
   return expires
 }

@@ -41,8 +41,8 @@ export function checkRecords (
     }
     if (checked.length > most || bytes > maxWriteBytesInFlight) {
       throw new LimitError(
-        `putMany takes at most ${most} records and ${maxWriteBytesInFlight} bytes, which the ` +
-          `first ${checked.length} records exceed; make several calls`
+        `putMany takes at most ${most} records and ${maxWriteBytesInFlight} bytes, and the ` +
+          `first ${checked.length} records already exceed that. Split the call`
       )
     }
   }

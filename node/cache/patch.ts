@@ -14,23 +14,23 @@ import type { FieldKinds, NameOf, Schema } from './cache-schema.js'
 export interface RegisterPatch {
   readonly value?: Value | undefined
   /**
-   * When this field's event happened, a Date or milliseconds since 1970. Default: that of the whole
-   * patch, or now.
+   * The event time of this field, as a Date or milliseconds since 1970. Default: `at` of the whole
+   * patch, or the current time.
    */
   readonly at?: Date | number
 }
 
 /**
- * A field ordered by its source's own numbers, whatever the clocks say. Without a value it is
- * unset, and its number is remembered for timing.deleteMemoryMs (7 days).
+ * A field ordered by a sequence number from its source, regardless of clocks. Without a value it is
+ * unset, and its number is remembered for `timing.deleteMemoryMs` (7 days).
  */
 export interface SequencedPatch {
   readonly value?: Value | undefined
-  /** Where the source's log stood, an integer from 0 up: the greatest wins. */
+  /** The position in the source's log, an integer from 0 up. The greatest wins. */
   readonly sequence: number
 }
 
-/** The fields that `patch` takes. For the `infer` see cache-schema.ts. */
+/** The fields that `patch` takes. */
 export type Patch<S extends Schema> = S extends infer T extends Schema ?
   string extends keyof T ? { readonly [field: string]: RegisterPatch | SequencedPatch }
   :
@@ -104,7 +104,7 @@ function partsOf (
   const parts = how as { value?: unknown, at?: Date | number, sequence?: unknown }
   if (parts.at !== undefined && parts.sequence !== undefined) {
     throw new TypeError(
-      `field ${name} of a patch has both a time and a sequence number; one of them orders it`
+      `field ${name} of a patch has both \`at\` and \`sequence\`. Pass only one of them`
     )
   }
   return parts

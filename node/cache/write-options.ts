@@ -4,31 +4,34 @@ import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { IfForgotten } from './dating.js'
 
-/** The options that every write takes: how far it must get, and how long that may last. */
+/** The options of every write: when it is acknowledged, and how long it may take. */
 export interface AckOptions {
   /**
-   * How far the write must get before the promise resolves. The default, 'in-sync', waits until
-   * every in-sync replica has stored it. 'majority', 'all' or a number wait for that many stores,
-   * and fail while there are fewer. 'durable' waits for one disk, and `{ durable: 2 }` for two;
-   * nodes without a disk refuse both. 'buffered' waits only for the memory of one node: it is the
-   * fastest, and a kill loses the last writes.
+   * The write concern, which decides when the promise resolves.
+   *
+   * - 'in-sync' (default): when every in-sync replica has stored the write.
+   * - 'majority', 'all' or a number: when that many replicas have stored it. The write fails while
+   *   there are fewer.
+   * - 'durable' or `{ durable: 2 }`: when it is on one disk, or on two. Nodes without a disk refuse
+   *   both.
+   * - 'buffered': when it is in the memory of one node. This is the fastest, but a crash loses the
+   *   last writes.
    */
   readonly ack?: WriteConcern
   /**
-   * How long the call may take, in milliseconds from 0 to 3,600,000, with all its attempts. Shorter
-   * tells of trouble sooner; longer lets the write reach another holder when one is lost. A silent
-   * holder is left after its share: the time divided by the holders, at most
-   * `timing.requestTimeoutMs`, and twice that in each next round. Writes that wait for replicas,
-   * increments without an `id` and durable operations stay with it until the failure timeout. With
-   * 0 only this process can take the write, if it has the record and there is nothing to wait for.
-   * Default: 5 s more than the failure timeout, so 8000,
-   * not counting a wait for room in the write window while earlier writes succeed.
+   * How long the write may take with all its attempts, in milliseconds from 0 to 3,600,000. A long
+   * timeout lets it fail over to another replica. With 0, the write succeeds only if this process
+   * has a replica of the record and there is nothing to wait for. Default: the failure timeout plus
+   * 5 s, so 8000. The default does not count time spent queued behind earlier writes that are
+   * succeeding.
+   *
+   * A replica that does not reply gets this time divided by the number of replicas, at most
+   * `timing.requestTimeoutMs`, before the next one is tried. That doubles in each further round.
+   * Writes that wait for other replicas, increments without an `id` and durable operations stay
+   * with the same replica until the failure timeout.
    */
   readonly timeoutMs?: number
-  /**
-   * Ends the call, with AbortedError, when aborted: a write that was sent may take effect all the
-   * same.
-   */
+  /** Aborts the call with AbortedError. A write that was already sent may still take effect. */
   readonly signal?: AbortSignal
 }
 
@@ -49,39 +52,39 @@ export const ACK: ReadonlySet<string> = new Set(ACK_OPTIONS)
 
 export interface WriteOptions extends AckOptions {
   /**
-   * When the event happened, a Date or milliseconds since 1970, at most limits.maxFutureMs (60 s)
-   * ahead: it decides against other writes of the field. An event of the past may lose to what is
-   * there, and the write resolves all the same. A number of ten digits is taken for a mistake of
-   * seconds for milliseconds, and refused with the code VALUE_REFUSED. Default: now, and after what
-   * is there, so that the write has its effect however wrong the clock of this process is.
+   * The event time, as a Date or milliseconds since 1970, at most `limits.maxFutureMs` (60 s) in
+   * the future. Of two writes to a field, the later time wins. A write that loses still resolves. A
+   * number of ten digits probably counts seconds, and is refused with the code VALUE_REFUSED.
+   * Default: the current time, raised above the record's timestamps if needed, so that the write
+   * takes effect even if the clock of this process is slow.
    */
   readonly at?: Date | number
   /**
-   * For an event that may be older than a delete which its shard no longer remembers exactly: after
-   * `timing.deleteMemoryMs`, or after very many deletes. 'refuse' rejects with the code
-   * EVENT_TOO_OLD, and nothing changes. 'take' is for a backfill: the event counts, and may bring
-   * back what was deleted. Default 'refuse'.
+   * What to do with an event that may be older than a delete which its shard no longer remembers.
+   * That happens after `timing.deleteMemoryMs`, or after very many deletes. 'refuse' (default)
+   * rejects with the code EVENT_TOO_OLD and changes nothing. 'take' is for backfills: it applies
+   * the event, which may bring deleted data back.
    */
   readonly ifForgotten?: IfForgotten
 }
 
 export interface PutOptions extends WriteOptions {
   /**
-   * After how many milliseconds, counted from `at`, the fields of this write read as absent unless
-   * they are written again: above 0, and ending by the year 2255. A later write of a field decides
-   * anew. An event of long ago may have expired when it is written. Consumers hear of the end
-   * within two seconds, and later where the shard is cold (SPEC C10). Default: never.
+   * The time to live of the written fields, in milliseconds counted from `at`. It must be above 0
+   * and end by the year 2255. Afterwards the fields read as absent. A later write to a field
+   * replaces its expiry too. An old event may already be expired when it is written. Consumers get
+   * the expiry within two seconds, or later if the shard is only on disk. Default: no expiry.
    */
   readonly ttlMs?: number
 }
 
 export interface RepeatableOptions extends AckOptions {
   /**
-   * Tells this call from every other one, for programs that repeat a call whose outcome they do not
-   * know: of all calls with one id on one field, or one element of a set, in whichever process, one
-   * counts. A text of 1 to limits.maxIdBytes bytes, such as the number of an order. It is kept for
-   * limits.idMemoryMs (70 minutes), and until the field is reset. An element comes back where its
-   * add is repeated more than 10 minutes after it was removed. Default: every call counts.
+   * An idempotency key, so that you can repeat a call whose outcome is unknown. Of all calls with
+   * the same id on the same field or set element, from any process, only one counts. It is a string
+   * of 1 to `limits.maxIdBytes` bytes, such as an order number. It is remembered for
+   * `limits.idMemoryMs` (70 minutes), or until the field is cleared. Repeating an add more than 10
+   * minutes after the element was removed brings the element back. Default: every call counts.
    */
   readonly id?: string
 }
@@ -107,7 +110,7 @@ export function assertOptions (options: object, known: ReadonlySet<string>, wher
 export function refuse (options: object | null, option: 'at' | 'ttlMs', where: string): void {
   // Its own: a list, which assertOptions refuses, has another `at`.
   if (options !== null && Object.hasOwn(options, option) && isGiven(options, option)) {
-    throw new TypeError(`${option} is no option of ${where}`)
+    throw new TypeError(`${option} is not an option of ${where}`)
   }
 }
 

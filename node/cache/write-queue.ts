@@ -79,7 +79,7 @@ class QueuedWrite implements WriteOutcomes {
   }
 
   expire (): void {
-    const what = `write of ${JSON.stringify(this.write.key)} (it waited behind earlier writes)`
+    const what = `write of ${JSON.stringify(this.write.key)} (queued behind earlier writes)`
     this.giveUp(new TimeoutError(what, this.terms.timeoutMs, { changed: 'no' }))
   }
 }
@@ -118,8 +118,7 @@ export class WriteQueue {
     const { ports, limits, onBusy } = this.#parts
     if (this.#bytes >= limits.maxQueuedWriteBytes) {
       const message =
-        `writes of ${this.#bytes} bytes wait to be sent already; await flush(), and ` +
-        'write again'
+        `${this.#bytes} bytes of writes are already queued. Await flush(), then write again`
       return call.follow(write, Promise.reject(new BusyError(message)))
     }
     const nowMs = ports.clock.monotonicMs()

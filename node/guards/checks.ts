@@ -34,7 +34,7 @@ export function hasCode (error: unknown): boolean {
 export function assertHas (given: unknown, methods: readonly string[], must: string): void {
   if (isPromise(given)) {
     disregard(given)
-    throw new TypeError(`${must}, not a promise of one`)
+    throw new TypeError(`${must}, not a promise`)
   }
   const missing = missingCalls(given, methods)
   if (missing.length > 0) throw new TypeError(`${must}: it has no ${missing.join(', ')}`)
@@ -65,7 +65,7 @@ export function whenRejected (given: unknown, call: (error: unknown) => void): v
 export function givenAtOnce<T> (name: string, result: T): T {
   if (!isPromise(result)) return result
   whenRejected(result, () => {})
-  throw new TypeError(`${name} needs a function that returns at once, and its gave a promise`)
+  throw new TypeError(`${name} needs a synchronous function, but the function returned a promise`)
 }
 
 /** How deep an adapter nests a thing: rows, a row, its cursors, one of them, and its bytes. */

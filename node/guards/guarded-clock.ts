@@ -74,7 +74,7 @@ export class GuardedClock implements Clock {
     if (delayMs < intervals.tellingTimerMs || nowMs >= dueMs || (nowMs > setMs && !this.#isStill)) {
       return
     }
-    this.#tell('clock.monotonicMs', `stood still at ${nowMs} while ${delayMs} ms went by`)
+    this.#tell('clock.monotonicMs', `stayed at ${nowMs} although ${delayMs} ms passed`)
     this.#isStill = true
     this.#leastMs = dueMs
   }
@@ -87,7 +87,7 @@ export class GuardedClock implements Clock {
     try {
       const given: unknown = this.#given[call]?.()
       if (isRight(given)) return given
-      this.#tell(`clock.${call}`, `gave ${refused(given)}`)
+      this.#tell(`clock.${call}`, `returned ${refused(given)}`)
     } catch (error) {
       this.#tell(`clock.${call}`, `failed: ${messageOf(error)}`)
     }

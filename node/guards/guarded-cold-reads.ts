@@ -34,13 +34,13 @@ export function guardedColdReads (
   inner: ColdReads,
   awaited: (method: string, call: () => Promise<unknown>) => Promise<unknown>
 ): ColdReads {
-  assertHas(inner, Object.keys(ANSWERS), 'cold of a Store must be ColdReads')
+  assertHas(inner, Object.keys(ANSWERS), 'Store.cold must implement ColdReads')
   return coldReadsBy((method, argument) =>
     awaited(`cold.${method}`, async () => {
       const given = await inner[method](argument as never)
       const answer = v.safeParse(ANSWERS[method], given)
       if (answer.success) return answer.output
-      throw new TypeError(`it gave ${refused(given)}: ${answer.issues[0].message}`)
+      throw new TypeError(`it returned ${refused(given)}: ${answer.issues[0].message}`)
     })
   )
 }

@@ -57,7 +57,7 @@ function tellingOnce (): TellPort {
   return (call, failure) => {
     if (told.has(call)) return
     told.add(call)
-    warn(`ports.${call} ${failure}; later failures of it are not told`)
+    warn(`ports.${call} ${failure}; further failures of it are not reported`)
   }
 }
 
@@ -81,7 +81,7 @@ class GuardedRandom implements Random {
     try {
       const given: unknown = this.#given.uint32()
       if (isUint32(given)) return given
-      this.#tell('random.uint32', `gave ${refused(given)}`)
+      this.#tell('random.uint32', `returned ${refused(given)}`)
     } catch (error) {
       this.#tell('random.uint32', `failed: ${messageOf(error)}`)
     }
@@ -104,7 +104,7 @@ function assertGives (
 ): number {
   const given = assertWorks(call, ask)
   if (isRight(given)) return given
-  throw new TypeError(`ports.${call} must give ${must}, got ${refused(given)}`)
+  throw new TypeError(`ports.${call} must return ${must}, got ${refused(given)}`)
 }
 
 /** @throws TypeError naming the port that throws */

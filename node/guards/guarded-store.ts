@@ -48,7 +48,7 @@ class GuardedStore implements Store {
     const value: unknown = calling(this.#cache, 'getMeta', () => this.#inner.getMeta(name))
     if (value === undefined || typeof value === 'string') return value
     throw new TypeError(
-      `getMeta of the store of cache ${this.#cache} must return a string, or undefined where ` +
+      `getMeta of the store of cache ${this.#cache} must return a string, or undefined if ` +
         `there is none, got ${refused(value)}`
     )
   }
@@ -62,8 +62,8 @@ class GuardedStore implements Store {
     if (!isPromise(given)) return
     disregard(given)
     throw new TypeError(
-      `setMeta of the store of cache ${this.#cache} must have written when it returns, and it ` +
-        'gave a promise'
+      `setMeta of the store of cache ${this.#cache} must write synchronously, but it ` +
+        'returned a promise'
     )
   }
 
@@ -95,8 +95,8 @@ class GuardedStore implements Store {
     const block = await this.#awaited('readBlock', () => this.#inner.readBlock(shard, index))
     if (block === undefined || isBytes(block)) return block
     throw new TypeError(
-      `readBlock of the store of cache ${this.#cache} must give a Uint8Array, or undefined where ` +
-        `there is none, got ${refused(block)}`
+      `readBlock of the store of cache ${this.#cache} must return a Uint8Array, or undefined ` +
+        `if there is none, got ${refused(block)}`
     )
   }
 
@@ -145,7 +145,7 @@ function iteratorOf (given: unknown, what: string): Iterator<unknown> {
     ?.[Symbol.iterator] === 'function'
   if (!isIterable) throw new TypeError(`${what} must return an iterable, got ${refused(given)}`)
   const rows: unknown = (given as Iterable<unknown>)[Symbol.iterator]()
-  assertHas(rows, ['next'], `${what} must return an iterable, whose iterator has a next`)
+  assertHas(rows, ['next'], `${what} must return an iterable whose iterator has a next method`)
   return rows as Iterator<unknown>
 }
 
@@ -159,7 +159,7 @@ function nextRow (rows: Iterator<unknown>, what: string): StoredShard | null | u
     const { done, value } = given as { readonly done?: unknown, readonly value?: unknown }
     if (done === true) return undefined
     if (isPromise(given) || isPromise(value)) {
-      throw new TypeError(`${what} must give each shard at once, and gave a promise`)
+      throw new TypeError(`${what} must yield each shard synchronously, but it yielded a promise`)
     }
     return value === null ? null : checkedRow(value, what)
   } catch (error) {
@@ -193,7 +193,9 @@ function checkedRow (given: unknown, what: string): StoredShard {
   for (const [name, isRight, must] of parts) {
     if (isRight) continue
     const value: unknown = name === 'shard' || name === 'snapshot' ? row[name] : lists[name]
-    throw new TypeError(`${what} gave one whose ${name} is ${refused(value)}; it must be ${must}`)
+    throw new TypeError(
+      `${what} yielded a shard whose ${name} is ${refused(value)}; it must be ${must}`
+    )
   }
   return row as StoredShard
 }

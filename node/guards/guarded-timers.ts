@@ -36,7 +36,7 @@ export class GuardedTimers implements Timers {
         try {
           disregard(timer.cancel())
         } catch (error) {
-          this.#tell('timers.after', `gave a timer whose cancel failed: ${messageOf(error)}`)
+          this.#tell('timers.after', `returned a timer whose cancel failed: ${messageOf(error)}`)
         }
       }
     }
@@ -61,7 +61,7 @@ export function setTimer (timers: Timers, delayMs: number, fn: () => void): Time
     else isEarly = true
   })
   assertHas(timer, ['cancel'], 'it must return a Timer')
-  if (isEarly) throw new TypeError('it must not call before it returns')
+  if (isEarly) throw new TypeError('it must not call the function before it returns')
   isSet = true
   return timer as Timer
 }

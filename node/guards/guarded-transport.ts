@@ -36,7 +36,7 @@ export interface GuardOptions {
 
 /** @throws TypeError when it is no Transport: it names the part that is missing or cannot be */
 export function guardedTransport (given: unknown, options: GuardOptions): Transport {
-  assertHas(given, METHODS, 'network.connect must give a Transport')
+  assertHas(given, METHODS, 'network.connect must return a Transport')
   return new GuardedTransport(given as Transport, options)
 }
 

@@ -17,7 +17,7 @@ type GivenMessage = { readonly [part in keyof IncomingMessage]?: unknown }
  */
 export function checkedMessage (given: unknown, limits: Limits): IncomingMessage {
   if (typeof given !== 'object' || given === null) {
-    throw new TypeError(`a transport must deliver messages, and gave ${refused(given)}`)
+    throw new TypeError(`a transport must deliver messages, but it delivered ${refused(given)}`)
   }
   const { subject, bytes, replyTo, noResponders } = given as GivenMessage
   if (!isSubject(subject, limits)) throw wrong('subject', subject, 'a subject')
@@ -54,8 +54,8 @@ export function checkConnected (given: unknown): boolean {
 export function checkInbox (inbox: unknown, limits: Limits): string {
   if (isSubject(inbox, limits)) return inbox
   throw new TypeError(
-    'network.connect must give a Transport: inbox must be a subject prefix of its own, tokens ' +
-      `without '*' and '>', got ${refused(inbox)}`
+    'network.connect must return a Transport: inbox must be a unique subject prefix, made of ' +
+      `tokens without '*' and '>', got ${refused(inbox)}`
   )
 }
 
@@ -67,8 +67,8 @@ export function isMessageBytes (bytes: unknown, { minMessageBytes }: Limits): by
 export function checkMaxMessageBytes (bytes: unknown, limits: Limits): number {
   if (isMessageBytes(bytes, limits)) return bytes
   throw new TypeError(
-    'network.connect must give a Transport: maxMessageBytes must be a whole number of bytes from ' +
-      `${limits.minMessageBytes} up, got ${refused(bytes)}`
+    'network.connect must return a Transport: maxMessageBytes must be a whole number of ' +
+      `bytes from ${limits.minMessageBytes} up, got ${refused(bytes)}`
   )
 }
 
@@ -76,7 +76,7 @@ export function checkMaxMessageBytes (bytes: unknown, limits: Limits): number {
 export function checkIsWhole (isWhole: unknown): boolean {
   if (isWhole === undefined || typeof isWhole === 'boolean') return isWhole === true
   throw new TypeError(
-    'network.connect must give a Transport: isWhole must be true or false, or absent, got ' +
+    'network.connect must return a Transport: isWhole must be true or false, or absent, got ' +
       refused(isWhole)
   )
 }

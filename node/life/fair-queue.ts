@@ -1,5 +1,5 @@
 /**
- * The order in which a busy node takes what waits for its event loop (SPEC B11, ADR 54).
+ * The order in which a busy node takes what waits for its event loop (SPEC B11).
  *
  *   writes     in the order in which they came ---------+
  *                                                       +--> half of the time for each side
@@ -60,7 +60,12 @@ export class FairQueue {
     for (const lane of this.#lanes.values()) if (lane.length > longest.length) longest = lane
     const { length } = longest
     if (length <= (this.#lanes.get(sender)?.length ?? 0) + 1) return false
-    longest.pop()?.refuse(new BusyError(`${length} requests of this process wait for their turn`))
+    longest.pop()?.refuse(
+      new BusyError(
+        `${length} requests of this process are already queued on the node. Make fewer calls ` +
+          'at a time'
+      )
+    )
     return true
   }
 

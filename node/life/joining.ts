@@ -68,27 +68,27 @@ export function assertFits (
 ): void {
   if (takenBy !== undefined) {
     throw new ConfigConflictError(
-      `node name ${name} is taken: another process of cluster ${cluster} runs under it; choose ` +
-        'another name or stop that one'
+      `node name ${name} is already used by another process of cluster ${cluster}. Choose ` +
+        'another name, or stop that process'
     )
   }
   for (const { id, caches } of members.values()) {
     for (const [cache, store] of stores) {
       if (id === name || caches[cache]?.store.id !== store) continue
       throw new ConfigConflictError(
-        `cache ${cache}: the data directories of ${name} and ${id} are copies of one, and ${id} ` +
-          `runs. If ${name} has the newer one, end ${id}; else give ${name} an empty one, and it ` +
-          `fetches what the others have. (Where ${name} is ${id} under a new name, wait until ` +
-          `${id} is gone from the status of the others.)`
+        `cache ${cache}: the data directories of ${name} and ${id} are copies of each other, ` +
+          `and ${id} is running. If ${name} has the newer copy, stop ${id}. Otherwise give ` +
+          `${name} an empty directory, and it fetches the data from the others. (If ${name} is ` +
+          `${id} under a new name, wait until ${id} has left the status of the other nodes.)`
       )
     }
     for (const [cache, mine] of shapes) {
       const theirs = caches[cache]
       if (theirs !== undefined && !sameShape(mine, theirs)) {
         throw new ConfigConflictError(
-          `cache ${cache}: ${
-            conflictBetween(mine, theirs)
-          } (${id}); use the cluster's settings, or another cache name`
+          `cache ${cache} has different settings on node ${id}: ` +
+            `${conflictBetween(mine, theirs)}. Use the cluster's settings, or another cache ` +
+            'name'
         )
       }
     }

@@ -88,8 +88,8 @@ export class Leaving {
     if (this.#nameTaken !== undefined || this.hasBegun) return
     this.#nameTaken = cause =>
       new NameTakenError(
-        `another process began later under the name ${name}, so this one closed${this.#left()}; ` +
-          'end one of the two, or give it another name',
+        `a newer process took the name ${name}, so this one closed${this.#left()}. Run only ` +
+          'one of the two, or give one another name',
         cause
       )
     this.#context.onEvent({ type: 'name-lost', node: name, incarnation })
@@ -103,8 +103,9 @@ export class Leaving {
 
   /** How much of what this node had is with others, as the end of a sentence. */
   #left (): string {
-    if (this.#handedOver) return ' after it had handed over what it had'
-    return ', and others may lack some of what it had: that is in its data directory, or lost'
+    if (this.#handedOver) return ' after it had handed over its data'
+    return '. Data that it could not hand over is only in its data directory, or is lost if it ' +
+      'has none'
   }
 
   /** Lets the others take over what this node holds (SPEC R23). */

@@ -41,56 +41,60 @@ import { defaultBudgetBytes } from '../replica/default-budget.js'
 export interface MillpondNode {
   readonly name: string
   /**
-   * @param schema which kind each field is: a field used as another kind is then a KindError of the
-   *   call itself, and the calls have types. One per cache and process; a call without one gets the
-   *   cache as it was declared. Default: fields become what they are used as
-   * @throws TypeError on a name that is no text; ConfigError when this node does not run the cache,
+   * Returns a cache that this node runs.
+   * @param schema the kind of each field. It gives the calls their types, and using a field as
+   *   another kind then throws a KindError at once. A cache has one schema per process, which also
+   *   applies to later calls without one. Default: the first write to a field decides its kind
+   * @throws TypeError if the name is not a string; ConfigError if this node does not run the cache,
    *   or the schema contradicts an earlier one
    */
   cache<const S extends Schema = Schema>(name: string, schema?: S): Cache<S>
-  /** Members, caches, placement groups and consumers as this node sees them now. */
+  /** The nodes, caches, placement groups and consumers, as this node sees them now. */
   status(): NodeStatus
   /** The status of a node. @throws TypeError; rejects with TimeoutError, UnavailableError */
   statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
-   * Resolves once this node has all that it should hold, in its store as well, and the holder that
-   * it fetched from has what this node brought. Until then it may refuse reads and operations,
-   * which other nodes answer. Wait for it before the next node is stopped. While its disk is full,
-   * a node that had to fetch something does not become ready.
+   * Resolves when this node has fetched and stored all data that it should hold, and the replica
+   * that it fetched from has the data that this node recovered from its own disk. Until then it may
+   * refuse reads and operations, which other nodes then answer. In a rolling restart, wait for it
+   * before you stop the next node. A node that had to fetch data does not become ready while its
+   * disk is full.
    *
-   * One exception: where a cache needs nodes that are there and run without it, as while it is
-   * added or put back by rolling restarts, only their restart helps. That is not waited for; the
-   * status of the cache says so (`waitsFor`), and reads of it are refused until then.
-   * @param options default: it waits for as long as that takes
-   * @throws TypeError; rejects with TimeoutError, which says what is missing, AbortedError,
+   * It does not wait for a cache that needs running nodes to be restarted with it, as when you add
+   * or restore a cache by a rolling restart. `waitsFor` in the status of that cache says so, and
+   * reads of it are refused until then.
+   * @param options by default there is no timeout
+   * @throws TypeError; rejects with TimeoutError (which says what is missing), AbortedError or
    *   ClosedError
    */
   whenReady(options?: CallOptions): Promise<void>
   /**
-   * After the event `shard-damaged`: puts back the intact blocks and deltas of such shards in
-   * `dataDir`, where no other node has them. Writes in the damaged ones are given up for good, so a
-   * record may lack fields or be as it was before. Consumers of a salvaged shard are reset.
-   * Stop writers that do more than puts and deletes until it is done: operations may be lost.
-   * It accepts the loss of what is damaged, waits until the node is ready, and may be repeated
-   * (docs/reliability.md, "Salvage").
-   * @returns each shard with such blobs, once all is durable
-   * @throws TypeError; rejects with StoreError, ClosedError: some shards may have been salvaged
+   * Recovers the intact parts of damaged shards in `dataDir`, if no other node has them. Use it
+   * after the event `shard-damaged`. Writes in the damaged parts are lost for good, so a record may
+   * lack fields or have older values. Consumers of a salvaged shard are reset.
+   *
+   * Until it is done, stop writers that do more than puts and deletes, because their operations may
+   * be lost. The call accepts the loss, waits until the node is ready, and can be repeated. See
+   * docs/failures.md.
+   * @returns each shard that had intact parts, once everything is durable
+   * @throws TypeError; rejects with StoreError or ClosedError, when some shards may already be
+   *   salvaged
    */
   salvage(none?: never): Promise<SalvagedShard[]>
   /**
-   * Resolves when the node has closed: with undefined where close was called, or with the reason
-   * for which it closed by itself, a NameTakenError.
+   * Resolves when the node has closed: with undefined after `close`, or with a NameTakenError if it
+   * closed itself.
    */
   readonly ended: Promise<NameTakenError | undefined>
-  /** The reason for which the node is not ready yet, in words; undefined when it is ready. */
+  /** Why the node is not ready yet, as readable text. Undefined when it is ready. */
   readonly waitsFor: string | undefined
   /**
-   * Waits for the writes of its program, for 5 s at most: flush first where they may take longer.
-   * Then it hands its placement groups over to the nodes that stay, for at most
-   * `timing.drainTimeoutMs` (8000), says goodbye, makes everything durable and disconnects. Where
-   * that time was too short it resolves all the same, after the event `drain-ended` or, without
-   * `onEvent`, a warning of the process. A second call waits for the first.
-   * @throws TypeError at once; rejects with StoreError when something could not be made durable
+   * Shuts the node down. It waits up to 5 s for this program's writes, so call `flush` first if
+   * they may take longer. It then hands its placement groups over to the remaining nodes for up to
+   * `timing.drainTimeoutMs` (8000), announces that it leaves, makes everything durable and
+   * disconnects. If the handover does not finish in time, it still resolves, after the event
+   * `drain-ended` (or a process warning without `onEvent`). A second call waits for the first.
+   * @throws TypeError at once; rejects with StoreError if something could not be made durable
    */
   close(none?: never): Promise<void>
 }
@@ -299,9 +303,8 @@ export class LocalNode implements MillpondNode {
     assertCacheName(name)
     if (!this.#replicators.has(name)) {
       throw new ConfigError(
-        `cache ${describe(name)} is not one this node runs (${
-          [...this.#replicators.keys()].join(', ')
-        }); add it to caches`
+        `this node does not run cache ${describe(name)} (it runs ` +
+          `${[...this.#replicators.keys()].join(', ')}). Add it to the setting caches`
       )
     }
     return this.#caches.get(name, schema)

@@ -65,7 +65,7 @@ export class Placing {
     const { self, membership, replicators } = this.#parts
     const change = checkPlaceChange(given, this.#context.limits)
     if (Object.keys(change).length === 0) return self.place
-    if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
+    if (self.weight === 0) throw new UnavailableError(`${self.name} is shutting down`)
     self.change(change)
     this.#changed()
     this.save()

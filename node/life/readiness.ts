@@ -70,7 +70,13 @@ export class Readiness {
           () => {
             const lack = this.#lack()
             if (lack === undefined) resolve()
-            else reject(new TimeoutError(`being ready (${lack})`, timeoutMs, { changed: 'no' }))
+            else {
+              reject(
+                new TimeoutError(`waiting for the node to be ready (${lack})`, timeoutMs, {
+                  changed: 'no'
+                })
+              )
+            }
           }
         )
         const stop = signal === undefined

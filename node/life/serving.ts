@@ -54,7 +54,9 @@ export class Serving {
     )
     const answer = (request: unknown, subject: string, sender: string): unknown => {
       const needed = subjectOfRequest(subjects, self.name, request)
-      if (subject !== needed) throw new EnvelopeError('shape', `that is asked on ${needed}`)
+      if (subject !== needed) {
+        throw new EnvelopeError('shape', `this request must be sent on the subject ${needed}`)
+      }
       return this.#measured(request, () => this.#inTurn(request, sender))
     }
     this.#subscriptions = [
@@ -85,7 +87,11 @@ export class Serving {
   #inTurn (request: unknown, sender: string): unknown {
     const { maxWaitingRequests } = this.#context.limits
     if (this.#waiting >= maxWaitingRequests && !this.#queue.makeRoomFor(sender)) {
-      return Promise.reject(new BusyError(`${this.#waiting} requests wait for their turn already`))
+      return Promise.reject(
+        new BusyError(
+          `${this.#waiting} requests are already queued on the node. Make fewer calls at a time`
+        )
+      )
     }
     const answer = this.#queue.isFree
       ? this.#parts.requests.answer(request)
@@ -98,7 +104,7 @@ export class Serving {
     const sinceMs = ports.clock.monotonicMs()
     return this.#queue.request(sender, () => {
       if (ports.clock.monotonicMs() - sinceMs > intervals.replyWaitMs) {
-        throw new BusyError('this node has more to do than it can')
+        throw new BusyError('this node is overloaded. Try again later')
       }
       return this.#parts.requests.answer(request)
     })

@@ -39,7 +39,7 @@ export function nodeVitals (
       refusalProblem(messenger.transport) ??
         replicas.values().map(({ replicator }) => replicator.held.damage).find(Boolean),
     waitsFor () {
-      // It serves from memory. But the next node may be the last one that can store (ADR 25).
+      // It serves from memory. But the next node may be the last one that can store.
       const failing = [...replicas].filter(([, replica]) => replica.isStoreFailing)
         .map(([cache]) => `${node.name} cannot write its store of ${cache}`)
       return [...failing, node.waitsFor ?? []].flat().join('; ') || undefined
@@ -71,7 +71,8 @@ function refusalProblem (
 ): string | undefined {
   if (subscriptionProblem !== undefined) return subscriptionProblem
   const found = refusedPatterns.find(pattern => !isOfHints(pattern))
-  return found && `NATS refuses subscribing to ${found}: see millpond permissions`
+  return found &&
+    `NATS refuses the subscription to ${found}. Grant the output of millpond permissions`
 }
 
 /** A line on the first consumer that misses nodes to read from, if there is one. */
@@ -79,5 +80,6 @@ function unheldProblem (consumers: readonly ConsumerStatus[]): string | undefine
   const found = consumers.find(({ groupsWithoutHolder }) => groupsWithoutHolder > 0)
   if (found === undefined) return undefined
   const { cache, groupsWithoutHolder: count } = found
-  return `no node in view holds ${count} placement group${count === 1 ? '' : 's'} of cache ${cache}`
+  return `${count} placement group${count === 1 ? '' : 's'} of cache ${cache} ` +
+    `${count === 1 ? 'has' : 'have'} no reachable replica`
 }

@@ -3,158 +3,221 @@ import { MillpondError } from '../../engine/errors.js'
 import type { MillpondEvent } from '../events.js'
 
 export const COUNTERS = {
-  millpond_members_joined_total: ['other nodes that came into view', []],
-  millpond_members_left_total: ['other nodes that went: goodbye, silent or replaced', ['why']],
+  millpond_members_joined_total: ['times another node joined the cluster', []],
+  millpond_members_left_total: [
+    'times another node left: goodbye (clean stop), silent (heartbeats stopped) or replaced',
+    ['why']
+  ],
   millpond_conflicts_total: [
-    'contradictions between nodes: name-taken, name-lost, config-conflict or own-incarnation',
+    'conflicts between nodes: name-taken, name-lost, config-conflict or own-incarnation',
     ['kind']
   ],
-  millpond_timing_differs_total: ['times nodes in view were found to have different timing', []],
+  millpond_timing_differs_total: ['times the nodes were found to have different heartbeat settings',
+    []],
   millpond_clock_differs_total: [
-    'times the wall clock of this process was found to differ from those of the nodes',
+    "times the wall clock of this process was found to differ from the cluster's time",
     []
   ],
-  millpond_group_phases_total: ['placement groups that entered a phase', ['cache', 'phase']],
-  millpond_gap_repairs_total: ['times missing batches of a peer were fetched', ['cache']],
-  millpond_gap_repaired_batches_total: ['missing batches that were fetched', ['cache']],
-  millpond_digest_repairs_total: ['exchanges of states that differed without a gap', ['cache']],
-  millpond_digest_repaired_shards_total: ['shards exchanged because their states differed', [
+  millpond_group_phases_total: ['times a placement group on this node entered a phase', ['cache',
+    'phase']],
+  millpond_gap_repairs_total: ['times missed replication batches were fetched from another node', [
     'cache'
   ]],
+  millpond_gap_repaired_batches_total: ['missed replication batches that were fetched', ['cache']],
+  millpond_digest_repairs_total: [
+    'repairs of replicas that differed although no batch was known to be missing',
+    ['cache']
+  ],
+  millpond_digest_repaired_shards_total: [
+    'shards repaired because replicas differed although no batch was known to be missing',
+    [
+      'cache'
+    ]
+  ],
   millpond_repair_failures_total: [
-    'repairs, fetches and hand-overs that failed and will be tried again',
+    'repairs, fetches and handovers that failed and will be retried',
     ['cache']
   ],
   millpond_drains_ended_total: [
-    'times that a node left before the others had taken over',
+    'times this node stopped before other nodes had taken over all its data',
     ['cache']
   ],
   millpond_lost_groups_total: [
-    'placement groups that began without a store that had held them',
+    'placement groups that went on without a node that had their data',
     ['cache']
   ],
   millpond_upkeep_failures_total: [
-    'expiry sweeps, looks for tombstones and notes of who holds what that failed and will be ' +
-    'tried again',
+    'background tasks that failed and will be retried, by task',
     ['cache', 'work']
   ],
-  millpond_shard_moves_total: ['shards that were spilled or hydrated', ['cache', 'move']],
-  millpond_shard_move_entries_total: ['live entries of these shards', ['cache', 'move']],
-  millpond_cold_failures_total: ['seconds in which a cold shard could not be read or moved', [
+  millpond_shard_moves_total: ['shards evicted to disk (spilled) or loaded into memory (hydrated)',
+    ['cache', 'move']],
+  millpond_shard_move_entries_total: ['live entries in the shards that were evicted or loaded', [
+    'cache',
+    'move'
+  ]],
+  millpond_cold_failures_total: [
+    'seconds in which reading, loading or evicting a shard on disk failed',
+    [
+      'cache'
+    ]
+  ],
+  millpond_updates_refused_total: ['updates from other nodes or from disk that were refused', [
+    'cache',
+    'reason'
+  ]],
+  millpond_clock_ahead_total: ['merged updates whose timestamps were too far in the future', [
     'cache'
   ]],
-  millpond_updates_refused_total: ['updates from peers or disk that were not applied', ['cache',
-    'reason']],
-  millpond_clock_ahead_total: ['merges with stamps that lie too far in the future', [
+  millpond_log_rebuilds_total: ['times the log of a shard was rebuilt after an error in Yjs', [
     'cache'
   ]],
-  millpond_log_rebuilds_total: ['times Yjs threw and a log was made anew', ['cache']],
-  millpond_compactions_total: ['times superseded entries were taken out of a log', ['cache']],
-  millpond_field_kind_conflicts_total: ['uses of a field as another kind than it is, given up', [
-    'cache'
-  ]],
+  millpond_compactions_total: [
+    'times overwritten entries were removed from the log of a shard in memory',
+    ['cache']
+  ],
+  millpond_field_kind_conflicts_total: [
+    'writes discarded because they used a field as a different kind',
+    [
+      'cache'
+    ]
+  ],
   millpond_tombstones_collected_total: [
-    'tombstones dropped, forced ones (before all had seen them) told apart',
+    'purged tombstones; forced means before all replicas and consumer groups had seen them',
     ['cache', 'forced']
   ],
   millpond_shard_resets_total: [
-    'shards taken over whole from a peer because tombstones had been dropped',
+    'full resyncs of a shard because this replica had missed purged tombstones',
     ['cache']
   ],
-  millpond_shards_large_total: ['times a shard held more records than it should', ['cache']],
-  millpond_entries_taken_over_total: ['entries copied from ended incarnations', ['cache']],
-  millpond_eras_closed_total: ['eras that were made of retired incarnations', ['cache']],
-  millpond_incarnations_retired_total: ['incarnations taken out of state vectors', ['cache']],
-  millpond_compacted_entries_total: ['superseded entries taken out of logs', ['cache']],
-  millpond_damaged_blobs_total: ['stored blobs that were damaged and set aside', ['cache']],
+  millpond_shards_large_total: ['times a shard was found to have more records than recommended', [
+    'cache'
+  ]],
+  millpond_entries_taken_over_total: [
+    'entries of ended node processes that were rewritten to keep cursors short',
+    ['cache']
+  ],
+  millpond_eras_closed_total: ['summaries of retired writers that were created', ['cache']],
+  millpond_incarnations_retired_total: ['ended node processes removed from state vectors', [
+    'cache'
+  ]],
+  millpond_compacted_entries_total: [
+    'overwritten entries removed from the logs of shards in memory',
+    ['cache']
+  ],
+  millpond_damaged_blobs_total: ['damaged blobs found in the store and quarantined', ['cache']],
   millpond_scrub_differences_total: [
-    'times the scrub found other contents under the same writes: outvoted, peer-outvoted, ' +
-    'no-majority or store',
+    'differences that the scrub found, by verdict: outvoted, peer-outvoted, no-majority or ' +
+    'store',
     ['cache', 'verdict']
   ],
-  millpond_scrub_repairs_total: ['times the scrub mended a shard here', ['cache']],
-  millpond_scrub_comparisons_total: ['comparisons of a shard that came to an end', ['cache']],
-  millpond_messages_refused_total: ['messages that were not understood', ['reason']],
-  millpond_handler_failures_total: ['messages that were dropped because of a bug here', []],
+  millpond_scrub_repairs_total: ['times the scrub repaired a shard on this node', ['cache']],
+  millpond_scrub_comparisons_total: ['shard comparisons that the scrub completed', ['cache']],
+  millpond_messages_refused_total: [
+    'messages dropped because they were damaged, malformed or from another release',
+    ['reason']
+  ],
+  millpond_handler_failures_total: ['messages dropped because of a bug in Millpond', []],
   millpond_store_commits_total: ['commits to the store', ['cache']],
   millpond_store_bytes_total: ['bytes committed to the store', ['cache']],
-  millpond_store_failures_total: ['commits that failed and will be tried again', ['cache']],
+  millpond_store_failures_total: ['commits to the store that failed and will be retried', [
+    'cache'
+  ]],
   millpond_store_slow_writes_total: ['writes to the store that took over a second', ['cache']],
-  millpond_writes_failed_total: ['writes of this process that failed after their call', ['cache']],
-  millpond_events_too_old_total: ['of those, events that a forgotten delete may hide', ['cache']],
+  millpond_writes_failed_total: [
+    'writes of this process that failed after the call had returned its promise',
+    ['cache']
+  ],
+  millpond_events_too_old_total: ['writes of this process that failed with EVENT_TOO_OLD', [
+    'cache'
+  ]],
   millpond_hints_dropped_total: [
-    'hints to consumers that the transport took no more; digests make up for them',
+    'change notifications dropped because the send buffer was full; heartbeats make up for them',
     ['cache']
   ],
   millpond_confirmations_dropped_total: [
-    'confirmations to peers that the transport took no more; digests make up for them',
+    'write acknowledgments dropped because the send buffer was full; heartbeats make up for ' +
+    'them',
     ['cache']
   ],
-  millpond_consumer_group_expiries_total: ['idle consumer groups that were forgotten here', [
+  millpond_consumer_group_expiries_total: ['idle consumer groups that expired on this node', [
     'cache'
   ]],
-  millpond_consumers_started_total: ['consumers of this process that began to read', ['cache']],
+  millpond_consumers_started_total: ['consumers of this process that started reading', ['cache']],
   millpond_consumers_ended_total: [
-    'consumers of this process that ended: stopped, idle, closed or error',
+    'consumers of this process that ended: stopped, idle, stalled, closed or error',
     ['cache', 'why']
   ],
   millpond_consumer_behind_shards_total: [
-    'times a consumer of this process found no replica that had seen as much of a shard as it had',
+    'times a consumer of this process found all replicas of a shard behind its cursor',
     ['cache']
   ],
   millpond_consumer_unheld_groups_total: [
-    'times a consumer of this process had no node in view that holds a placement group',
+    'times a consumer of this process found no reachable replica of a placement group',
     ['cache']
   ],
   millpond_consumer_retries_total: [
-    'errors that a consumer of this process went on after, by code',
+    'errors after which a consumer of this process retried, by code',
     ['cache', 'code']
   ],
   millpond_consumer_reset_shards_total: [
-    'times a consumer of this process began a shard again: floor (tombstones it had not come to ' +
-    'were dropped), patience (no replica could continue it for too long) or group (another ' +
-    'consumer of its group had begun it again)',
+    'times a consumer of this process restarted a shard: floor (unread tombstones were ' +
+    'purged), patience (all replicas stayed behind its cursor for too long) or group ' +
+    '(another consumer of its group had restarted it)',
     ['cache', 'why']
   ],
   millpond_consumer_assignments_total: [
-    'changes of the shards that members of this process read',
+    'times the shard assignment of a consumer of this process changed',
     ['cache']
   ],
   millpond_change_failures_total: [
-    'calls of the function of handle that threw, by what followed',
+    'handler calls of handle() that threw, by outcome: retry, dead-letter or stop',
     ['cache', 'outcome']
   ],
   millpond_commits_fenced_total: [
-    'commits that came after a member of this process had lost some of their shards',
+    'commits made after a consumer of this process had lost some of the shards',
     ['cache']
   ],
   millpond_commit_failures_total: [
     'commits of consumers of this process that failed',
     ['cache']
   ],
-  millpond_fetched_bytes_total: ['bytes fetched from peers, to join and to repair', ['cache']],
-  millpond_repair_rounds_total: ['rounds of anti-entropy that this node asked for', ['cache']],
-  millpond_repair_bytes_total: ['bytes of these rounds and of their diffs', ['cache', 'part']],
-  millpond_repair_bound_bytes_total: ['the least bytes in which they could be done', ['cache']],
-  millpond_repaired_shards_total: ['shards that lacked something, and why', ['cache', 'cause']],
-  millpond_repair_wait_seconds_total: ['time that questions waited for the limits of repair', [
+  millpond_fetched_bytes_total: ['bytes fetched from other nodes for joins and repairs', ['cache']],
+  millpond_repair_rounds_total: ['anti-entropy repair rounds that this node started', ['cache']],
+  millpond_repair_bytes_total: ['bytes transferred by repair rounds, by part', ['cache', 'part']],
+  millpond_repair_bound_bytes_total: [
+    'the theoretical minimum of bytes for the repairs that were made',
+    ['cache']
+  ],
+  millpond_repaired_shards_total: ['shards that were repaired, by cause', ['cache', 'cause']],
+  millpond_repair_wait_seconds_total: ['time that repair requests waited for the repair rate limit',
+    [
+      'cache'
+    ]],
+  millpond_repair_urgent_bytes_total: ['urgent repair bytes that bypassed the rate limit', [
     'cache'
   ]],
-  millpond_repair_urgent_bytes_total: ['bytes that passed the limits of repair', ['cache']],
-  millpond_region_failures_total: ['questions to other regions that failed', ['cache']],
-  millpond_region_link_changes_total: ['links to regions that came to a state', ['cache', 'state']],
-  millpond_region_bytes_total: ['bytes of the answers of another region', ['cache', 'region']],
-  millpond_region_entries_total: ['new entries that came from it', ['cache', 'region']],
-  millpond_region_resets_total: ['shards that came whole from it', ['cache', 'region']],
-  millpond_published_batches_total: ['batches of deltas that this node published', ['cache']],
-  millpond_shard_uses_total: ['gets, writes and deltas: hit a resident shard, or miss', ['cache',
-    'outcome']],
-  millpond_consumer_delivered_records_total: ['records given to consumers of this process', [
+  millpond_region_failures_total: ['requests to other regions that failed', ['cache']],
+  millpond_region_link_changes_total: ['times the link to another region entered a state', ['cache',
+    'state']],
+  millpond_region_bytes_total: ['bytes received from another region', ['cache', 'region']],
+  millpond_region_entries_total: ['new entries received from another region', ['cache', 'region']],
+  millpond_region_resets_total: ['full resyncs of a shard from another region', ['cache',
+    'region']],
+  millpond_published_batches_total: ['replication batches that this node published', ['cache']],
+  millpond_shard_uses_total: [
+    'gets, writes and replicated deltas that found their shard in memory (hit) or not (miss)',
+    ['cache', 'outcome']
+  ],
+  millpond_consumer_delivered_records_total: ['records delivered to consumers of this process', [
     'cache',
     'consumer_group'
   ]],
   millpond_connection_losses_total: ['times the connection to NATS was lost', []],
-  millpond_connection_problems_total: ['problems the NATS connection reported', []]
+  millpond_connection_problems_total: [
+    'problems that the NATS connection reported, such as a denied permission',
+    []
+  ]
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
 export type CounterName = keyof typeof COUNTERS
 

@@ -10,40 +10,63 @@ const OF_REGION = ['cache', 'region'] as const
 export const GAUGES = {
   millpond_connected: ['1 while this process is connected to NATS', []],
   millpond_ready: ['1 while /readyz is 200', []],
-  millpond_build_info: ['1; its labels are the versions of Millpond and Node.js', ['version',
+  millpond_build_info: ['always 1; the labels are the versions of Millpond and Node.js', ['version',
     'node_version']],
-  millpond_members: ['nodes in view; a node counts itself', []],
-  millpond_records: ['records that exist, over the shards held here', ['cache']],
-  millpond_live_entries: ['entries in memory that records consist of', ['cache']],
-  millpond_dead_entries: ['superseded entries still in memory', ['cache']],
-  millpond_replication_lag_batches: ['batches of peers heard of and not merged yet', ['cache']],
-  millpond_replicas: ['how many nodes should hold each placement group', ['cache']],
-  millpond_away_nodes: ['nodes that are not heard, and whose stores none has replaced', ['cache']],
+  millpond_members: ['reachable nodes, including this one if it is a node', []],
+  millpond_records: ['records in the shards on this node', ['cache']],
+  millpond_live_entries: ['entries in memory whose writes are still in effect', ['cache']],
+  millpond_dead_entries: ['overwritten entries that are still in memory', ['cache']],
+  millpond_replication_lag_batches: [
+    'replication batches of other nodes that are known to exist but not yet merged',
+    ['cache']
+  ],
+  millpond_replicas: ['the configured number of replicas of each placement group', ['cache']],
+  millpond_away_nodes: ['unreachable nodes whose data no other node has taken over', ['cache']],
   millpond_store_size_bytes: ['the size of the SQLite file', ['cache']],
-  millpond_store_wal_size_bytes: ['the size of its write-ahead log', ['cache']],
-  millpond_store_free_bytes: ['the room that is left on the disk of that file', ['cache']],
-  millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
+  millpond_store_wal_size_bytes: ['the size of the SQLite write-ahead log', ['cache']],
+  millpond_store_free_bytes: ['free space on the disk of the SQLite file', ['cache']],
+  millpond_shards_to_fetch: ['shards that the running fetches still have to transfer', ['cache']],
   millpond_repair_waiting_groups: ['placement groups that wait for a repair', ['cache']],
-  millpond_region_linked: ['1 while the offers of another region are followed', OF_REGION],
-  millpond_region_waiting_shards: ['shards with changes there that are not here', OF_REGION],
-  millpond_region_failing_shards: ['those of them whose last diff was not taken', OF_REGION],
-  millpond_region_unfollowed_groups: ['forwarded groups whose changes are not known', OF_REGION],
-  millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
-  millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
-  millpond_shards: ['shards that are resident or cold; some cold ones are hydrating', ['cache',
-    'state']],
-  millpond_memory_bytes: ['about what a cache takes of the memory budget', ['cache']],
+  millpond_region_linked: ['1 while changes from the other region are being received', OF_REGION],
+  millpond_region_waiting_shards: [
+    'shards with changes in the other region that have not arrived here',
+    OF_REGION
+  ],
+  millpond_region_failing_shards: [
+    'shards whose last transfer from the other region was not applied',
+    OF_REGION
+  ],
+  millpond_region_unfollowed_groups: [
+    'placement groups for which this node does not know what changed in the other region',
+    OF_REGION
+  ],
+  millpond_transfer_bytes: ['bytes received of large shards whose transfer is not finished', [
+    'cache'
+  ]],
+  millpond_unstored_bytes: ['bytes waiting to be written to the store', ['cache']],
+  millpond_shards: [
+    'shards in memory (resident), only on disk (cold), and cold ones being loaded (hydrating)',
+    ['cache', 'state']
+  ],
+  millpond_memory_bytes: ['the estimated part of the memory budget that the cache uses', ['cache']],
   millpond_memory_budget_bytes: ['memoryBudgetBytes', []],
   millpond_memory_pressure: ['1 while writers are slowed or refused for lack of memory', ['cache']],
-  millpond_counts_exact: ['0 while records and live entries are upper bounds', ['cache']],
-  millpond_tail_deltas: ['deltas that no snapshot has, and that a start would read', ['cache']],
-  millpond_groups: ['placement groups held here, by phase', ['cache', 'phase']],
+  millpond_counts_exact: [
+    '1 if the counts of records and live entries are exact, 0 if they are upper bounds',
+    ['cache']
+  ],
+  millpond_tail_deltas: [
+    'stored deltas that are not compacted yet, and that a restart would have to read',
+    ['cache']
+  ],
+  millpond_groups: ['placement groups with a replica on this node, by phase', ['cache', 'phase']],
   millpond_consumer_groups: [
-    'consumer groups that have committed cursors in shards held here',
+    'consumer groups with committed cursors on this node',
     ['cache']
   ],
   millpond_unreadable_shards: [
-    'shards that stay behind until this node is upgraded: a newer release wrote to them',
+    'shards that cannot catch up until this node is upgraded, because a newer release wrote ' +
+    'to them',
     ['cache']
   ],
   millpond_scrub_shards: [
@@ -55,19 +78,19 @@ export const GAUGES = {
     OF_GROUP
   ],
   millpond_consumer_starting: [
-    'consumers of this process that look for the cursors their group has committed',
+    "consumers of this process that are still fetching their group's committed cursors",
     OF_GROUP
   ],
   millpond_consumer_dirty_shards: [
-    'shards with changes that a consumer of this process has still to read',
+    'shards with changes that consumers of this process have not read yet',
     OF_GROUP
   ],
   millpond_consumer_behind_shards: [
-    'shards of which replicas have seen less than a consumer of this process',
+    'shards whose replicas are behind the cursor of a consumer of this process',
     OF_GROUP
   ],
   millpond_consumer_unheld_groups: [
-    'placement groups that no node in view holds, as a consumer of this process sees it',
+    'placement groups of which a consumer of this process reaches no replica',
     OF_GROUP
   ],
   millpond_consumer_uncommitted_shards: [
@@ -75,27 +98,36 @@ export const GAUGES = {
     OF_GROUP
   ],
   millpond_consumer_uncommitted_records: [
-    'records given to consumers of this process and not committed',
+    'records delivered to consumers of this process and not committed',
     OF_GROUP
   ],
   millpond_consumer_silent_seconds: [
-    'seconds since a consumer of this process was given something, or began: the longest of them',
+    'the longest time since a consumer of this process got its last batch, or started',
     OF_GROUP
   ],
   millpond_consumer_commit_age_seconds: [
-    'seconds since a consumer of this process that has committed did so last: the longest of them',
+    'the longest time since the last commit of a consumer of this process that has committed',
     OF_GROUP
   ],
   millpond_lag_look_timestamp_seconds: [
-    'when this process last counted the lag of consumer groups; 0 before the first time',
+    'when this process last measured the lag of consumer groups; 0 before the first time',
     ['cache']
   ],
-  millpond_group_lag_keys: ['records that wait for a monitored consumer group', OF_GROUP],
-  millpond_group_lag_seconds: ['the age of the oldest write among them', OF_GROUP],
-  millpond_group_lag_deletes: ['the deleted ones, whose tombstones it holds back', OF_GROUP],
-  millpond_group_catch_up_seconds: ['by the trend; +Inf where the lag does not shrink', OF_GROUP],
-  millpond_group_members: ['its members that are not away', OF_GROUP],
-  millpond_group_paused_shards: ['shards in which it is paused', OF_GROUP]
+  millpond_group_lag_keys: ['records that the consumer group has not read yet', OF_GROUP],
+  millpond_group_lag_seconds: [
+    'the age of the oldest write that the consumer group has not read yet',
+    OF_GROUP
+  ],
+  millpond_group_lag_deletes: [
+    'deletes that the consumer group has not read yet, whose tombstones are kept for it',
+    OF_GROUP
+  ],
+  millpond_group_catch_up_seconds: [
+    'the estimated time until the consumer group has no lag; +Inf if the lag is not shrinking',
+    OF_GROUP
+  ],
+  millpond_group_members: ['running members of the consumer group', OF_GROUP],
+  millpond_group_paused_shards: ['shards in which the consumer group is paused', OF_GROUP]
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
 export type GaugeName = keyof typeof GAUGES
 

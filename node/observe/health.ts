@@ -9,15 +9,15 @@ import type { Shown } from './gauges.js'
 
 export interface Health {
   /**
-   * False while it starts, while it has no connection, while NATS refuses a subscription that it
-   * needs, while a store has damage that no replica can repair, and once it has closed.
-   * On a client also while a consumer has no node to read from. A
-   * reason to look, not to restart. As `/healthz`.
+   * The same as `/healthz`. False while the process is starting, has no connection, is refused a
+   * subscription that it needs, or has a damaged store that no replica can repair, and after it has
+   * closed. On a client it is also false while a consumer has no node to read from. Investigate if
+   * it is false, but do not restart the process for it.
    */
   readonly isHealthy: boolean
   /**
-   * It is healthy, and a node has all that it should hold, can write its stores and is not
-   * closing. No other node is to be stopped before. As `/readyz`.
+   * The same as `/readyz`. True if the process is healthy and, for a node, has all its data, can
+   * write its stores and is not closing. Do not stop another node until it is true.
    */
   readonly isReady: boolean
   /** Why it is not ready, in one line; undefined while it is ready. */
@@ -40,10 +40,10 @@ export interface Vitals {
 export const vitalsOf = new WeakMap<object, Vitals>()
 
 /**
- * The health of a node or client now, for a program that serves its own checks. It costs no
- * message and no walk through records, and needs no metrics.
- * @param opened what openNode or connect gave; undefined while they have not resolved
- * @throws TypeError on anything else
+ * Returns the current health of a node or client, for a program that serves its own health checks.
+ * It sends no message, reads no records and needs no metrics.
+ * @param opened the result of `openNode` or `connect`, or undefined until that has resolved
+ * @throws TypeError for any other value
  */
 export function health (opened: { close(): Promise<void> } | undefined): Health {
   const vitals = opened && vitalsOf.get(opened)

@@ -1,6 +1,6 @@
 /**
  * Durations as histograms, in seconds. They are counted here and not by prom-client, whose
- * `observe` checks and hashes its labels each time: a put has no time for that (ADR 69).
+ * `observe` checks and hashes its labels each time: a put has no time for that.
  *
  *   invariants   an observation finds its bucket and adds to two numbers; it allocates nothing
  *                a series is there, with zeros, from the moment that its cache is known
@@ -17,26 +17,29 @@ const AGE_MS = [1, 2.5, 5, 10, 25, 50, 100, 250, 1000, 2500, 10_000, 60_000, 600
 
 export const HISTOGRAMS = {
   millpond_put_duration_seconds: [
-    'from the call of a write of any kind in this process until its write concern, or its failure',
+    'duration of writes of any kind in this process, until they are acknowledged or fail',
     WORK_MS
   ],
-  millpond_get_duration_seconds: ['calls of this process that read records by key', WORK_MS],
-  millpond_poll_duration_seconds: ['from a poll of a consumer here to its answer', WORK_MS],
-  millpond_cursor_commit_duration_seconds: ['commits of consumers of this process', WORK_MS],
+  millpond_get_duration_seconds: ['duration of reads by key in this process', WORK_MS],
+  millpond_poll_duration_seconds: ['duration of the polls of consumers of this process', WORK_MS],
+  millpond_cursor_commit_duration_seconds: ['duration of the commits of consumers of this process',
+    WORK_MS],
   millpond_answer_duration_seconds: [
-    'from the arrival of a request, or of a batch of writes, until this node has its answer',
+    'time that this node takes to answer a request or a batch of writes',
     WORK_MS
   ],
-  millpond_flush_duration_seconds: ['the work of logging and publishing buffered writes', WORK_MS],
-  millpond_store_commit_duration_seconds: ['commits to the store', WORK_MS],
-  millpond_shard_move_seconds: ['how long it took to spill or hydrate a shard', WORK_MS],
+  millpond_flush_duration_seconds: ['time taken to log and publish buffered writes', WORK_MS],
+  millpond_store_commit_duration_seconds: ['duration of commits to the store', WORK_MS],
+  millpond_shard_move_seconds: ['time taken to evict a shard to disk or to load it into memory',
+    WORK_MS],
   millpond_replication_delay_seconds: [
-    "from the newest write in a peer's delta until its merge here, by two wall clocks",
+    "time from the newest write in another node's delta until it is merged here, by both " +
+    'wall clocks',
     AGE_MS
   ],
   millpond_delivery_age_seconds: [
-    'the age of a record when a consumer of this process is given it: since its event time, if ' +
-    'it has one, else since its write',
+    'the age of a record when it is delivered to a consumer of this process, counted from ' +
+    'its event time if it has one, otherwise from its write',
     AGE_MS
   ]
 } as const satisfies Readonly<Record<string, readonly [help: string, boundsMs: readonly number[]]>>

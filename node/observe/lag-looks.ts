@@ -1,6 +1,6 @@
 /**
- * The lag of consumer groups in the metrics of a node. A look walks through all that waits
- * (ADR 63), so it is bounded here (SPEC H5, ADR 69).
+ * The lag of consumer groups in the metrics of a node. A look walks through all that waits, so it
+ * is bounded here (SPEC H5).
  *
  *   scrape --is a look due?--> one cache after the other --> figures for the scrapes that follow
  *

@@ -21,15 +21,15 @@ export interface MetricsServerOptions {
   readonly port: number
   /** An address or a name of this machine; '0.0.0.0' or '::' for all. Default: '127.0.0.1'. */
   readonly host?: string
-  /** From createDashboard of millpond/dashboard: it has `/` and its own paths. Default: none. */
+  /** A dashboard from `createDashboard` of `millpond/dashboard`, served at `/`. Default: none. */
   readonly dashboard?: { handle(request: IncomingMessage, response: ServerResponse): boolean }
 }
 
 export interface MetricsServer {
   readonly port: number
-  /** Of the metrics, such as `http://127.0.0.1:9464/metrics`. */
+  /** The URL of the metrics, such as `http://127.0.0.1:9464/metrics`. */
   readonly url: string
-  /** The server keeps its process running until then. */
+  /** Stops the server, which otherwise keeps the process running. */
   close(): Promise<void>
 }
 
@@ -74,7 +74,7 @@ export async function serveMetrics (
     // It stays: a later error, such as a lack of files for a connection, ends no process.
     server.on('error', (error: NodeJS.ErrnoException) => {
       const fix = error.code === 'EADDRINUSE' || error.code === 'EACCES'
-        ? 'choose a port that is free, from 1024 up'
+        ? 'choose a free port from 1024 up'
         : 'choose an address of this machine, or 0.0.0.0 for all'
       const where = `${host} port ${port}`
       reject(new ConfigError(`cannot serve metrics on ${where}: ${error.message}; ${fix}`, error))
@@ -98,7 +98,7 @@ async function answerTo (path: string, metrics: Metrics): Promise<HttpAnswer> {
   if (path === '/metrics') return [200, metrics.contentType, await metrics.text()]
   if (path === '/livez') return [200, PLAIN, 'ok\n']
   if (path !== '/healthz' && path !== '/readyz') {
-    return [404, PLAIN, 'there are /metrics, /livez, /healthz and /readyz\n']
+    return [404, PLAIN, 'not found; the paths are /metrics, /livez, /healthz and /readyz\n']
   }
   const { isHealthy, isReady, reason = '' } = metrics.health()
   const isWell = path === '/healthz' ? isHealthy : isReady

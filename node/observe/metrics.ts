@@ -1,6 +1,6 @@
 /**
  * Events, status and durations as Prometheus metrics (SPEC H3). prom-client is loaded here and
- * nowhere else, at its first use: it would make each import of the package slower (ADR 69).
+ * nowhere else, at its first use: it would make each import of the package slower.
  *
  * Events are counted as they are reported (`_total`, counters.ts). Current values are read from a
  * status when the metrics are scraped (gauges.ts), so a process that is not scraped spends nothing
@@ -106,7 +106,7 @@ export function textOfCounts (counts: readonly ConnectorCount[]): Promise<string
   const registry = new Registry()
   for (const { name: base, isGauge, connector, value } of counts) {
     const name = isGauge ? base : `${base}_total`
-    const [help, labelNames] = ['a count of a connector (docs/connectors.md)', ['connector']]
+    const [help, labelNames] = ['a counter of a connector', ['connector']]
     const metric = registry.getSingleMetric(name) as Prom.Counter | undefined ??
       new (isGauge ? Gauge : Counter)({ name, help, labelNames, registers: [registry] })
     metric.inc({ connector }, value)

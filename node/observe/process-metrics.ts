@@ -18,33 +18,33 @@ import { createMetricSet, type MetricSet } from './metrics.js'
 
 export interface MetricsOptions {
   /**
-   * Whether the usual `process_*` and `nodejs_*` come too. A program that has them in a registry
-   * of its own says false. Default: true.
+   * Whether to include the usual `process_*` and `nodejs_*` metrics. Pass false if your own
+   * registry has them. Default: true.
    */
   readonly processMetrics?: boolean
   /**
-   * On a node: the shortest pause between two looks at the lag of consumer groups, in milliseconds,
-   * or 0 for no looks. A scrape begins a look, and later scrapes show it. Shorter gives newer
-   * figures, and each look walks through all that waits. Default: 10,000.
+   * On a node, the shortest pause between two measurements of consumer group lag, in milliseconds,
+   * or 0 for none. A scrape starts a measurement, and later scrapes show its result. Each
+   * measurement goes through all unread records. Default: 10,000.
    */
   readonly lagEveryMs?: number
 }
 
 export interface Metrics {
-  /** All metrics as they are now, in Prometheus' text format. docs/operations.md lists them. */
+  /** The current metrics in Prometheus' text format. docs/monitoring.md lists them. */
   text(): Promise<string>
   /** The HTTP content type of that text. */
   readonly contentType: string
-  /** As `health` of the node or client that has these metrics. */
+  /** The health of the node or client that uses these metrics. See `health()`. */
   health(): Health
 }
 
 const OPTIONS: ReadonlySet<string> = new Set<keyof MetricsOptions>(['processMetrics', 'lagEveryMs'])
 
 /**
- * Metrics for one node or client at a time: give them to openNode or connect as `metrics`, in the
- * second argument. They answer from now on. The first call loads prom-client.
- * @throws TypeError on an option that cannot be
+ * Creates metrics for one node or client at a time. Pass them as `metrics` in the second argument
+ * of `openNode` or `connect`. They can be scraped before that. The first call loads prom-client.
+ * @throws TypeError for an invalid option
  */
 export function createMetrics (options: MetricsOptions = {}): Metrics {
   return new ProcessMetrics(options)
@@ -81,7 +81,8 @@ export class ProcessMetrics implements Metrics {
   begin (clock: Clock): Metering {
     if (this.#vitals?.isClosed() === false) {
       throw new TypeError(
-        'metrics belong to a node or client that is open: call createMetrics() for each'
+        'these metrics are already used by an open node or client. Call createMetrics() once ' +
+          'for each'
       )
     }
     this.#vitals = this.opened = undefined
@@ -122,5 +123,5 @@ export class ProcessMetrics implements Metrics {
 /** @throws TypeError when createMetrics has not made them */
 export function checkMetrics (given: unknown): ProcessMetrics {
   if (given instanceof ProcessMetrics) return given
-  throw new TypeError(`metrics must be what createMetrics() gives, got ${describe(given)}`)
+  throw new TypeError(`metrics must be the result of createMetrics(), got ${describe(given)}`)
 }

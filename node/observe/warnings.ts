@@ -44,14 +44,14 @@ export function warningOfLosses (
       tell(event.reason)
     } else if (event.type === 'waiting-for-nats' && !hasToldWait) {
       hasToldWait = true
-      tell(`this node waits for NATS: ${event.reason}`)
+      tell(`this node is waiting for NATS: ${event.reason}`)
     } else if (event.type === 'handler-threw' && !hasToldRetries) {
       if (event.outcome !== 'retry' || event.attempt < limits.handlerAttempts) return
       hasToldRetries = true
       tell(
         `the handler of group ${event.consumerGroup} keeps failing for ` +
-          `${JSON.stringify(event.key)}, and is retried: ${messageWithCauses(event.error)}; to ` +
-          'see later failures, give onEvent'
+          `${JSON.stringify(event.key)}, and is retried: ${messageWithCauses(event.error)}. To ` +
+          'see further failures, pass onEvent'
       )
     }
   }
@@ -61,13 +61,13 @@ function warningOf (event: LossEvent): string {
   const { cache } = event
   if (event.type === 'write-failed') {
     const write = `a write of ${JSON.stringify(event.key)} in cache ${cache}`
-    return `${write} failed: ${messageOf(event.error)}; later ones of this kind are not told: ` +
-      'await writes, await flush(), or give onEvent'
+    return `${write} failed: ${messageOf(event.error)}. Further failures of this kind are not ` +
+      'reported. To see them, await the writes or flush(), or pass onEvent'
   }
   if (event.type === 'drain-ended') {
-    return `this node closes before others had all of cache ${cache}: what they lack is in its ` +
-      'data directory, or lost where it has none'
+    return 'this node is closing before other nodes have all its data of cache ' +
+      `${cache}. The rest is only in its data directory, or is lost if it has none`
   }
-  return `cache ${cache} goes on without the stores of ${event.nodes.join(', ')}, and lacks what ` +
-    'only they had; later losses are not told: give onEvent'
+  return `cache ${cache} continues without the stores of ${event.nodes.join(', ')}, so writes ` +
+    'that only they had are lost. To see further losses, pass onEvent'
 }

@@ -213,7 +213,7 @@ export class CacheReplica {
         text === '' ? unknownRoster(topology.allGroups(), this.#clock.wallMs()) : text
       )
     } catch (cause) {
-      throw new StoreError(`the roster of cache ${this.#cache} is damaged`, cause, {
+      throw new StoreError(`the list of known stores of cache ${this.#cache} is damaged`, cause, {
         changed: 'no'
       })
     }
@@ -239,8 +239,8 @@ export class CacheReplica {
       const known = new Map(shards.known(shard))
       if (known.has(this.#incarnation)) {
         throw new StoreError(
-          `incarnation id ${this.#incarnation} was drawn before, one chance in four billion: ` +
-            'start the node again',
+          `incarnation id ${this.#incarnation} was used before, which happens by a chance of ` +
+            'one in four billion. Start the node again',
           undefined,
           { changed: 'no' }
         )
@@ -349,7 +349,7 @@ export class CacheReplica {
       () => this.replicator.abandon(),
       () => this.#hints.abandon(),
       () => this.#cold?.close(),
-      () => this.#until(endMs, this.#persister.close(), 'write what was left')
+      () => this.#until(endMs, this.#persister.close(), 'write its pending data')
     ])
   }
 
@@ -360,7 +360,7 @@ export class CacheReplica {
   async close (): Promise<void> {
     const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
     await everyStepInTurn([
-      () => this.#until(endMs, this.#persister.close(), 'write what was left'),
+      () => this.#until(endMs, this.#persister.close(), 'write its pending data'),
       () => this.#until(endMs, this.#store.close(), 'close')
     ])
   }
@@ -371,8 +371,8 @@ export class CacheReplica {
     const leftMs = Math.max(0, endMs - this.#clock.monotonicMs())
     if (!await settledWithin(step, this.#timers, leftMs)) {
       throw new StoreError(
-        `the store of cache ${this.#cache} did not ${what} within ${storeCloseTimeoutMs} ms: ` +
-          `${this.#persister.unstoredBytes} bytes may not be in it`
+        `the store of cache ${this.#cache} did not ${what} within ${storeCloseTimeoutMs} ms, ` +
+          `so ${this.#persister.unstoredBytes} bytes may not be stored. Check the disk`
       )
     }
     await step

@@ -30,8 +30,9 @@ export async function openFile (
     thread = await startThread()
   } catch (error) {
     warn(
-      `the store ${options.path} runs on the event loop, which a slow disk will keep: no thread ` +
-        `can start for it (${messageOf((error as Error).cause ?? error)})`
+      `no worker thread can be started for the store ${options.path} ` +
+        `(${messageOf((error as Error).cause ?? error)}). It runs on the event loop instead, ` +
+        'which a slow disk will block'
     )
     return onEventLoop()
   }

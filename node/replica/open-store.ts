@@ -27,7 +27,7 @@ import { undoAll } from '../undoing.js'
 import type { Surroundings } from '../wiring.js'
 import { openFile, type OpenFileOptions } from './open-file.js'
 
-const UNSPLIT = ' (the setting stays as it was before any split)'
+const UNSPLIT = ' (this setting keeps its value from before any split)'
 
 const EXTENSION = '.sqlite'
 
@@ -166,8 +166,8 @@ function missingFacts (
       : [` (${path})`, 'give the node another data directory']
     throw new ConfigConflictError(
       `${name} ${wanted} contradicts the data in the store of cache ${facts.cache}${place}, ` +
-        `which was written with ${name} ${stored}: use ${stored}, or ${other}` +
-        (name === 'shards' && settingOf(SPLITS) !== undefined ? UNSPLIT : '')
+        `which was written with ${name} ${stored}. Use ${stored}, or ` +
+        `${other}${name === 'shards' && settingOf(SPLITS) !== undefined ? UNSPLIT : ''}`
     )
   })
 }
@@ -191,7 +191,8 @@ async function openOrMigrate (
     const onStart = (settings: ReadonlyMap<string, string>): void => {
       missingFacts(facts, name => settings.get(name), path)
       warn(
-        `migrating the store ${path} from schema version 1; the old release cannot read it again`
+        `migrating the store ${path} from schema version 1; the old release cannot read it ` +
+          'afterwards'
       )
     }
     const now = Math.floor(ports.clock.wallMs() * VERSION_UNITS_PER_MS)

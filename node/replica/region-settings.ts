@@ -9,13 +9,14 @@ const Names = v.union([v.string(), v.pipe(v.array(v.string()), v.minLength(1))])
 
 export const RegionSettings = v.strictObject({
   /**
-   * The names of their clusters, as a list or with commas between: at most limits.maxRegions (8).
-   * Each has to name this one, too. Give all nodes of the cluster the same.
+   * The cluster names of the other regions, as a list or a comma-separated string, at most
+   * `limits.maxRegions` (8). Each of them must list this cluster too. Use the same value on all
+   * nodes of the cluster.
    */
   with: Names,
   /**
-   * The caches that are shared, in the same form. Each needs the same `shards` and `groups` in all
-   * regions, and cannot be merged or salvaged. Default: all of this node.
+   * The caches to share, in the same form. Each needs the same `shards` and `groups` in all
+   * regions, and cannot be merged or salvaged. Default: all caches of this node.
    */
   caches: v.optional(Names)
 })
@@ -36,7 +37,8 @@ export function checkRegions ({ cluster, caches, regions }: WithRegions, limits:
   const others = listedNames(regions.with).map(name => checkToken('regions.with: the name', name))
   if (others.includes(cluster)) {
     throw new ConfigError(
-      `regions.with names ${cluster}, which is this cluster: each region has a name of its own`
+      `regions.with lists ${cluster}, which is this cluster. List only the other regions, ` +
+        'and give each its own cluster name'
     )
   }
   if (others.length > limits.maxRegions) {
@@ -47,7 +49,8 @@ export function checkRegions ({ cluster, caches, regions }: WithRegions, limits:
   for (const cache of listedNames(regions.caches ?? [])) {
     if (Object.hasOwn(caches, checkToken('regions.caches: the name', cache))) continue
     throw new ConfigError(
-      `regions.caches names ${cache}, which is none of caches: ${Object.keys(caches).join(', ')}`
+      `regions.caches lists ${cache}, which is not among the caches of this node: ` +
+        Object.keys(caches).join(', ')
     )
   }
 }

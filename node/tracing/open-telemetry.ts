@@ -40,7 +40,7 @@ export function openTelemetry (cluster: string, name: string, limits: Limits): T
     try {
       return call()
     } catch (error) {
-      if (!hasWarned) warn(`tracing failed: ${messageOf(error)}; later failures are not told`)
+      if (!hasWarned) warn(`tracing failed: ${messageOf(error)}; further failures are not reported`)
       hasWarned = true
       return undefined
     }

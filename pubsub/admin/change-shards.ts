@@ -11,7 +11,7 @@ import { readRetryMs } from '../../engine/timing.js'
 import { BEFORE_OTHERS, type RequestClient } from '../requests/ask/request-client.js'
 import type { Asked } from '../requests/request-protocol.js'
 
-const BEGUN = 'the merge has begun'
+const BEGUN = 'the merge has started'
 
 export interface ShardsWish {
   readonly how: 'split' | 'merge'
@@ -31,7 +31,8 @@ export async function changeShards (
   let awaited = await requests.ask(node, wish.how, wish.asked, call)
   for (let round = 1; awaited.length > 0; round++) {
     await unlessAborted(pause(timers, readRetryMs(round)), call.signal, 'maybe')
-    const what = `${BEGUN}, and ${node} makes it once it has the consent of ${awaited.join(', ')}`
+    const what = `${BEGUN}, and node ${node} will carry it out when it has the agreement of ` +
+      awaited.join(', ')
     awaited = await requests.ask(node, wish.how, wish.asked, call).catch((error: unknown) => {
       if (error instanceof TimeoutError) throw new TimeoutError(what, call.timeoutMs)
       throw error instanceof MillpondError ? besides(error, BEGUN) : error
@@ -58,14 +59,15 @@ async function nodeToAsk (
   const most = Math.max(...answers.flat().map(({ changes }) => changes))
   const latest = answers.flat().filter(({ changes }) => changes === most)
   const full = latest.find(({ lack }) => lack !== null)
-  if (full !== undefined) throw new UnavailableError(`at ${full.id}, ${full.lack}`)
+  if (full !== undefined) throw new UnavailableError(`on node ${full.id}, ${full.lack}`)
   // One without room would come back with writes that its peers wait for, and cannot fetch.
   const silent = ids.filter((_, at) => answers[at]?.length === 0)
   const [unasked] = [...silent, ...latest.flatMap(({ away }) => away)]
   if (unasked !== undefined && latest.some(({ isLarge }) => isLarge)) {
     throw new UnavailableError(
-      `${unasked} cannot be asked whether it has room for the heirs of the large shards of ` +
-        `${asked.cache}: try again once it is back, or forgotten`
+      `cannot check whether node ${unasked} has enough memory to split or merge the large ` +
+        `shards of ${asked.cache}. Try again when it is back, or after millpond forget has ` +
+        'removed it'
     )
   }
   return (latest[0] ?? nodes[0])?.id as string

@@ -14,13 +14,16 @@ import { withSameShards } from '../requests/across-splits.js'
 
 export interface DescribedGroup {
   readonly name: string
-  /** In how many shards it has a committed cursor. */
+  /** The number of shards in which the group has a committed cursor. */
   readonly committedShards: number
-  /** All while it is paused, and some where a pause or a resume has failed half way. */
+  /**
+   * The number of shards in which the group is paused: all of them while it is paused, and only
+   * some if a pause or resume failed halfway.
+   */
   readonly pausedShards: number
-  /** By name. Null if the coordinator does not answer. */
+  /** The members, sorted by name. Null if the group's coordinator does not answer. */
   readonly members: readonly SeatedMember[] | null
-  /** Above its committed cursors. */
+  /** What the group has yet to read, counted from its committed cursors. */
   readonly lag: GroupLag
 }
 
@@ -92,7 +95,8 @@ export async function assertUnused (
   if (running === undefined) return
   throw new GroupInUseError(
     `consumer group ${JSON.stringify(name)} has running members, such as ` +
-      `${JSON.stringify(running.name)}: end them first. A killed one counts for a few seconds`
+      `${JSON.stringify(running.name)}. Stop them first. A member that was killed counts as ` +
+      'running for a few more seconds'
   )
 }
 

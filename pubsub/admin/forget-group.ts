@@ -1,6 +1,6 @@
 /**
- * Forgets a consumer group: a mark takes the place of its committed cursors (docs/adr/0024). Every
- * shard gets one, also those without a cursor: a replica that is away may have one.
+ * Forgets a consumer group: a mark takes the place of its committed cursors. Every shard gets one,
+ * also those without a cursor: a replica that is away may have one.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { CallOptions } from '../../engine/calls/call.js'
@@ -15,7 +15,7 @@ import { sharedBeginning } from '../member/shared-beginning.js'
 import type { ReadReply } from '../requests/request-protocol.js'
 import { assertUnused } from './describe-group.js'
 
-const MAY_BE_MARKED = 'the group may be forgotten in some shards'
+const MAY_BE_MARKED = 'the group may already be removed from some shards'
 
 /**
  * @param version the date of the call: cursors that are committed after it stay

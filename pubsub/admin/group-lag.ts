@@ -7,16 +7,19 @@ import type { ReadContext } from '../context.js'
 import type { Asked } from '../requests/request-protocol.js'
 
 export interface GroupLag {
-  /** Records that wait, deleted ones included. Beside writers, some count twice or not at all. */
+  /**
+   * The number of records that the group has yet to read, including deleted ones. While writes go
+   * on, a few may be counted twice or not at all.
+   */
   readonly keys: number
-  /** The deleted ones. The group holds their tombstones back (SPEC C21). */
+  /** How many of those records are deleted. The group keeps their tombstones from being purged. */
   readonly deletes: number
-  /** Shards in which some wait. */
+  /** The number of shards with unread records. */
   readonly shards: number
   /**
-   * The age of the oldest write that waits, by the clock of this process; 0 where none does. A
-   * write that a later one has overwritten waits no longer. So keys that change all the time look
-   * young to a single look. `monitorGroups` also counts how long it has seen them wait.
+   * The age of the oldest unread write, by the clock of this process; 0 if there is none. A write
+   * that was overwritten no longer counts, so keys that change all the time always look recent in a
+   * single measurement. `monitorGroups` also counts how long it has seen them stay unread.
    */
   readonly ageMs: number
 }
@@ -50,7 +53,9 @@ export async function lagAt (
           request,
           requests.begin(options)
         )
-        if (reply.length === 0) throw new EnvelopeError('shape', 'lag was answered with no shard')
+        if (reply.length === 0) {
+          throw new EnvelopeError('shape', 'the reply to a lag request contains no shard')
+        }
         open = open.slice(reply.length)
         for (const [shard, passed, more, stamp, deleted] of reply) {
           if (passed !== null) open.unshift([shard, cursors.get(shard) ?? null, passed])

@@ -5,11 +5,11 @@ import type { ReadContext } from '../context.js'
 
 export interface ListedGroup {
   readonly name: string
-  /** In how many shards it has a committed cursor. */
+  /** The number of shards in which the group has a committed cursor. */
   readonly shards: number
   /**
-   * When a consumer of it ran, in milliseconds since 1970. One may have run up to an eighth of
-   * timing.consumerGroupIdleMs later. Null in the first hour of a group.
+   * When a consumer of the group last ran, in milliseconds since 1970. The true time may be later
+   * by up to an eighth of `timing.consumerGroupIdleMs`. Null during a group's first hour.
    */
   readonly usedAtMs: number | null
 }

@@ -8,21 +8,27 @@ import { LagTrend } from './lag-trend.js'
 import { listGroups } from './list-groups.js'
 
 export interface MonitorOptions extends CallOptions {
-  /** Default: all that there are at each look. */
+  /** The consumer groups to monitor. Default: all groups that exist at each measurement. */
   readonly groups?: readonly string[]
-  /** The pause between two looks, from 1 up. Default 10,000. */
+  /** The pause between two measurements, in milliseconds from 1 up. Default: 10,000. */
   readonly everyMs?: number
 }
 
 export interface MonitoredGroup extends DescribedGroup {
   /**
-   * The growth of the lag over the last minute, or since the look before if that is longer ago.
-   * Null at the first look, and at the first after a pause, a resume or a change of members.
+   * How fast the lag grew over the last minute, or since the previous measurement if that is longer
+   * ago. Null at the first measurement, and at the first one after a pause, a resume or a change of
+   * members.
    */
   readonly keysPerSecond: number | null
-  /** The time that the trend covers. One of a few seconds may show no more than a single commit. */
+  /**
+   * The time span that `keysPerSecond` covers. A span of a few seconds may reflect just one commit.
+   */
   readonly trendMs: number
-  /** By that trend. Null where there is none, and where the lag does not shrink. */
+  /**
+   * The estimated time until the lag is zero. Null if there is no trend yet, or the lag is not
+   * shrinking.
+   */
   readonly catchUpMs: number | null
 }
 

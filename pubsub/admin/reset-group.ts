@@ -14,7 +14,7 @@ import { lagAt, type GroupLag } from './group-lag.js'
 import { withSameShards } from '../requests/across-splits.js'
 
 export interface ResetOptions extends CallOptions {
-  /** Changes nothing, and only says what would wait. Default false. */
+  /** Changes nothing, and only reports the lag that the reset would cause. Default: false. */
   readonly preview?: boolean
 }
 

@@ -165,7 +165,7 @@ export class Commits {
       // Committing twice joins to the same, so it does no harm that the holder may have some.
       return await this.#writeAnywhere(some, call).catch((next: unknown) => {
         throw next instanceof MillpondError && error.changed !== 'no'
-          ? besides(next, `${holder} may have committed`)
+          ? besides(next, `node ${holder} may have applied the commit`)
           : next
       })
     }

@@ -1,5 +1,5 @@
 /**
- * A consumer: reads its shards of a cache at its own pace and remembers how far it came (D7).
+ * A consumer: reads its shards of a cache at its own pace and remembers how far it came.
  *
  *   hints, lost hints --> dirty shards --(rate limit)--> poll a holder --> batch --> the program
  *                                                                            --> commit

@@ -15,86 +15,99 @@ import { checkFilter, type Filter } from '../requests/filter.js'
 
 export interface ConsumeOptions {
   /**
-   * The consumer group whose cursors are read and committed: a text that is not empty, of at most
-   * limits.maxConsumerGroupBytes (256). The consumers of one group are its members: they share its
-   * shards, and continue from each other's commits. For every change twice, use two groups.
-   * A group of which no consumer has run for 30 days expires
-   * (timing.consumerGroupIdleMs), and `forgetGroup` ends one sooner. After 3 days deletes stop
-   * waiting for it (timing.consumerGroupAbandonedMs), and it may have to read shards again. Beyond
-   * limits.maxConsumerGroups of them (4,096), a consumer of a new one fails as it starts.
+   * The name of the consumer group whose cursors are read and committed: a non-empty string of at
+   * most `limits.maxConsumerGroupBytes` (256) bytes. The consumers of one group are its members.
+   * They share its shards and continue from each other's commits. To get every change twice, use
+   * two groups.
+   *
+   * A group expires when none of its consumers has run for 30 days (`timing.consumerGroupIdleMs`),
+   * and `forgetGroup` removes it sooner. After 3 idle days (`timing.consumerGroupAbandonedMs`),
+   * tombstones are no longer kept for it, so it may have to read shards again from the start. If
+   * there are already `limits.maxConsumerGroups` (4,096) groups, a consumer of a new group fails
+   * when it starts.
    */
   readonly group: string
   /**
-   * Where to begin (docs/consumers.md). The words and the time count only in shards where the group
-   * has no cursor, so a service that starts again misses nothing; `forgetGroup` makes them count.
+   * Where to start. `'earliest'`, `'latest'` and a time apply only to shards in which the group has
+   * no committed cursor, so a service that restarts misses nothing. To apply them again, call
+   * `forgetGroup` first.
    *
-   * - `'earliest'`, the default: all records.
+   * - `'earliest'` (default): all records.
    * - `'latest'`: records that are written after this call.
-   * - A Date or milliseconds since 1970: records that were written since, as they are now. Values
-   *   in between are gone, and so are deletes whose tombstones were dropped. Some older records may
-   *   come too. It is the time of the write that counts, not its `at`.
-   * - A `cursor` of a batch, or a list of cursors and `shardCursors` in any order: exactly there,
-   *   wherever the group is. In each shard the cursor that is furthest on counts, and a shard
-   *   without one is read from its start: give `[]` before the first cursor is stored. Such a
-   *   consumer takes all shards of its group, and earlier ones wait until it has ended.
-   * - A function that gives such cursors for some shards. It is called whenever the consumer gains
-   *   shards, so several consumers can share the work.
+   * - A Date or milliseconds since 1970: the current state of the records written since then.
+   *   Overwritten values are gone, and so are deletes whose tombstones were purged. Some older
+   *   records may be delivered too. The time of the write counts, not its `at`.
+   * - The `cursor` of a batch, or a list of cursors and `shardCursors` in any order: exactly that
+   *   position, whatever the group has committed. In each shard the most advanced cursor counts. A
+   *   shard without a cursor is read from its start, so pass `[]` until you have stored one. This
+   *   consumer takes all shards of its group, and consumers that started earlier wait until it
+   *   ends.
+   * - A function that returns such cursors for the given shards. It is called whenever the consumer
+   *   is assigned shards, so several consumers can share the work.
    */
   readonly from?: From
   /**
-   * A static name, a place, and how long it may keep a shard that moves (docs/consumers.md). `true`
-   * means the defaults. `false` is refused: every consumer is a member.
+   * Membership settings: a static name, a host and zone, and how long the consumer may keep a shard
+   * during a rebalance. `true` means the defaults. `false` is refused, because every consumer is a
+   * member of its group.
    */
   readonly member?: boolean | MemberOptions
   /**
-   * Most records per second on average, from 0.001 up. A smaller rate spares the program and its
-   * targets, a larger one is up to date sooner; records that wait are given out once, as they are
-   * then. Default: no limit.
+   * The most records per second on average, from 0.001 up. A lower rate reduces the load on your
+   * program and its targets; a higher one catches up sooner. A record that changes while it waits
+   * is delivered once, in its latest state. Default: no limit.
    */
   readonly ratePerSecond?: number
   /**
-   * The same for all members of the group together. Each takes the part that it has of the shards,
-   * and lends none of it to a busier one. Default: no limit.
+   * Like `ratePerSecond`, for all members of the group together. Each member gets a share in
+   * proportion to its shards, and an unused share does not pass to a busier member. Default: no
+   * limit.
    */
   readonly groupRatePerSecond?: number
   /**
-   * Which changes are wanted; the holder leaves out the others. The group passes these for good, so
-   * give all its consumers the same. A batch without changes comes now and then: commit it too.
+   * Selects the changes to deliver. The nodes apply it before they send. The group's cursors move
+   * past the other changes for good, so give all its consumers the same filter. An empty batch
+   * arrives from time to time; commit it too.
    */
   readonly filter?: Filter
-  /** A batch ends once its records have about so many bytes. Default: that of a message. */
+  /**
+   * Ends a batch when its records reach about this many bytes. Default: what fits in one message.
+   */
   readonly batchBytes?: number
   /**
-   * Most records in one batch, 1 to limits.maxPollLimit (10,000). Larger batches cost fewer
-   * messages per record; smaller ones come again less when the program ends before it commits.
-   * Default 500.
+   * The most records in one batch, from 1 to `limits.maxPollLimit` (10,000). Larger batches need
+   * fewer messages. With smaller ones, less is redelivered if the program stops before it commits.
+   * Default: 500.
    */
   readonly batchSize?: number
   /**
-   * Ends the iteration when nothing new was seen for so many milliseconds, from 0 up; the time that
-   * the program takes for a batch counts. Shorter ends sooner, longer forgives pauses of the
-   * writers. It does not end while no node can say where the group was, nor while a shard waits to
-   * be read again because every node has less of it than the group saw. While no holder answers for
-   * a shard that has changes, it ends after two failure timeouts (6 s) at the earliest: another one
-   * may take over. The event of that end says `stalled`. One that is cut off before it hears of
-   * a change ends as `idle`. Default: never.
+   * Ends the iteration when no new change has arrived for this many milliseconds, from 0 up. The
+   * time that your program spends on a batch counts. Choose a value above the longest pause of the
+   * writers. Default: never.
+   *
+   * The iteration does not end while the group's cursors cannot be fetched, or while a shard waits
+   * to be reset because every replica is behind the group's cursor. If no replica answers for a
+   * shard that has changes, it ends after two failure timeouts (6 s) at the earliest, which gives
+   * another replica time to take over; the `consumer-ended` event then says `stalled`. A consumer
+   * that is cut off before it learns of a change ends as `idle`.
    */
   readonly stopWhenIdleMs?: number
   /**
-   * Whether a batch without changes comes for `caughtUp` alone. Default false: such a shard is
-   * named with the next change, which in a quiet cache may never come.
+   * Whether to deliver an empty batch just to report `caughtUp`. Default: false. The shard is then
+   * reported with the next change, which may never come in a quiet cache.
    */
   readonly tellsCaughtUp?: boolean
   /**
-   * Whether the next batch is fetched while a quick program works through a backlog (SPEC C19).
-   * False spares the memory of one batch. Default true.
+   * Whether to fetch the next batch in advance while a fast consumer works through a backlog. False
+   * saves the memory of one batch. Default: true.
    */
   readonly prefetch?: boolean
   /**
-   * The keys that the program has of some shards, or all its keys. It is called before a batch with
-   * `resets`. That batch then begins with a delete of `version` 0 for each of them that is gone,
-   * beyond `batchSize`, and the program has nothing to forget. A program that keeps no copy gives
-   * `() => []`. Default: the program has to handle `resets`, or ends with DeletesMissedError.
+   * Returns the keys that your copy has in the given shards, or all its keys. It is called before a
+   * batch with `resets`. That batch then starts with a delete of `version` 0 for each of those keys
+   * that no longer exists, in addition to `batchSize`, so you need not handle the reset yourself.
+   * If you keep no copy, pass `() => []`. Default: none; you must then handle `resets`, or the
+   * consumer fails with DeletesMissedError.
    */
   readonly knownKeys?: KnownKeys
   /** Ends the iteration when aborted. Default: leaving the loop or closing the node ends it. */
@@ -104,59 +117,64 @@ export interface ConsumeOptions {
 export interface ConsumedBatch<C = Change> {
   readonly changes: readonly C[]
   /**
-   * Shards that are being read again from the start: forget their keys that do not come again.
-   * The changes of this batch come after that. Nearly always empty; a shard that has had no write
-   * since all of it was lost is named to each new consumer.
+   * Shards that are being read again from the start. Remove those of their keys from your copy that
+   * are not delivered again. The reset applies before the changes of this batch. The list is nearly
+   * always empty. A shard that lost all its data is listed for every new consumer until it is
+   * written again.
    *
-   * If deletes may have been missed, and the program has no `knownKeys` and does not read this
-   * property, then `commit` and the next step of the loop fail with DeletesMissedError.
+   * If deletes may have been missed, and your program neither passes `knownKeys` nor reads this
+   * property, `commit` and the next iteration fail with DeletesMissedError.
    */
   readonly resets: readonly number[]
   /**
-   * Shards that are read to their end with this batch: for the first time by this consumer, or
-   * since they were named in `resets`. Their keys that did not come again are gone. A consumer that
-   * is slower than the writers of a shard does not get there. See `tellsCaughtUp`.
+   * Shards that this batch reads to their end, for the first time since the consumer started or
+   * since they were listed in `resets`. Any of their keys that was not delivered again no longer
+   * exists. A consumer that is slower than the writers of a shard never reaches its end. See
+   * `tellsCaughtUp`.
    */
   readonly caughtUp: readonly number[]
-  /** Whether each of its shards has been named in `caughtUp`, and in no `resets` since. */
+  /**
+   * True if every shard of this consumer has been listed in `caughtUp`, and not in `resets` since.
+   */
   readonly isCaughtUp: boolean
   /**
-   * The position behind this batch in all shards, for `from`. Store it in the transaction that has
-   * the effects of the batch. It has about 40 characters for each shard, and 8 more for each node
-   * process that has written there. With thousands of shards, store `shardCursors`.
+   * The position after this batch in all shards, to pass as `from`. Store it in the same
+   * transaction as the effects of the batch. It takes about 40 characters per shard, and 8 more for
+   * each node process that has written to the shard. With thousands of shards, store `shardCursors`
+   * instead.
    */
   readonly cursor: string
   /**
-   * The same for each shard that has moved since the batch before; in the first batch, for all that
-   * have a position. Store each in the place of the last one of its shard, and leave out no batch.
+   * The position in each shard that has advanced since the previous batch. The first batch lists
+   * every shard that has a position. Store each cursor in place of the previous one of its shard,
+   * and skip no batch.
    */
   readonly shardCursors: ReadonlyMap<number, string>
   /**
-   * The shards that this batch goes by. A split or a merge gives them other numbers. A program that
-   * keeps `change.shard` with its rows files them anew by this, before it uses `resets` or
-   * `caughtUp` (docs/splitting.md).
+   * The shard numbering that this batch uses. A split or merge renumbers the shards. If you store
+   * `change.shard` with your rows, recompute it with this before you use `resets` or `caughtUp`.
    */
   readonly numbering: Numbering
   /**
-   * Is aborted if a member loses a shard of these changes before it is done with the batch: after
-   * `member.handOverMs`, after a pause or a partition, or by a close. Stop writing then, and still
-   * commit.
+   * Aborted if this member loses a shard of the batch before it has finished: after
+   * `member.handOverMs`, after a process pause or a network partition, or on close. Stop writing
+   * then, but still commit.
    */
   readonly signal: AbortSignal
   /**
-   * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
-   * Committing twice does no harm. A member commits nothing of shards that it has lost meanwhile
-   * (event `commit-fenced`). If it lost one during this batch, the changes are delivered again, and
-   * the commit rejects.
-   * @throws TypeError; UnavailableError, TimeoutError when a shard has no holder that answers;
-   *   AbortedError; DeletesMissedError (see `resets`); ShardLostError; LimitError (or
-   *   a RemoteError of its code) when a shard remembers too many consumer groups
+   * Commits the group's position up to and including this batch, and resolves when a replica of
+   * each shard has the commit. Committing twice is harmless. Shards that this member has lost are
+   * not committed (event `commit-fenced`). If it lost one during this batch, the commit rejects and
+   * those changes are delivered again.
+   * @throws TypeError; UnavailableError or TimeoutError if no replica of a shard answers;
+   *   AbortedError; DeletesMissedError (see `resets`); ShardLostError; LimitError (or a RemoteError
+   *   with its code) if a shard has too many consumer groups
    */
   commit(options?: CallOptions): Promise<void>
 }
 
 export interface Numbering {
-  /** The least number of a shard. A row under a lower one was filed before a split or a merge. */
+  /** The lowest current shard number. A row with a lower one was stored before a split or merge. */
   readonly least: number
   readonly shardOf: (key: string) => number
 }
@@ -219,7 +237,7 @@ export function checkOptions (
   for (const [name, rate] of Object.entries({ ratePerSecond, groupRatePerSecond })) {
     assertNumber(name, rate)
     if (rate >= least) continue
-    throw new ConfigError(`${name} must be a positive number, from ${least} up, got ${rate}`)
+    throw new ConfigError(`${name} must be a number of at least ${least}, got ${rate}`)
   }
   if (batchBytes !== Infinity && !(Number.isSafeInteger(batchBytes) && batchBytes >= 1)) {
     throw new ConfigError(`batchBytes must be an integer from 1 up, got ${describe(batchBytes)}`)
@@ -272,7 +290,7 @@ export function checkGroup (group: unknown, limits: Limits): asserts group is st
   checkText(group, 'group', limits.maxConsumerGroupBytes)
   // SQLite's own functions and tools end a text there.
   if (group.includes('\0')) {
-    throw new ConfigError(`group ${describe(group)} holds the character U+0000: leave it out`)
+    throw new ConfigError(`group ${describe(group)} contains the character U+0000. Remove it`)
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Where a consumer begins in each shard, once its group's committed cursors are known (ADR 61).
+ * Where a consumer begins in each shard, once its group's committed cursors are known.
  *
  *   from          the group has a cursor                        it has none
  *   earliest      that one                                      the start

@@ -79,9 +79,9 @@ export function* joinByNumber (
   yield* eachInSteps(all(), limits, ([shard, bytes]) => {
     if (shard >= topology.numbers) {
       throw new UnavailableError(
-        `a cursor is from after a split or merge of ${home.cache} ` +
-          'that most nodes in view have not made: ' +
-          'ask again, or repeat that where the cache has begun anew'
+        `a cursor dates from after a split or merge of ${home.cache} that most reachable ` +
+          'nodes have not applied. Try again. If the cache was recreated, repeat the split or ' +
+          'merge'
       )
     }
     if (!isWanted(shard)) return
@@ -117,19 +117,24 @@ export function* joinTexts (
 function* cursorsIn (text: string, { cache, topology }: CursorHome): Generator<ShardCursor> {
   const shards = firstShards(topology.shape)
   const refused = (why: string): CursorError => new CursorError(`cursor ${describe(text)} ${why}`)
-  if (!text.startsWith(PREFIX)) throw refused('was made by a newer release: upgrade this program')
+  if (!text.startsWith(PREFIX)) {
+    throw refused('was created by a newer release. Upgrade this program')
+  }
   const bytes = Buffer.from(text.slice(PREFIX.length), 'base64url')
   const body = bytes.subarray(0, -4)
   if (body.length === 0 || bytes.readUInt32BE(body.length) !== checksum32(body)) {
-    throw refused(`of ${text.length} characters is damaged: was it cut where it is stored?`)
+    throw refused(
+      `of ${text.length} characters is damaged. Check whether it was truncated when it was ` +
+        'stored'
+    )
   }
   const reader = new ByteReader(body)
-  if (reader.count() !== hash32(cache)) throw refused(`is of another cache than ${cache}`)
+  if (reader.count() !== hash32(cache)) throw refused(`belongs to a cache other than ${cache}`)
   const theirs = reader.count()
   if (theirs !== shards) {
     throw refused(
-      `is of ${theirs} shards, and ${cache} has ${shards} now: empty what was made of the ` +
-        'records, and begin with from: []'
+      `was created for ${theirs} shards, but ${cache} now has ${shards}. Empty your copy of ` +
+        'the records, and start again with from: []'
     )
   }
   for (let left = reader.count(); left > 0; left--) yield [reader.count(), reader.bytes()]

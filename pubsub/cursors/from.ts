@@ -25,8 +25,9 @@ export type CheckedFrom =
 export type VersionAt = (atMs?: number) => () => number
 
 const EARLIEST: CheckedFrom = { kind: 'earliest' }
-const WHAT = "'earliest', 'latest', a Date, milliseconds since 1970, a cursor of a batch, a " +
-  'list of such cursors, or a function that gives them'
+const WHAT =
+  "'earliest', 'latest', a Date, milliseconds since 1970, the cursor of a batch, a list of " +
+  'such cursors, or a function that returns them'
 /** Less is before 1973, and more probably a number of seconds. */
 const LEAST_MS = 1e11
 
@@ -52,13 +53,13 @@ export function checkTexts (given: unknown, name: string, what: string): string[
   if (typeof given === 'string' && looksLikeCursor(given)) return [given]
   if (!Array.isArray(given)) {
     const advice = (given ?? null) === null && name.endsWith('from')
-      ? '; before the first cursor is stored, give []'
+      ? '. If no cursor is stored yet, pass []'
       : ''
     throw refusal(given, `${name} must be ${what}, got ${describe(given)}${advice}`)
   }
   return Array.from(given as unknown[], (text, i) => {
     if (typeof text === 'string' && looksLikeCursor(text)) return text
-    throw refusal(text, `${name}[${i}] must be a cursor of a batch, got ${describe(text)}`)
+    throw refusal(text, `${name}[${i}] must be the cursor of a batch, got ${describe(text)}`)
   })
 }
 
@@ -70,6 +71,6 @@ function timeOf (from: Date | number, name: string): number {
   const ms = Number(from)
   if (ms === 0 || (ms >= LEAST_MS && ms < Infinity)) return ms
   throw new ConfigError(
-    `${name} must be a time since 1973, in milliseconds and not in seconds, got ${describe(from)}`
+    `${name} must be a time after 1973, in milliseconds (not seconds), got ${describe(from)}`
   )
 }

@@ -14,7 +14,7 @@ import { getAfter } from './read-after.js'
 
 type Keys = Iterable<string> | AsyncIterable<string>
 
-/** The keys that a program has of some shards. Those of other shards are passed over. */
+/** Returns the keys that your copy has in the given shards. Keys of other shards are ignored. */
 export type KnownKeys = (shards: readonly number[]) => Keys | Promise<Keys>
 
 interface ResetBatch {
@@ -53,7 +53,7 @@ export async function withGoneKeys (
   for (const shard of batch.resets) for (const heir of topology.heirsOf(shard)) shards.add(heir)
   for await (const key of checked(await knownKeys([...new Set([...parents, ...batch.resets])]))) {
     if (typeof key !== 'string') {
-      throw new TypeError(`knownKeys must give keys, which are texts, got ${describe(key)}`)
+      throw new TypeError(`knownKeys must return keys as strings, got ${describe(key)}`)
     }
     if (turns.isOver()) await turns.next()
     if (shards.has(topology.shardOf(key)) && !met.has(key)) unsure.add(key)

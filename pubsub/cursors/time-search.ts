@@ -21,7 +21,7 @@ export async function cursorsSince (
     while (open.length > 0) {
       const reply = await ask({ cache, shape, since, shards: open })
       if (reply.length === 0 || reply.some(([shard], i) => shard !== open[i]?.[0])) {
-        throw new EnvelopeError('shape', 'seek was answered with other shards')
+        throw new EnvelopeError('shape', 'the reply to a seek request is for the wrong shards')
       }
       open = open.slice(reply.length)
       for (const [shard, cursor, found] of reply) {

@@ -1,6 +1,6 @@
 /**
- * Coordinates the members of one consumer group (ADR 62). It has no timer and no store: all happens
- * at a beat, and the beats tell a new coordinator what the last one had decided.
+ * Coordinates the members of one consumer group. It has no timer and no store: all happens at a
+ * beat, and the beats tell a new coordinator what the last one had decided.
  *
  *   the group   gathering --all have told what they hold, or time is up--> assigning
  *                   ^------------------ no beat came for a while -------------'
@@ -173,7 +173,8 @@ export class Coordinator {
     const before = this.#seats.get(name)
     if (before === undefined && this.#seats.size >= this.limits.maxGroupMembers) {
       throw new LimitError(
-        `the consumer group has ${this.#seats.size} members, as many as it may: run fewer`
+        `the consumer group already has the maximum of ${this.#seats.size} members. Run ` +
+          'fewer consumers'
       )
     }
     if (before === undefined) this.#isBalanced = false

@@ -68,7 +68,10 @@ export class DeadLetterDesk {
     if ((this.#caches.get(consumerGroup)?.get(deadLetters) ?? -Infinity) < nowMs) return false
     this.#replays = this.#replays.filter(({ untilMs }) => untilMs > nowMs)
     if (this.#replays.length >= this.limits.maxWaitingReplays) {
-      throw new BusyError(`${this.#replays.length} replays wait for their consumers already`)
+      throw new BusyError(
+        `${this.#replays.length} dead letters are already waiting to be replayed. Try again ` +
+          'when the consumers have handled them'
+      )
     }
     this.#replays.push({
       consumerGroup,

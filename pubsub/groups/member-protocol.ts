@@ -1,6 +1,6 @@
 /**
- * The beat of a member of a consumer group, and the answer of its coordinator (ADR 62). A beat says
- * all that a coordinator needs, so any node can take that task over without a word from the last.
+ * The beat of a member of a consumer group, and the answer of its coordinator. A beat says all that
+ * a coordinator needs, so any node can take that task over without a word from the last.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
@@ -93,11 +93,11 @@ export const Assignment = v.object({
 export type Assignment = v.InferOutput<typeof Assignment>
 
 export const SeatedMember = v.object({
-  /** Its static name, or one that was drawn for it. */
+  /** The member's static name, or a generated one. */
   name: v.string(),
-  /** How many it is to have. */
+  /** The number of shards assigned to the member. */
   shards: v.count,
-  /** A static member whose shards wait for it. */
+  /** True for a static member that is not running, and whose shards are reserved for it. */
   isAway: v.boolean()
 })
 export type SeatedMember = v.InferOutput<typeof SeatedMember>

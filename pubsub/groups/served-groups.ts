@@ -102,7 +102,10 @@ export class ServedGroups {
       if (coordinator.isDeserted) coordinators.delete(name)
     }
     if (coordinators.size >= limits.maxConsumerGroups) {
-      throw new LimitError(`${coordinators.size} consumer groups have members, as many as may`)
+      throw new LimitError(
+        `${coordinators.size} consumer groups already have members, which is the maximum. ` +
+          'Stop the consumers of another group first'
+      )
     }
     const firstSinceMs = (): number => this.ranks.firstSinceMs(consumerGroup)
     const coordinator = new Coordinator(this.topology, clock, limits, {

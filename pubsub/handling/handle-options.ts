@@ -7,66 +7,79 @@ import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumeOptions } from '../consumer/options.js'
 
-/** A change counts as done when this returns, or its promise resolves. */
+/** Handles one change. The change is done when the function returns or its promise resolves. */
 export type Handler<C = Change> = (
   change: C,
   /**
-   * `attempt` counts from 1. `signal` is aborted when the handling stops without a drain, and when
-   * a member loses the shard during the call. The key is then delivered again.
+   * `attempt` counts from 1. `signal` is aborted if handling stops without a drain, or if this
+   * member loses the shard during the call. The key is then delivered again.
    */
   call: { readonly attempt: number, readonly signal: AbortSignal }
 ) => unknown
 
-/** Any cache is one. The dashboard lists and replays letters if this has all three. */
+/**
+ * Where dead letters are written. Any cache will do. The dashboard can list and replay them if the
+ * object has `name`, `replace` and `delete`.
+ */
 export interface DeadLetters {
   replace(key: string, fields: Fields): Promise<unknown>
-  /** Of a cache in the same cluster. */
+  /** The name of a cache in the same cluster. */
   readonly name?: string
   delete?(key: string, options: { readonly at: number }): Promise<unknown>
 }
 
 export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'from'> {
-  /** As of `consume`, but no cursors: a handling has none to give. */
+  /** As in `consume`, but without cursors, because `handle` exposes none for you to store. */
   readonly from?: 'earliest' | 'latest' | Date | number
-  /** Calls of the handler at a time, 1 to 10,000. Never two for one key. Default 1. */
+  /**
+   * The most handler calls at a time, from 1 to 10,000. Calls for one key never overlap. Default:
+   * 1.
+   */
   readonly concurrency?: number
   /**
-   * Calls for a key that fails each time, 1 to 10,000. After them it goes to `deadLetters`, or else
-   * the handling stops, and `ended` rejects with the handler's error. Default: no limit; but 5 with
-   * `deadLetters`, during a drain, and for an error whose `retryable` is false.
+   * The most calls for a key that keeps failing, from 1 to 10,000. After that the key goes to
+   * `deadLetters`. Without `deadLetters`, handling stops and `ended` rejects with the handler's
+   * error. Default: no limit, but 5 with `deadLetters`, during a drain, and for an error whose
+   * `retryable` is false.
    */
   readonly attempts?: number
-  /** The pause after the first failure of a key. It doubles, up to 30 s. Default 100. */
+  /**
+   * The pause after a key's first failure, in milliseconds. It doubles up to 30 s. Default: 100.
+   */
   readonly backoffMs?: number
   /**
-   * Takes a key whose attempts are used up: `{ reason, attempts, cache, group, deleted, record }`,
-   * with `changedOnly` where the filter has that, and without a record that is too large or deep
-   * for a field. Give each group another cache than the one it reads.
-   * While several keys fail and no call succeeds, the target is taken to be down: keys are then
-   * retried beyond `attempts`, unless that is 1 or their error's `retryable` is false.
+   * A cache that receives each key whose attempts are used up, as `{ reason, attempts, cache,
+   * group, deleted, record }`. `changedOnly` is added if the filter has it. `record` is left out if
+   * it is too large or too deeply nested for a field. Give each group its own cache, and not the
+   * one that it reads.
+   *
+   * While several keys fail and no call succeeds, Millpond assumes that your target is down. It
+   * then retries keys beyond `attempts`, unless `attempts` is 1 or the error's `retryable` is
+   * false.
    */
   readonly deadLetters?: DeadLetters
   /**
-   * As `resets` of a batch. It is awaited after all earlier changes, and before all later ones.
-   * Without it or `knownKeys`, a handling that may have missed deletes stops with
-   * DeletesMissedError.
+   * Called with the shards that are read again from the start, like `resets` of a batch. It is
+   * awaited after all earlier changes and before all later ones. With neither this nor `knownKeys`,
+   * handling stops with DeletesMissedError if deletes may have been missed.
    */
   readonly onReset?: (shards: readonly number[]) => unknown
 }
 
 export interface Handling {
-  /** No further call of the handler begins. A member keeps its shards. */
+  /** Starts no more handler calls until `resume`. The member keeps its shards. */
   pause(): void
   resume(): void
   /**
-   * Reads no more, finishes what was read, commits that, and ends. It does not wait for the end
-   * of an outage: see `attempts`. A handler may call it, but must not await it.
+   * Stops reading, handles and commits what was already read, and ends. It does not wait out an
+   * outage of your target (see `attempts`). A handler may call it, but must not await it.
    * @returns `ended`
    */
   drain(): Promise<void>
   /**
-   * Resolves after a drain, `stopWhenIdleMs`, the `signal`, or the close of the node or client,
-   * once no handler runs. Rejects with the error that stopped it; what was not done comes again.
+   * Resolves when no handler is running any more after a drain, `stopWhenIdleMs`, an abort of
+   * `signal`, or the close of the node or client. Rejects with the error that stopped the handling.
+   * Unfinished changes are delivered again.
    */
   readonly ended: Promise<void>
 }
@@ -83,7 +96,9 @@ export function checkHandling (
   { maxHandlerCalls }: Limits
 ): [CheckedHandling, ConsumeOptions] {
   if (typeof options !== 'object' || (options as unknown) === null) {
-    throw new TypeError(`handle takes options such as { group } first, got ${describe(options)}`)
+    throw new TypeError(
+      `the first argument of handle must be options such as { group }, got ${describe(options)}`
+    )
   }
   const {
     concurrency = 1,

@@ -1,6 +1,6 @@
 /**
- * The beats of a member to its coordinator (ADR 62). That is the first node by rendezvous hashing
- * on the name of the group, or the next one while that does not answer.
+ * The beats of a member to its coordinator. That is the first node by rendezvous hashing on the
+ * name of the group, or the next one while that does not answer.
  *
  *   invariants   a beat waits for no earlier one, and only the answer to a later one counts
  *                a member without a coordinator reads on: two readers are better than none
@@ -182,8 +182,8 @@ export class MemberBeats {
     for (const [slice, later] of taken) share.lose(slice, later)
     if (state === 'replaced') {
       throw new NameTakenError(
-        `another member of consumer group ${JSON.stringify(consumerGroup)} has begun under the ` +
-          `name ${JSON.stringify(this.name)}: give each process a name of its own`
+        `another member of consumer group ${JSON.stringify(consumerGroup)} has started under ` +
+          `the name ${JSON.stringify(this.name)}. Give each process its own name`
       )
     }
     this.#members = members
@@ -211,7 +211,10 @@ export class MemberBeats {
     }
     const node = nodes.find(each => !this.#avoided.has(each))
     if (node === undefined) {
-      throw new UnavailableError(`no node that runs ${router.cache} is there to assign its shards`)
+      throw new UnavailableError(
+        `no node that runs ${router.cache} is reachable to assign shards to this consumer. ` +
+          'Check that the nodes are running'
+      )
     }
     this.#coordinator = { node, silentSinceMs: node === last && !isSilent ? silentSinceMs : nowMs }
     return node

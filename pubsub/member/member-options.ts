@@ -8,25 +8,30 @@ import { intervals } from '../../engine/timing.js'
 
 export interface MemberOptions {
   /**
-   * A static name, such as that of a pod. The shards of a member that ends wait for the next one of
-   * its name, so a restart moves nothing. Of two that run under one name, the earlier one fails
-   * with NameTakenError. Default: none; the others take its shards at once.
+   * A static member name, such as the name of a pod. When the member ends, its shards are reserved
+   * for the next member of that name, so a restart causes no rebalance. If two members run under
+   * one name, the earlier one fails with NameTakenError. Default: none, and the other members take
+   * over its shards at once.
    */
   readonly name?: string
   /**
-   * How long the shards of a static name wait, and are read by nobody: 0 to 3,600,000. A member
-   * that is removed for good leaves them unread as long. Default 30,000.
+   * How long the shards of a stopped static member stay reserved, in milliseconds from 0 to
+   * 3,600,000. Nobody reads them during that time, even if the member never returns. Default:
+   * 30,000.
    */
   readonly awayMs?: number
   /**
-   * How long it may go on with a batch or call after one of its shards is to move to another
-   * member: 1 to 3,600,000. Then it loses the shard. Longer allows slower work, and lets a program
-   * that hangs hold the shard up as long. Default 300,000.
+   * How long the member may keep working on a batch or handler call after one of its shards was
+   * reassigned, in milliseconds from 1 to 3,600,000. Then it loses the shard. A longer time allows
+   * slower work, but lets a hung program block the shard for longer. Default: 300,000.
    */
   readonly handOverMs?: number
-  /** It is given shards with a replica in its process first; else on this `host` of nodes ... */
+  /**
+   * The host of this member. It is preferably assigned shards that have a replica in its own
+   * process, then on this host, then in its zone. Default: the host of its node or client.
+   */
   readonly host?: string
-  /** ... else in this zone. Default of both: those of its node or client. */
+  /** The zone of this member (see `host`). Default: the zone of its node or client. */
   readonly zone?: string
 }
 
@@ -48,8 +53,8 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember {
   if (member === undefined || member === true) return checkMember({}, limits)
   if (member === false) {
     throw new ConfigError(
-      'member cannot be false: the consumers of a group share its shards. To give each of them ' +
-        'every change, use a group name for each, or watch'
+      'member cannot be false, because the consumers of a group always share its shards. To ' +
+        'give each consumer every change, give each its own group name, or use watch'
     )
   }
   if (!isPlainObject(member)) {
@@ -67,7 +72,7 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember {
     if (text === undefined) continue
     if (typeof text !== 'string' || text === '') {
       throw new TypeError(
-        `member.${option} must be a text that is not empty, got ${describe(text)}`
+        `member.${option} must be a non-empty string, got ${describe(text)}`
       )
     }
     checkText(text, `member.${option}`, limits.maxConsumerGroupBytes)
@@ -82,7 +87,9 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember {
     )
   }
   if (name === undefined && awayMs > 0) {
-    throw new ConfigError('member.awayMs is for a member that comes back: give it a name')
+    throw new ConfigError(
+      'member.awayMs applies only to a member with a static name. Set member.name too'
+    )
   }
   return { name, awayMs, handOverMs, host, zone }
 }

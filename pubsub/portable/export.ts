@@ -16,11 +16,14 @@ import { firstShards, type Topology } from '../../engine/topology/topology.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Entry } from '../../engine/record/entry.js'
 
-/** `timeoutMs` is for each page. */
+/** Options of `export`. `timeoutMs` applies to each page. */
 export interface ExportOptions extends CallOptions {
-  /** Goes on behind this key, in the order of an export of the same cache. Default: all. */
+  /**
+   * Resumes after this key, in the order in which this cache is exported. Default: exports all
+   * keys.
+   */
   readonly after?: string
-  /** Consumer groups whose positions go with it. Default: none. */
+  /** Consumer groups whose positions are included in the export. Default: none. */
   readonly groups?: readonly string[]
 }
 

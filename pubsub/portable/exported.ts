@@ -1,7 +1,7 @@
 /**
- * The items of an export (SPEC I6, ADR 43): a head, the entries of all records, and an end. An
- * entry is one write as far as it still stands, with its times. It has no dot and no shard, so that
- * any cache can take it. The entries of one record follow each other, the oldest first.
+ * The items of an export (SPEC I6): a head, the entries of all records, and an end. An entry is one
+ * write as far as it still stands, with its times. It has no dot and no shard, so that any cache
+ * can take it. The entries of one record follow each other, the oldest first.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import { checkFields, checkKey, checkUnset, type Fields,
@@ -23,13 +23,16 @@ export const EXPORT_FORM = 1
 export interface ExportHead {
   readonly millpondExport: number
   readonly cache: string
-  /** The consumer groups whose positions it has. */
+  /** The consumer groups whose positions are included. */
   readonly groups: readonly string[]
-  /** Of an export that goes on behind this key. */
+  /** Set if the export resumes after this key. */
   readonly after?: string
 }
 
-/** A part of a field that is more than a register. A reset after its epoch ends it. */
+/**
+ * Part of the state of a counter, set, maximum, minimum or sequenced field. A delete, replace,
+ * unset or put of the field with a version above `epoch` clears it.
+ */
 export type ExportedClaim =
   & { readonly field: string, readonly epoch: number }
   & (
@@ -43,31 +46,33 @@ export type ExportedClaim =
     }
   )
 
-/** All times are microseconds since 1970. */
+/** One write to a record. All times are microseconds since 1970. */
 export interface ExportedEntry {
   readonly key: string
-  /** Its event time, or when it was written. */
+  /** The event time of the write, or the time at which it was made. */
   readonly version: number
-  /** When it was written. Default: its version. */
+  /** The time at which the write was made. Default: `version`. */
   readonly stamp?: number
-  /** It hides all that is older: a delete, or with fields a replacement. */
+  /** Set if the write hides all older ones: a delete, or a replace if it has fields. */
   readonly clears?: true
   readonly fields?: Fields
   readonly unset?: readonly string[]
   readonly expires?: number
-  /** Of a backfill: its event time, where its version had to be raised. */
+  /** The original event time of a backfilled write whose version had to be raised. */
   readonly late?: number
   readonly claims?: readonly ExportedClaim[]
-  /** The consumer groups of the head that have committed the record as it is. */
+  /** The groups listed in the header that have committed this state of the record. */
   readonly seenBy?: readonly string[]
 }
 
 export interface ExportEnd {
-  /** How many entries came before. */
+  /** The number of entries in the export. */
   readonly end: number
   /** Consumer groups that have to read everything again. */
   readonly resets: readonly string[]
-  /** The time of the latest delete that it lacks, because the tombstone was dropped. */
+  /**
+   * The time of the latest delete that is missing from the export because its tombstone was purged.
+   */
   readonly deletedUntil?: number
 }
 
@@ -174,6 +179,6 @@ export function entryOf (given: ExportedEntry, limits: Limits): { entry: Entry, 
     new Entry(key, version, stamp, row, clears, 0, 0, { expires, late, claims })
   )
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
-  if (entry === null) throw new ValueError('no write makes such an entry, or it is too large')
+  if (entry === null) throw new ValueError('the entry is invalid or too large')
   return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES }
 }

@@ -163,7 +163,10 @@ export class ImportBatches {
     const { router: { topology }, limits } = this.#context
     const groups = [...groupedBy(items, item => topology.groupOf(shardOf(item)))]
     for (const some of piecesOf(groups, Math.ceil(limits.maxRequestsInFlight / 8))) {
-      await allOf(some.map(([group, its]) => work(group, its)), 'others may be imported')
+      await allOf(
+        some.map(([group, its]) => work(group, its)),
+        'other entries may have been imported'
+      )
     }
   }
 

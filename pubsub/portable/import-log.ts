@@ -3,7 +3,7 @@
  * entries itself. So a holder that gets some twice knows them, and so does the next holder.
  *
  * Records that the same consumer groups have seen share an incarnation. The cursor of a group then
- * covers exactly the incarnations that it has seen, and no write of anybody else (ADR 43).
+ * covers exactly the incarnations that it has seen, and no write of anybody else.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import { startOf, type Cursor } from '../../engine/cursor.js'

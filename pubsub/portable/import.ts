@@ -1,6 +1,6 @@
 /**
- * Merges an export into a cache (SPEC I6, ADR 43). Its entries keep their times, so they win and
- * lose against what is there as they would have, and a second import changes no record.
+ * Merges an export into a cache (SPEC I6). Its entries keep their times, so they win and lose
+ * against what is there as they would have, and a second import changes no record.
  *
  *   head --> entries, in batches --> end --> the positions of consumer groups
  *
@@ -23,36 +23,42 @@ import { entryOf, EXPORT_FORM, type Exported, type ExportedEntry } from './expor
 import { ImportBatches, type BatchesParts } from './import-batches.js'
 import { ImportLog } from './import-log.js'
 
-/** `timeoutMs` is for each batch; default 30,000. */
+/** Options of `import`. `timeoutMs` applies to each batch, and defaults to 30,000. */
 export interface ImportOptions extends CallOptions {
-  /** Passes over all up to this key, and its own entries. Default: nothing is passed over. */
+  /** Skips all entries up to and including those of this key. Default: nothing is skipped. */
   readonly after?: string
-  /** How many stores must have each record. Default: those of all in-sync replicas. */
+  /** How many replicas must have stored each record. Default: all in-sync replicas. */
   readonly stores?: number
   /**
-   * Is told after each batch how far the import is. Where it fails, go on `after` this key: with
-   * the import, or with the export where that was cut off.
+   * Called with the progress after each batch. If the import fails, resume it with `lastKey` as
+   * `after`. If the export was truncated, pass that key to the export instead.
    */
   readonly onStored?: (progress: { readonly entries: number, readonly lastKey: string }) => void
-  /** Whether entries are taken that a forgotten delete may hide, as for a put. Default 'refuse'. */
+  /**
+   * Whether to accept entries that may be older than a delete whose tombstone was purged, as for
+   * `put`. Default: 'refuse'.
+   */
   readonly ifForgotten?: 'refuse' | 'take'
-  /** Is told of all that is left out because of what the cache has (docs/export.md), in words. */
+  /**
+   * Called with a readable reason for everything that is skipped because of data already in the
+   * cache.
+   */
   readonly onLeftOut?: (key: string, why: string) => void
 }
 
 export interface ImportResult {
   readonly entries: number
-  /** The key behind which it began, where that was not the beginning. */
+  /** The key after which the import started, if it did not start at the beginning. */
   readonly after?: string
-  /** How often `onLeftOut` was told of something. */
+  /** How many times something was skipped and reported to `onLeftOut`. */
   readonly leftOut: number
-  /** Consumer groups that go on where they were. */
+  /** Consumer groups that continue from their exported positions. */
   readonly groups: readonly string[]
-  /** Consumer groups that read everything again, and are told so. */
+  /** Consumer groups that read everything again. Their consumers get a reset. */
   readonly resetGroups: readonly string[]
   /**
-   * The export lacked deletes up to this time, in milliseconds since 1970. An event up to then that
-   * is written to this cache may bring a deleted record back.
+   * Deletes up to this time (milliseconds since 1970) were missing from the export. Writing an
+   * event from before that time to this cache may bring a deleted record back.
    */
   readonly deletedUntilMs?: number
 }
@@ -146,7 +152,7 @@ export class Import {
   #checked (item: unknown, number: number) {
     try {
       if (!isPlainObject(item)) throw new ValueError(`it is ${describe(item)}`)
-      if (this.#end !== undefined) throw new ValueError('it comes behind the end')
+      if (this.#end !== undefined) throw new ValueError('it comes after the end marker')
       if (this.#head === undefined) this.#takeHead(item)
       else if (Object.hasOwn(item, 'end')) this.#takeEnd(item)
       else return this.#entry(item as unknown as ExportedEntry, this.#head.groups)
@@ -159,7 +165,7 @@ export class Import {
   #takeHead (item: unknown): void {
     const head = v.safeParse(HeadShape, item)
     if (!head.success) {
-      throw new ValueError(`it is not the head of an export of form ${EXPORT_FORM}`)
+      throw new ValueError(`it is not the header of an export in format ${EXPORT_FORM}`)
     }
     for (const group of head.output.groups) checkGroup(group, this.#context.limits)
     this.#head = head.output
@@ -167,9 +173,11 @@ export class Import {
 
   #takeEnd (item: unknown): void {
     const end = v.safeParse(EndShape, item)
-    if (!end.success) throw new ValueError('it is not the end of an export')
+    if (!end.success) throw new ValueError('it is not the end marker of an export')
     if (end.output.end !== this.#read) {
-      throw new ValueError(`${end.output.end} entries were exported, and ${this.#read} have come`)
+      throw new ValueError(
+        `the export should have ${end.output.end} entries, but ${this.#read} were read`
+      )
     }
     this.#end = end.output
     this.#wholeKey = this.#key
@@ -193,7 +201,7 @@ export class Import {
     const [head, end] = [this.#head, this.#end]
     if (this.#passing === 'before') throw unusable(`the export has no key ${describe(after)}`)
     if (head === undefined || end === undefined) {
-      throw unusable('the export is cut off')
+      throw unusable('the export is truncated')
     }
     // Of an import in several runs, no run knows what the groups have seen of the others.
     const isWhole = after === undefined && head.after === undefined

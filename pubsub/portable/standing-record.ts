@@ -94,7 +94,8 @@ export class StandingRecord {
 }
 
 function inDoubt (field: string): string {
-  return `the write of ${JSON.stringify(field)} may be older than a forgotten delete or removal`
+  return `the write of ${JSON.stringify(field)} may be older than a delete or removal whose ` +
+    'tombstone was purged'
 }
 
 /** Whether the record has the claim, of whatever epoch. */
@@ -115,9 +116,8 @@ function endsLaterClaim (head: Entry | undefined, reset: Entry): string | undefi
       (clears || shape.has(claim.field)) && isEndedBy(claim, version) && !kindOf(claim).isDated
     )
   return ended &&
-    `an earlier ${clears ? 'delete or replacement' : 'write'} would end ${
-      JSON.stringify(ended.field)
-    }, which stays`
+    `an earlier ${clears ? 'delete or replacement' : 'write'} in the export would clear the ` +
+      `newer field ${JSON.stringify(ended.field)}, which is kept`
 }
 
 function hasCounter (head: Entry | undefined, claim: Claim, onLeftOut: OnLeftOut): boolean {
@@ -128,7 +128,8 @@ function hasCounter (head: Entry | undefined, claim: Claim, onLeftOut: OnLeftOut
   if (sum !== claim.by) {
     onLeftOut(
       head.key,
-      `counter ${JSON.stringify(claim.field)} stays ${sum}; the export has ${claim.by}`
+      `counter ${JSON.stringify(claim.field)} keeps its value ${sum}; the export has ` +
+        `${claim.by}`
     )
   }
   return true

@@ -14,7 +14,9 @@ export function outlastsSplits (op: string): boolean {
 }
 
 export function splitMeanwhile (cache: string): UnavailableError {
-  return new UnavailableError(`the shards of ${cache} were split or merged meanwhile: ask again`)
+  return new UnavailableError(
+    `the shards of ${cache} were split or merged during the call. Try again`
+  )
 }
 
 /**
@@ -27,7 +29,8 @@ export function assertNotBack ({ history }: Topology, before: string): void {
 
 export function wentBack (): UnavailableError {
   return new UnavailableError(
-    'the nodes in view lack a split or merge that this call has followed: begin it again'
+    'the reachable nodes have not applied a split or merge that this call has already seen. ' +
+      'Start the call again'
   )
 }
 

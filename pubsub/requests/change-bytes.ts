@@ -56,7 +56,7 @@ export function decodeChanges (bytes: Uint8Array, shard: number, limits: Limits)
   return decoding(bytes, `the changes of shard ${shard}`, reader => {
     const shapes = readShapes(reader, limits, Infinity)
     const count = reader.count()
-    if (count > limits.maxPollLimit) throw new RangeError(`${count} changes`)
+    if (count > limits.maxPollLimit) throw new RangeError(`invalid number of changes: ${count}`)
     const first = reader.count()
     return listOf(count, () => read(reader, first, shapes, shard, limits))
   })
@@ -77,7 +77,7 @@ function read (
   if (
     marks > ALL_MARKS || (none === EMPTY_ROW && row !== none) || row === null || !isCount(version)
   ) {
-    throw new RangeError(`that of ${JSON.stringify(key)}`)
+    throw new RangeError(`the change of ${JSON.stringify(key)} is malformed`)
   }
   const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)
   const change = decodedChange({ key, row, changed, version }, shard)
@@ -98,8 +98,8 @@ export function decodedChange (
 
 function readNames (reader: ByteReader, limits: Limits): readonly string[] {
   const count = reader.count()
-  if (count > reader.left) throw new RangeError(`${count} names`)
+  if (count > reader.left) throw new RangeError(`invalid number of field names: ${count}`)
   const names = Array.from({ length: count }, () => reader.text())
-  if (!names.every(name => isName(name, limits))) throw new RangeError('names that no record has')
+  if (!names.every(name => isName(name, limits))) throw new RangeError('invalid field names')
   return names
 }

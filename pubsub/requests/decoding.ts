@@ -10,7 +10,7 @@ export function decoding<T> (bytes: Uint8Array, what: string, read: (from: ByteR
   const reader = new ByteReader(bytes)
   try {
     const result = read(reader)
-    if (reader.left > 0) throw new RangeError('bytes follow the last one')
+    if (reader.left > 0) throw new RangeError('unexpected bytes at the end')
     return result
   } catch (error) {
     if (!(error instanceof RangeError)) throw error

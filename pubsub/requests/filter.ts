@@ -13,22 +13,26 @@ import { keepOf, NO_ROW, someFieldsIn } from '../../engine/row/row.js'
 import { EMPTY_ROW } from './change-bytes.js'
 
 export interface Filter {
-  /** Only keys that begin so. */
+  /** Only keys with this prefix. */
   readonly prefix?: string
-  /** Only this share of all keys, above 0 and up to 1. It is the same keys in every process. */
+  /** Only this fraction of all keys, above 0 and up to 1. Every process selects the same keys. */
   readonly sample?: number
-  /** Only records that meet these conditions, as of `query` but without indexes; all deletes. */
+  /**
+   * Only records that meet these conditions, written as for `query`. No index is needed. All
+   * deletes are delivered.
+   */
   readonly where?: Where
   /**
-   * A changed record that does not meet `where` comes as deleted (the default), because it may have
-   * met it before. `'skip'` leaves it out, which is only right for a program that keeps no copy.
+   * What to do with a changed record that does not meet `where`. `'deleted'` (default) delivers it
+   * as deleted, because it may have matched before. `'skip'` leaves it out, which is only correct
+   * if you keep no copy.
    */
   readonly unmatched?: 'skip' | 'deleted'
-  /** Only these fields of each record. A record comes also where none of them has changed. */
+  /** Only these fields of each record. A record is delivered even if none of them has changed. */
   readonly fields?: readonly string[]
   /**
-   * Leaves out fields that have not changed: such a change has `isPartial`. A record that may have
-   * lost fields comes whole. Not with `where`. Default false.
+   * Leaves out unchanged fields, and sets `isPartial` on such a change. A record that may have lost
+   * fields is delivered whole. Cannot be combined with `where`. Default: false.
    */
   readonly changedOnly?: boolean
 }
@@ -54,7 +58,7 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
     throw new ConfigError(`filter.${name} must be ${what}, got ${describe(filter[name])}`)
   }
   if (typeof prefix !== 'string' || prefix.length > limits.maxKeyBytes) {
-    refuse('prefix', 'the beginning of a key')
+    refuse('prefix', 'a string')
   }
   if (typeof sample !== 'number' || !(sample > 0 && sample <= 1)) {
     refuse('sample', 'above 0 and at most 1')
@@ -67,7 +71,7 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
   if (changedOnly === true && where !== undefined) {
     refuse(
       'changedOnly',
-      'false beside `where`: a record that begins to meet that is new as a whole'
+      'false if `where` is given, because a record that starts to match must be delivered whole'
     )
   }
   if (where !== undefined) parseWhere(where, limits)

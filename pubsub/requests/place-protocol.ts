@@ -16,13 +16,16 @@ export function placeChangeWithin (limits: Limits) {
   })
 }
 
-/** Whatever is left out stays as it is. */
+/** A change to the placement settings of a node. Properties that you leave out stay unchanged. */
 export interface PlaceChange {
-  /** As the setting of a node, 0.001 to 1,000. */
+  /** The node's `weight` setting, from 0.001 to 1,000. */
   readonly weight?: number | undefined
-  /** As the settings of a node; null for none. */
+  /** The node's `zone` setting, and below its `host`. Null removes the setting. */
   readonly zone?: string | null | undefined
   readonly host?: string | null | undefined
-  /** A drained node owns a placement group only while other nodes are fewer than its replicas. */
+  /**
+   * A drained node is assigned a placement group only if there are too few other nodes for its
+   * replicas.
+   */
   readonly isDrained?: boolean | undefined
 }

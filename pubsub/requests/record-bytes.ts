@@ -70,9 +70,9 @@ export function decodeRows (
   most: number,
   limits: Limits
 ): Array<Fields | undefined> {
-  return decoding(bytes, 'the records of an answer', reader => {
+  return decoding(bytes, 'the records of a reply', reader => {
     const rows = readRows(reader, most, limits)
-    if (rows.length === 0) throw new RangeError('there is none')
+    if (rows.length === 0) throw new RangeError('the record is missing')
     for (const fields of rows) Object.freeze(fields)
     return rows
   })
@@ -80,7 +80,7 @@ export function decodeRows (
 
 /** @throws EnvelopeError when no holder could have sent the bytes */
 export function decodeRecords (bytes: Uint8Array, most: number, limits: Limits): FoundRecord[] {
-  return decoding(bytes, 'the records of an answer', reader => {
+  return decoding(bytes, 'the records of a reply', reader => {
     const rows = readRows(reader, most, limits)
     const first = reader.count()
     return rows.map(fields => {
@@ -99,13 +99,13 @@ function readRows (
 ): Array<Fields | undefined> {
   const shapes = readShapes(reader, limits, Infinity)
   const count = reader.count()
-  if (count > most) throw new RangeError(`${count} records, asked for ${most}`)
+  if (count > most) throw new RangeError(`got ${count} records, requested ${most}`)
   return listOf(count, () => {
     const mark = reader.byte()
     if (mark === 0) return undefined
     const row = readRecordRow(reader, shapes, limits)
     if (mark > 1 || row === null) {
-      throw new RangeError('a record that no holder has')
+      throw new RangeError('a record is malformed')
     }
     return fieldsIn(row) as Fields
   })

@@ -2,86 +2,94 @@
 import * as v from '../../engine/checks/schema.js'
 
 /**
- * A consumer of the process that was asked. Ages are in milliseconds, rounded down, by that
- * process's own clock.
+ * A consumer that runs in the process whose status this is. Ages are in milliseconds, rounded down,
+ * by that process's clock.
  */
 const ConsumerStatus = v.object({
   cache: v.string(),
   consumerGroup: v.string(),
-  /** `starting` while it looks for the cursors its group has committed. */
+  /** `starting` while the consumer fetches its group's committed cursors. */
   phase: v.picklist(['starting', 'reading']),
   ageMs: v.count,
-  /** Shards of the cache; of a member, those that it is assigned. */
+  /** The number of shards assigned to the consumer. */
   shards: v.count,
-  /** Shards with a cursor: read at least once, or begun at a committed cursor. */
+  /** Shards that have a cursor, because they were read at least once or had a committed one. */
   cursors: v.count,
-  /** Shards that may hold changes and wait to be read. */
+  /** Shards that may have unread changes. */
   dirtyShards: v.count,
-  /** Shards of which the replicas asked so far have seen less than the consumer. */
+  /** Shards in which all replicas asked so far are behind the consumer's cursor. */
   behindShards: v.count,
-  /**
-   * Placement groups of the cache that no node in view holds: nothing comes from these, and nothing
-   * of them can be committed.
-   */
+  /** Placement groups that have no reachable replica. They can be neither read nor committed. */
   groupsWithoutHolder: v.count,
-  /** Records given to the program since the consumer began. */
+  /** Records delivered since the consumer started. */
   delivered: v.count,
   deliveredAgoMs: v.nullable(v.count),
   /**
-   * Records given to the program and not committed. A commit that did not count (`consumer-reset`
-   * with why `group`) is taken for one, here and below.
+   * Records delivered but not committed. Here and below, a commit counts even if it had no effect
+   * (`consumer-reset` with `why: 'group'`).
    */
   uncommitted: v.count,
   /** Shards read further than the consumer has committed. */
   uncommittedShards: v.count,
   committedAgoMs: v.nullable(v.count),
-  /** The last error the consumer went on after. */
+  /** The last error after which the consumer carried on. */
   lastError: v.nullable(
     v.object({ code: v.string(), message: v.string(), agoMs: v.count })
   )
 })
 export type ConsumerStatus = v.InferOutput<typeof ConsumerStatus>
 
-/** Since the node started: shards, their live entries, and the sum of the times that each took. */
+/** Totals since the node started: shards moved, their live entries, and the time taken. */
 const ShardMoves = v.object({ shards: v.count, entries: v.count, tookMs: v.number() })
 
 const ResidencyStatus = v.object({
-  /** Shards in memory, shards in the store only, and those of the latter that are to come back. */
+  /**
+   * Shards in memory (`resident`), shards only on disk (`cold`), and cold ones being loaded
+   * (`hydrating`).
+   */
   resident: v.count,
   cold: v.count,
   hydrating: v.count,
-  /** About what the cache takes in memory, and what all caches of the node may take. */
+  /** The estimated memory of this cache, and below the budget for all caches of the node. */
   bytes: v.count,
   budgetBytes: v.count,
-  /** Whether writers are slowed or refused, because spills are behind. */
+  /** True while writes are slowed or refused because shards are not evicted to disk fast enough. */
   isPressed: v.boolean(),
-  /** Whether the hot set of the last life is still on its way back. */
+  /** True while the shards that were in memory before the restart are still being loaded. */
   isWarmingUp: v.boolean(),
-  /** Where it is false, `records` and `liveEntries` are upper bounds: cold shards have tails. */
+  /**
+   * If false, `records` and `liveEntries` are upper bounds, because cold shards have writes that
+   * are not compacted yet.
+   */
   areCountsExact: v.boolean(),
-  /** Gets, writes and deltas since the node started: to a shard in memory, and to a cold one. */
+  /**
+   * Gets, writes and replicated deltas since the node started that found their shard in memory
+   * (`hits`) or only on disk (`misses`).
+   */
   hits: v.count,
   misses: v.count,
-  /** Deltas that no snapshot has yet. A start reads each of them. */
+  /** Stored deltas that are not yet compacted into a snapshot. A restart has to read each one. */
   tailDeltas: v.count,
-  /** Placement groups whose cursors were not read yet: `consumerGroups` leaves these out. */
+  /** Placement groups whose cursors are not loaded yet. `consumerGroups` leaves them out. */
   unreadCursorGroups: v.count,
   spilled: ShardMoves,
   hydrated: ShardMoves
 })
 export type ResidencyStatus = v.InferOutput<typeof ResidencyStatus>
 
-/** Anti-entropy on one cache, since the node started. */
+/** Anti-entropy repair of one cache since the node started. */
 const RepairStatus = v.object({
-  /** Comparisons with a peer, each with the diffs that followed. */
+  /** Comparisons with another node, each including the transfer of the differences. */
   rounds: v.count,
-  /** By `sketches`, `vectors` and `diffs`: the contents of questions and answers. */
+  /** Payload bytes of requests and replies, by `sketches`, `vectors` and `diffs`. */
   bytes: v.record(v.string(), v.count),
-  /** The entries that were lacking, and the bits that name their shards. */
+  /**
+   * The theoretical minimum of those bytes: the missing entries and the numbers of their shards.
+   */
   boundBytes: v.count,
-  /** Placement groups that wait for a round, or are not proven yet. */
+  /** Placement groups that are waiting for a repair, or are not in sync yet. */
   waitingGroups: v.count,
-  /** By cause (docs/operations.md). */
+  /** The number of repaired shards by cause. See docs/monitoring.md. */
   repairedShards: v.record(v.string(), v.count),
   /** The last repairs, the newest first, each with up to three of its shards. */
   recent: v.array(
@@ -95,22 +103,28 @@ const RepairStatus = v.object({
   )
 })
 
-/** The link to one other region, as one node has it (docs/regions.md). */
+/** The link from this node to one other region. See docs/regions.md. */
 const RegionStatus = v.object({
   region: v.string(),
   /** `linked`, `silent`, or `refused` for the reason in `detail`. */
   state: v.string(),
   detail: v.optional(v.string()),
-  /** Placement groups that this node forwards, and those of them whose changes it does not know. */
+  /**
+   * Placement groups that this node fetches from the other region. `unfollowedGroups` counts those
+   * for which it does not know what has changed there.
+   */
   forwardedGroups: v.count,
   unfollowedGroups: v.count,
-  /** Shards that have changes there, and those of them whose last diff was not taken. */
+  /**
+   * Shards with changes in the other region that have not arrived here. `failingShards` counts
+   * those whose last transfer was not applied.
+   */
   waitingShards: v.count,
   failingShards: v.count,
-  /** Since the node started: the bytes of answers, and the same before compression. */
+  /** Bytes received since the node started. `plainBytes` is their size before compression. */
   bytes: v.count,
   plainBytes: v.count,
-  /** Since the node started: new entries, and shards that came whole. */
+  /** New entries received since the node started. `resets` counts full resyncs of a shard. */
   entries: v.count,
   resets: v.count
 })
@@ -119,49 +133,55 @@ const CacheStatus = v.object({
   shards: v.count,
   groups: v.count,
   replicas: v.count,
-  /** An `s` for each split and an `m` for each merge; the parents that have yet to be replaced. */
+  /**
+   * An `s` for each split and an `m` for each merge. `parentsLeft` counts the old shards that have
+   * yet to be replaced.
+   */
   history: v.optional(v.string()),
   parentsLeft: v.optional(v.count),
-  /** The error for which the last try has left one of them. */
+  /** The error that kept the last attempt from replacing one of the old shards. */
   parentsKeptFor: v.optional(v.string()),
-  /** Records that exist, over the shards held here. */
+  /** The number of records in the shards on this node. */
   records: v.count,
-  /** Entries that records consist of, over the shards held here. */
+  /**
+   * The writes that make up those records. A record has one entry for each write that is still in
+   * effect.
+   */
   liveEntries: v.count,
-  /** Superseded entries still in memory, over the shards held here. */
+  /** Overwritten entries that are still in memory on this node. */
   deadEntries: v.count,
   /** The indexed fields. Absent for none. */
   indexes: v.optional(v.record(v.string(), v.picklist(['equality', 'range']))),
-  /** Absent where the store lets no shard be cold, as that of a node without `dataDir`. */
+  /** Memory use. Absent if shards cannot be evicted to disk, as on a node without `dataDir`. */
   residency: v.optional(ResidencyStatus),
-  /** Over the last 5 s: writes that this node took, and keys that were read from it. */
+  /** Writes that this node accepted, and below keys read from it, averaged over the last 5 s. */
   writesPerSecond: v.number(),
   readsPerSecond: v.number(),
-  /** Batches heard of and not merged yet. */
+  /** Replication lag: batches from other nodes that are known to exist but not yet merged. */
   lag: v.count,
-  /** Bytes that were fetched from peers since the node started: to join, and to repair. */
+  /** Bytes fetched from other nodes for joins and repairs since the node started. */
   fetchedBytes: v.count,
   /**
-   * Shards that the fetches under way have yet to get. Placement groups are fetched some at a time:
-   * those that wait for their turn are `syncing` in `held`.
+   * Shards that the running fetches still have to transfer. Only a few placement groups are fetched
+   * at a time. The others are listed as `syncing` in `held`.
    */
   shardsToFetch: v.count,
   repair: RepairStatus,
-  /** Absent where the cache is of this cluster alone. */
+  /** Absent if the cache is not shared with other regions. */
   regions: v.optional(v.array(RegionStatus)),
-  /** Large shards that are on their way here in blocks. The percentage is an estimate. */
+  /** Large shards that are being transferred to this node. The percentage is an estimate. */
   transfers: v.array(
     v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })
   ),
   /**
-   * Absent where the node has no limits of repair. Since it started: the sum of the times that
-   * questions have waited for them, and the bytes that passed them because they were urgent.
+   * Absent if repair has no rate limit on this node. Totals since it started: how long requests
+   * waited for the limit, and the bytes that bypassed it because they were urgent.
    */
   repairLimits: v.optional(v.object({ waitedMs: v.number(), urgentBytes: v.count })),
   unstoredBytes: v.count,
   /** True while the last commit to the store has failed. */
   isStoreFailing: v.optional(v.boolean()),
-  /** The placement groups held here. */
+  /** The placement groups of which this node has a replica. */
   held: v.array(
     v.object({
       group: v.count,
@@ -174,51 +194,53 @@ const CacheStatus = v.object({
     })
   ),
   /**
-   * Consumer groups with committed cursors in shards held here, by name, and the number of these
-   * shards: the first limits.maxStatusItems of them ...
+   * Consumer groups with committed cursors on this node, each with its number of such shards.
+   * Sorted by name, and limited to `limits.maxStatusItems`.
    */
   consumerGroups: v.array(v.object({ name: v.string(), shards: v.count })),
-  /** ... and how many more there are. */
+  /** The number of groups that `consumerGroups` leaves out. */
   unlistedConsumerGroups: v.count,
   /**
-   * Shards that stay behind until the node is upgraded, because a newer release wrote an entry that
-   * the node cannot read: the first limits.maxStatusItems of them ...
+   * Shards that cannot catch up until this node is upgraded, because a newer release wrote an entry
+   * that it cannot read. Limited to `limits.maxStatusItems`.
    */
   unreadable: v.array(
     v.object({
       shard: v.count,
       key: v.string(),
       field: v.optional(v.string()),
-      /** Of the claim; absent where the entry as a whole has an unknown form. */
+      /** The code of the unknown field kind. Absent if the whole entry has an unknown format. */
       code: v.optional(v.count)
     })
   ),
-  /** ... and how many more there are. */
+  /** The number of shards that `unreadable` leaves out. */
   unlistedUnreadable: v.count,
-  /** The scrub of this node, since its start (docs/scrub.md). */
+  /** The scrub, which compares replicas in the background, since this node started. */
   scrub: v.object({
-    /** As timing.scrubPeriodMs. */
+    /** The setting `timing.scrubPeriodMs`. */
     periodMs: v.number(),
     rounds: v.count,
-    /** Comparisons of a shard that have come to an end. */
+    /** Completed comparisons of a shard. */
     compared: v.count,
     /** Shards whose last comparison left out records that were being written. */
     partlyComparedShards: v.count,
-    /** Shards that could not be compared with all their owners the last time. */
+    /** Shards that could not be compared with all their replicas the last time. */
     uncomparedShards: v.count,
-    /** Shards that differ and are not mended, and the first limits.maxStatusItems of them. */
+    /** Shards that differ and are not repaired. `differing` lists up to `limits.maxStatusItems`. */
     differingShards: v.count,
     differing: v.array(v.count),
-    /** Placement groups that are not handed over, because of a difference. Absent for none. */
+    /**
+     * Placement groups that are not handed over because replicas differ. Absent if there are none.
+     */
     keptBackGroups: v.optional(v.count)
   }),
-  /** The reason for which the node does not have all that it should hold, in words. */
+  /** Why the node does not yet have all the data that it should, as readable text. */
   waitsFor: v.optional(v.string()),
   /** Says which placement groups are not served because no replica can repair their damage. */
   damage: v.optional(v.string()),
-  /** Nodes that are not heard, and whose stores no other node has replaced. */
+  /** Unreachable nodes whose data no other node has taken over. */
   away: v.optional(v.array(v.string())),
-  /** Placement groups that began without a store that had held them, since the node started. */
+  /** Placement groups that went on without a node that had their data, since this node started. */
   lostGroups: v.array(v.count)
 })
 export type CacheStatus = v.InferOutput<typeof CacheStatus>
@@ -238,13 +260,13 @@ export function groupsThatDiffer (statuses: readonly CacheStatus[]): number[] {
 
 const PaceStatus = v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.number() })
 
-/** A node that was in view, and has left it. */
+/** A node that has left the cluster. */
 const DepartedNode = v.object({
   node: v.string(),
   incarnation: v.count,
   /**
-   * `stopped`: it said goodbye. `down`: it fell silent. `unknown`: the node that reports this is
-   * cut off itself, or was until a moment ago.
+   * `stopped`: it shut down cleanly. `down`: its heartbeats stopped. `unknown`: the reporting node
+   * is itself cut off, or was until a moment ago.
    */
   state: v.picklist(['stopped', 'down', 'unknown']),
   agoMs: v.count,
@@ -257,39 +279,41 @@ export type DepartedNode = v.InferOutput<typeof DepartedNode>
 export const NodeStatus = v.object({
   node: v.string(),
   incarnation: v.count,
-  /** Absent where the node was given none. */
+  /** Absent if the node has no zone. */
   zone: v.optional(v.string()),
   host: v.optional(v.string()),
   /** Present while the node is drained. */
   isDrained: v.optional(v.boolean()),
-  /** Caches that it runs without, and had files of when it started. Absent where none is known. */
+  /**
+   * Caches that had files in the data directory at startup, but that the node does not run. Absent
+   * if none is known.
+   */
   shelved: v.optional(v.array(v.string())),
-  /** The members this node sees, itself included. */
+  /** The nodes that this node can reach, including itself. */
   members: v.array(v.string()),
   /**
-   * Nodes that have left within the last hour, or that a cache still lacks, unless they were
-   * forgotten. Absent for none.
+   * Nodes that left within the last hour or that a cache is still missing, unless `forget` has
+   * removed them. Absent if there are none.
    */
   departed: v.optional(v.array(DepartedNode)),
   /**
-   * The pace by which the node judges others now, the slowest in view, and the one it is configured
-   * with; they differ while nodes do.
+   * The heartbeat interval and failure timeout in effect, which are the largest among the reachable
+   * nodes. `configured` has this node's own settings.
    */
   timing: v.object({ ...PaceStatus.entries, configured: PaceStatus }),
   caches: v.record(v.string(), CacheStatus),
   /**
-   * Consumers that run in the node's own process, of all its caches: the first
-   * limits.maxStatusItems of them ...
+   * The consumers of all caches that run in the node's own process, up to `limits.maxStatusItems`.
    */
   consumers: v.array(ConsumerStatus),
-  /** ... and how many more there are. */
+  /** The number of consumers that `consumers` leaves out. */
   unlistedConsumers: v.count
 })
 export type NodeStatus = v.InferOutput<typeof NodeStatus>
 
-/** The answer to a change of its place (SPEC R44). */
+/** The placement settings of a node after a change. */
 export const NodePlace = v.object({
-  /** Of a drained node, the one that it has again afterwards. */
+  /** For a drained node, the weight that applies again when the drain is undone. */
   weight: v.number(),
   zone: v.optional(v.string()),
   host: v.optional(v.string()),

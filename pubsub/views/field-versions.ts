@@ -16,9 +16,11 @@ import { entriesSent } from '../requests/sent-entries.js'
 export interface FieldVersion {
   readonly value: Value
   readonly kind: FieldKind
-  /** The event time of a register, or when it was written; of other kinds, the latest change. */
+  /**
+   * For a register, its event time or write time. For other kinds, the time of the latest change.
+   */
   readonly version: number
-  /** Of a register that was written with `ttlMs`. */
+  /** When the field expires. Set for a register that was written with `ttlMs`. */
   readonly expires?: number
 }
 
@@ -63,7 +65,9 @@ export async function readHistory (
     asked,
     call
   )
-  if (found === undefined) throw new EnvelopeError('shape', 'a record was answered with nothing')
+  if (found === undefined) {
+    throw new EnvelopeError('shape', 'the reply to a request for a record is empty')
+  }
   const index: Index = new Map()
   for (const entry of entriesSent(found.entries, limits)) admit(index, entry, UNHEARD)
   return { head: index.get(key), buried: found.buried }

@@ -23,11 +23,17 @@ import { getIfAfter } from '../cursors/read-after.js'
 import { checkWatch } from './watch.js'
 
 export interface NearOptions {
-  /** Only such keys are kept, and only their changes travel here. Default: all. */
+  /** Caches only keys with this prefix, and receives only their changes. Default: all keys. */
   readonly prefix?: string
-  /** The one that was not asked for longest gives way. Absent ones count. Default 10,000. */
+  /**
+   * The most records to keep, including cached misses. The least recently used one is evicted.
+   * Default: 10,000.
+   */
   readonly maxRecords?: number
-  /** How old a record can be where this process is cut off from the nodes. Default 60,000. */
+  /**
+   * How stale a record can get while this process is cut off from the nodes, in milliseconds.
+   * Default: 60,000.
+   */
   readonly maxAgeMs?: number
 }
 
@@ -40,7 +46,7 @@ interface KeptRecord {
 const KNOWN: ReadonlySet<string> = new Set<keyof NearOptions>(['prefix', 'maxRecords', 'maxAgeMs'])
 
 export class NearCache<R = Fields> {
-  /** Gets that were answered from this process, and all others. */
+  /** Gets that were answered from this process's memory (`hits`), and all others (`misses`). */
   readonly counts = { hits: 0, misses: 0 }
   readonly #context: ConsumerContext
   readonly #options: Required<NearOptions>
@@ -71,9 +77,9 @@ export class NearCache<R = Fields> {
   }
 
   /**
-   * As `cache.get`, but a change shows only once the watch has told it: within milliseconds, as a
-   * rule. That is so for writes of this process too.
-   * @throws as `cache.get`; the error that has ended the watch; ClosedError
+   * Like `cache.get`, but a change becomes visible only when its notification has arrived, usually
+   * within milliseconds. That also applies to writes of this process.
+   * @throws the errors of `cache.get`; the error that ended the underlying watch; ClosedError
    */
   async get (key: string, options: CallOptions = NONE): Promise<R | undefined> {
     const { ports, limits, router } = this.#context
@@ -104,7 +110,7 @@ export class NearCache<R = Fields> {
     }
   }
 
-  /** Ends the watch. The close of the node or client does so too. */
+  /** Stops watching for changes. Closing the node or client does that too. */
   async close (): Promise<void> {
     this.#endWith(new ClosedError('near cache'))
     await this.#batches.return()

@@ -14,16 +14,16 @@ import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { FoundRecord } from '../requests/record-bytes.js'
 
 export interface QueryWithinOptions extends CallOptions {
-  /** Most records, 1 to limits.maxQueryPage (10,000), which is the default. */
+  /** The most records to return, from 1 to `limits.maxQueryPage` (10,000), which is the default. */
   readonly limit?: number
 }
 
 export interface QueryResult<R = FoundRecord> {
-  /** In no order. */
+  /** The matching records, in no particular order. */
   readonly records: readonly R[]
   /** Whether records may be missing because shards were not searched in time. */
   readonly isPartial: boolean
-  /** Those shards. Some of their records may have come. */
+  /** The shards that were not searched in time. `records` may include some of their records. */
   readonly missedShards: readonly number[]
 }
 

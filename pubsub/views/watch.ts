@@ -17,15 +17,17 @@ import type { ConsumerContext } from '../context.js'
 import type { VersionAt } from '../cursors/from.js'
 
 export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSecond'> {
-  /** Only this record. It costs the holder a look at each change in its placement group. */
+  /**
+   * Watches only this record. The replica has to check each change in the key's placement group.
+   */
   readonly key?: string
-  /** Only keys that begin so. Default: all. */
+  /** Watches only keys with this prefix. Default: all keys. */
   readonly prefix?: string
-  /** `'earliest'` gives the records as they are first. Default `'latest'`. */
+  /** `'earliest'` first delivers all existing records. Default: `'latest'`. */
   readonly from?: 'earliest' | 'latest'
 }
 
-/** One of the two is not empty. */
+/** A batch of `watch`. At least one of `changes` and `resets` is not empty. */
 export type WatchedBatch<C = Change> = Pick<ConsumedBatch<C>, 'changes' | 'resets'>
 
 const KNOWN: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from', 'signal',
@@ -36,13 +38,15 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   assertKnown(options, KNOWN, 'watch')
   const { key, prefix, from = 'latest', ...rest } = options
   if (!['earliest', 'latest'].includes(from)) {
-    throw new ConfigError(`from of a watch must be 'earliest' or 'latest', got ${describe(from)}`)
+    throw new ConfigError(
+      `the option from of watch must be 'earliest' or 'latest', got ${describe(from)}`
+    )
   }
   if (key !== undefined && prefix !== undefined) {
-    throw new ConfigError('watch takes a key or a prefix, and was given both')
+    throw new ConfigError('watch got both a key and a prefix. Pass only one of them')
   }
   if (prefix !== undefined && typeof prefix !== 'string') {
-    throw new TypeError(`prefix must be a text, got ${describe(prefix)}`)
+    throw new TypeError(`prefix must be a string, got ${describe(prefix)}`)
   }
   const start = key === undefined ? prefix : checkKey(key, limits)
   const filter = start === undefined ? {} : { filter: { prefix: start } }

@@ -124,7 +124,12 @@ export class Acks {
 
   /** Call it before a write is taken, so that a refusal changes nothing. @throws BusyError */
   assertRoom (): void {
-    if (this.isFull) throw new BusyError(`${this.#count} writes wait for confirmations already`)
+    if (this.isFull) {
+      throw new BusyError(
+        `${this.#count} writes are already waiting for acknowledgments. Await flush(), then ` +
+          'write again'
+      )
+    }
   }
 
   get isFull (): boolean {
@@ -240,7 +245,7 @@ export class Acks {
   damaged (group: number, shard: number): void {
     for (const wait of this.#groups.get(group)?.all ?? []) {
       if (!wait.shards.has(shard)) continue
-      this.#end(wait, new StoreError(`shard ${shard} was found damaged`))
+      this.#end(wait, new StoreError(`shard ${shard} is damaged on disk`))
     }
   }
 

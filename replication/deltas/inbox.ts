@@ -142,7 +142,7 @@ export class Inbox {
       topology.generations.ageOf(shard) <= (batch.history?.length ?? 0)
     const results = deltas.map(([shard, delta]) => {
       if (isMember(shard)) return shards.mergeSoon(shard, delta)
-      this.#refuse(node, `shard ${shard} is not in group ${group}`)
+      this.#refuse(node, `shard ${shard} is not in placement group ${group}`)
       return { outcome: 'refused' } as const
     })
     const joined = cursors.length === 0 ? undefined : shards.withCursors([group], () => {

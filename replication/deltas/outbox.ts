@@ -53,7 +53,7 @@ export interface WantedAck {
 export class Outbox {
   readonly #context: CacheContext
   readonly #peers: Pick<CachePeers, 'all' | 'groupAt'>
-  /** A new one after each flush: the tables of an old Map would keep its deltas (ADR 50). */
+  /** A new one after each flush: the tables of an old Map would keep its deltas. */
   #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
   /** Oldest first, over all groups. */

@@ -7,7 +7,7 @@ import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { intervals, type Pace } from '../../engine/timing.js'
 
-/** How many replicas: a number from 1 to those of the cache, or a part of them. */
+/** A number of replicas: from 1 to the cache's `replicas`, a majority of them, or all. */
 export type ReplicaCount = 'majority' | 'all' | number
 
 /**
@@ -15,11 +15,11 @@ export type ReplicaCount = 'majority' | 'all' | number
  *   replica that does not confirm within the failure timeout drops out until it has caught up.
  * - A number, 'majority' or 'all': that many of the configured replicas have stored it. The write
  *   fails while there are fewer.
- * - 'durable': the node that took the write has stored it.
- * - 'buffered': it is in the memory of that node.
+ * - 'durable': the node that accepted the write has stored it.
+ * - 'buffered': the write is in the memory of that node.
  *
- * A node without a disk stores in memory. It refuses 'durable' and `{ durable: count }`, which is
- * a count of replicas that have a disk.
+ * A node without a disk stores in memory. It refuses 'durable' and `{ durable: count }`, which
+ * counts only replicas that have a disk.
  */
 export type WriteConcern =
   | 'in-sync'
@@ -53,9 +53,9 @@ export function replicasNeeded (concern: WriteConcern, replicas: number, most = 
     : count
   if (!Number.isInteger(needed) || needed < 1 || needed > most) {
     throw new ConfigError(
-      `write concern ${textOf(concern)} cannot be reached: use 'in-sync', 'buffered', 'durable', ` +
-        `'majority', 'all' or a number from 1 to ${replicas} (the cache's replicas), or one of ` +
-        'the last three as { durable: 2 }'
+      `write concern ${textOf(concern)} cannot be reached. Use 'in-sync', 'buffered', ` +
+        `'durable', 'majority', 'all' or a number from 1 to ${replicas} (the cache's ` +
+        'replicas), or one of the last three as { durable: 2 }'
     )
   }
   return needed

@@ -27,58 +27,57 @@ export function lackOf (
   const ofCache = `placement group ${group} of ${cache}`
   // The others may be well: to give their stores up would be the wrong advice.
   if (!messenger.transport.connected) {
-    return `${id} has no connection to NATS, and cannot learn what others have of ${ofCache}`
+    return `${id} has no connection to NATS, so it cannot sync ${ofCache} with the other nodes`
   }
   const otherRelease = messenger.otherRelease(timing.failureTimeoutMs)
-  if (otherRelease !== undefined) return `${id} lacks ${ofCache}, and ${otherRelease}`
+  if (otherRelease !== undefined) return `${id} cannot sync ${ofCache}, because ${otherRelease}`
   if (apart.length > 0) {
-    return `${id} has yet to learn what ${
-      apart.join(', ')
-    } took of ${ofCache} while they were out ` +
-      'of touch'
+    return `${id} is still fetching the writes to ${ofCache} that ${apart.join(', ')} accepted ` +
+      'while the nodes could not reach each other'
   }
   if (conflict !== undefined) {
     const [node, difference] = conflict
-    return `${id} waits for ${node}, which runs ${cache} with other settings (${difference}): ` +
-      'stop the one whose settings are wrong'
+    return `${id} is waiting for ${node}, which runs ${cache} with different settings ` +
+      `(${difference}). Stop the node whose settings are wrong`
   }
   const replaced = away.filter(({ node }) => node === id || membership.members.has(node))
   if (replaced.length > 0) {
-    return `${id} waits for the earlier store of ${
-      namesOf(replaced)
-    }, which may have ${ofCache}: ` +
-      'start that node on its earlier data directory, or give that store up with millpond forget'
+    return `${id} is waiting for the previous data directory of ${namesOf(replaced)}, which may ` +
+      `have data of ${ofCache}. Start that node on its previous directory, or give up that ` +
+      'data with millpond forget'
   }
   if (away.length > 0) {
-    return `${id} waits for ${namesOf(away)}, which held ${ofCache}, or may have taken it over: ` +
-      'start it again, or give its store up with millpond forget'
+    return `${id} is waiting for ${namesOf(away)}, which may have data of ${ofCache}. Start each ` +
+      'missing node again, or give up its data with millpond forget'
   }
   if (shelved.length > 0) {
-    return `${id} waits for ${namesOf(shelved)}, which may have ${ofCache} on disk, without ` +
-      'running that cache: start each with it, or give its store up with millpond forget'
+    return `${id} is waiting for ${namesOf(shelved)}, which may have data of ${ofCache} on disk ` +
+      'but was started without that cache. Restart each such node with the cache, or give up ' +
+      'its data with millpond forget'
   }
   if (damaged.length > 0) return damageOf(damaged, ofCache)
   if (expected > 0 && expectNodes === 1) {
-    return `${id} waits for the other nodes of ${cache}, because its migrated store has only a ` +
-      'part of it: start them. To give their records up, run this and one more node with ' +
-      'expectNodes 2'
+    return `${id} is waiting for the other nodes of ${cache}, because its migrated store has ` +
+      'only part of the cache. Start them. To give up their records instead, run this node and ' +
+      'one more with expectNodes 2'
   }
   if (expected > 0) {
-    return `${id} waits for ${expected} more node${expected === 1 ? '' : 's'} before it begins ` +
-      `the new cache ${cache} (expectNodes ${expectNodes}); to run a single node, use ` +
+    return `${id} is waiting for ${expected} more node${expected === 1 ? '' : 's'} before it ` +
+      `creates the cache ${cache} (expectNodes ${expectNodes}). To run a single node, use ` +
       '--expect-nodes 1'
   }
   const silent = hasSilent
-    ? ', and an answer is late: a slow link, a frozen node, or a subscriber to all subjects. ' +
-      'Where no link is slow, end it, or give it up: millpond forget unknown'
+    ? ', and an unidentified process does not answer. The cause may be a slow link, a frozen ' +
+      'node, or a NATS client that subscribes to all subjects. If no link is slow, stop that ' +
+      'process, or stop waiting for it with millpond forget unknown'
     : ''
   return `${id} is still fetching ${ofCache}${silent}`
 }
 
 /** @param groups the placement groups, in words */
 export function damageOf (nodes: readonly string[], groups: string): string {
-  return `the store of ${nodes.join(', ')} is damaged, and no replica that is up can repair ` +
-    `${groups}: restore a backup, or accept the loss with millpond node --salvage or ` +
+  return `the store of ${nodes.join(', ')} is damaged, and no running replica can repair ` +
+    `${groups}. Restore a backup, or accept the loss with millpond node --salvage or ` +
     `millpond forget ${nodes[0]}`
 }
 

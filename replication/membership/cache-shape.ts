@@ -46,18 +46,19 @@ export function conflictBetween (here: CacheShape, there: CacheShape): string {
   if (
     mine.shards === theirs.shards && mine.groups === theirs.groups && !isSameTopology(here, there)
   ) {
-    return `splits (s) and merges (m) ${myHistory} here, ${theirHistory} there, and neither can ` +
-      'follow the other'
+    return `the history of splits (s) and merges (m) is ${myHistory} here and ${theirHistory} ` +
+      'there, and neither continues the other'
   }
   const isChanged = (here.history ?? there.history) !== undefined
   const follows = mine.shards !== theirs.shards &&
     [mine, theirs].every(({ shards, groups }) => groups === defaultGroups(shards))
   return (['shards', 'groups', 'replicas'] as const).filter(name => mine[name] !== theirs[name])
     .map(name =>
-      `${name} ${mine[name]} here, ${theirs[name]} there` +
-      (name === 'groups' && follows
-        ? ' (groups follow from shards where they are not given)'
-        : '') +
-      (name === 'shards' && isChanged ? ' (the setting stays as it was before any split)' : '')
+      `${name} ${mine[name]} here, ${theirs[name]} ` +
+      `there${name === 'groups' && follows ? ' (by default, groups is derived from shards)' : ''}${
+        name === 'shards' && isChanged
+          ? ' (this setting keeps its value from before any split)'
+          : ''
+      }`
     ).join(', ')
 }

@@ -1,7 +1,7 @@
 /**
- * The time that the nodes agree on, as one process knows it (D18): the median of the wall clocks
- * that it hears, its own included where it is a node. Of an even number the earlier of the two in
- * the middle counts. So one clock that is a day ahead or minutes slow moves nothing.
+ * The time that the nodes agree on, as one process knows it: the median of the wall clocks that it
+ * hears, its own included where it is a node. Of an even number the earlier of the two in the
+ * middle counts. So one clock that is a day ahead or minutes slow moves nothing.
  *
  * Heartbeats carry the wall clock of their node. From one arriving to the next, time goes on by the
  * monotonic clock of this process, and while its machine is suspended. A heartbeat that was late on
@@ -68,7 +68,7 @@ export class ClusterTime implements SharedTime {
   }
 
   get name (): string {
-    if (!this.isShared) return `the clock of ${this.owner}, which hears no node`
+    if (!this.isShared) return `the clock of ${this.owner}, which reaches no node`
     const { self, limits: { maxNodesNamed } } = this.#options
     const nodes = [...self === undefined ? [] : [self], ...this.#heard.keys()].sort()
     const more = nodes.length > maxNodesNamed ? ` and ${nodes.length - maxNodesNamed} more` : ''

@@ -1,7 +1,7 @@
 /**
- * Placement without a coordinator (D4): every node computes the same owners from the same member
- * list, so no table is shipped, and a node that joins or leaves moves only the placement groups
- * that it gains or loses.
+ * Placement without a coordinator: every node computes the same owners from the same member list,
+ * so no table is shipped, and a node that joins or leaves moves only the placement groups that it
+ * gains or loses.
  *
  * Weighted rendezvous hashing: each member draws a score for each group, the highest R own it;
  * distinct zones first, then distinct hosts (SPEC R40). Sources: Thaler & Ravishankar, "A

@@ -43,13 +43,13 @@ export interface RouterOptions {
   readonly transport?: { readonly connected: boolean }
 }
 
-const CUT_OFF = '; this process has lost its connection to the message server'
+const CUT_OFF = '; this process has lost its connection to NATS'
 
 /** The cache has these settings by now, and the reader goes by others. */
 export function begunAnew (cache: string, { shards, groups }: TopologyShape): UnavailableError {
   return new UnavailableError(
-    `${cache} has begun anew with ${shards} shards in ${groups} placement groups since this ` +
-      'process heard of it: connect again'
+    `${cache} was recreated with ${shards} shards in ${groups} placement groups after this ` +
+      'process connected. Open a new connection'
   )
 }
 
@@ -61,8 +61,8 @@ export function noHolder (
   if (newShape !== undefined) return begunAnew(cache, newShape)
   const more = others.length === 0 ? '' : ` and ${others.length} others`
   return new UnavailableError(
-    `no node that holds placement group ${first}${more} of ${cache} is reachable` +
-      (isCutOff ? CUT_OFF : '')
+    `no replica of placement group ${first}${more} of ${cache} is ` +
+      `reachable${isCutOff ? CUT_OFF : ''}`
   )
 }
 
@@ -111,9 +111,10 @@ export class Router {
     const { members } = this.#options.membership
     const run = cachesRunBy(members.values())
     return new UnavailableError(
-      `no node that runs cache ${JSON.stringify(this.cache)} was heard of; ` +
-        (run.length === 0 ? 'no node is in view' : `those in view run ${run.join(', ')}`) +
-        (this.isCutOff ? CUT_OFF : '')
+      `found no node that runs cache ${JSON.stringify(this.cache)}; ` +
+        `${
+          run.length === 0 ? 'no node is reachable' : `the reachable nodes run ${run.join(', ')}`
+        }${this.isCutOff ? CUT_OFF : ''}`
     )
   }
 

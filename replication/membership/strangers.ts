@@ -1,7 +1,7 @@
 /**
  * Finds out whether a node runs this cache that has not been discovered. A node that is stopped,
  * slow or new sends no heartbeat, and may hold data that nobody else has. But it is connected, and
- * the network reports at once when a request has no subscriber (ADR 16).
+ * the network reports at once when a request has no subscriber.
  *
  * A probe must reach undiscovered nodes only, because any subscriber, including the prober, hides
  * that report. The known incarnations are the leaves of a binary tree, and any other incarnation
@@ -132,7 +132,7 @@ export class Strangers {
     try {
       const subject = subjects.presence(cache, probeTokens(prefix))
       await messenger.request(subject, null, timing.requestTimeoutMs, {
-        what: 'question who is there',
+        what: 'presence probe',
         changes: false
       })
       return 'somebody'

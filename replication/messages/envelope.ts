@@ -107,14 +107,17 @@ export function decodePart (bytes: Uint8Array, subject: string, limits: Limits):
     throw new EnvelopeError('checksum', 'its checksum does not match')
   }
   if (bytes[2] !== VERSION) {
-    throw new EnvelopeError('version', `it has format ${bytes[2]}, and this release ${VERSION}`)
+    throw new EnvelopeError(
+      'version',
+      `it has format ${bytes[2]}, but this release reads format ${VERSION}`
+    )
   }
   const kind = KIND_NAMES.get(bytes[3] ?? 0)
   const part = numberAt(bytes, 12, 2)
   const parts = numberAt(bytes, 14, 2)
-  if (kind === undefined) throw new EnvelopeError('kind', `kind ${bytes[3]} is not known here`)
+  if (kind === undefined) throw new EnvelopeError('kind', `unknown message kind ${bytes[3]}`)
   if (parts === 0 || part >= parts || parts > limits.maxParts) {
-    throw new EnvelopeError('parts', `part ${part} of ${parts}`)
+    throw new EnvelopeError('parts', `invalid part number: ${part} of ${parts}`)
   }
   return { kind, id: numberAt(bytes, 8, 4), part, parts, content: bytes.subarray(HEADER_BYTES) }
 }

@@ -73,7 +73,10 @@ export class Messenger {
       clock: ports.clock,
       onGivenUp: (subject, error) => {
         if (error !== undefined) this.#reportFailure(subject, error)
-        this.#tryTo(subject, () => this.#refuseTo(subject, ANSWER_WAITS, 'too many answers wait'))
+        this.#tryTo(
+          subject,
+          () => this.#refuseTo(subject, ANSWER_WAITS, 'too many replies are waiting to be sent')
+        )
       }
     })
     this.#nextId = ports.random.uint32()
@@ -162,7 +165,9 @@ export class Messenger {
     })
     try {
       if (!publish(value)) {
-        const why = this.transport.connected ? 'the connection takes no more now' : 'not connected'
+        const why = this.transport.connected
+          ? 'the send buffer of the connection is full'
+          : 'not connected'
         this.#pending.reject(token, ({ what }) => new UnavailableError(`${what}: ${why}`))
       }
     } catch (error) {
@@ -293,7 +298,7 @@ export class Messenger {
       const content = this.#assembler.add(`${listener} ${message.replyTo ?? message.subject}`, part)
       if (content === null) return undefined
       if (!isPlainCbor(content, this.#limits.maxValueDepth + DEPTH_AROUND_VALUES)) {
-        throw new EnvelopeError('content', 'its content is not one plain value')
+        throw new EnvelopeError('content', 'its content is malformed')
       }
       return decodeCbor(content)
     } catch (error) {
@@ -301,8 +306,8 @@ export class Messenger {
         kind === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version'
       ) {
         const words = `a node of another release runs in this cluster (${message.subject}: ` +
-          `${error.message}); stop all nodes and clients of the older release, then start those ` +
-          'of the newer one (UPGRADING.md)'
+          `${error.message}). Stop all nodes and clients of the older release, then start ` +
+          'those of the newer one'
         this.#otherRelease = { words, atMs: this.#clock.monotonicMs() }
       }
       this.#refuse(message.subject, error instanceof EnvelopeError ? error.reason : 'content')

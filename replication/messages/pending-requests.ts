@@ -85,7 +85,9 @@ export class PendingRequests {
     if (this.#closed) throw new ClosedError('connection')
     const waiting = this.#withoutReminders
     if (messageAgain === undefined && waiting >= this.#limits.maxRequestsInFlight) {
-      throw new BusyError(`${waiting} requests are waiting for an answer already`)
+      throw new BusyError(
+        `${waiting} requests are already waiting for a reply. Make fewer calls at a time`
+      )
     }
   }
 
@@ -137,7 +139,7 @@ export class PendingRequests {
   #sendAgain (token: string, pending: PendingRequest, isMissing: boolean): boolean {
     const message = pending.kind.messageAgain?.(isMissing)
     if (message === undefined) {
-      this.#lost(token, 'no answer came, and none is asked for any more')
+      this.#lost(token, 'got no reply, and stopped retrying')
       return false
     }
     pending.isRepeated = true
@@ -186,7 +188,7 @@ export class PendingRequests {
 
   /** The network found no listener, for the request itself or for the last reminder. */
   nobodyListens (token: string): void {
-    const why = 'nobody listens there'
+    const why = 'the node is not listening'
     const { isRepeated = false, kind } = this.#pending.get(token) ?? {}
     if (!isRepeated) this.reject(token, ({ what }) => new NobodyListensError(`${what}: ${why}`))
     else if (kind?.keepsWaiting !== true) this.#lost(token, `${why} any more`)
@@ -196,7 +198,7 @@ export class PendingRequests {
   nodeLeft (node: string): void {
     for (const token of [...this.#pending.keys()]) {
       if (this.#pending.get(token)?.kind.node !== node) continue
-      this.#lost(token, `${node} left before it answered`)
+      this.#lost(token, `${node} left the cluster before it replied`)
     }
   }
 
@@ -211,7 +213,7 @@ export class PendingRequests {
   /** The connection was lost: an answer, or the request itself, may have been lost with it. */
   connectionLost (): void {
     for (const token of [...this.#pending.keys()]) {
-      this.#lost(token, 'the connection was lost before an answer came')
+      this.#lost(token, 'the connection was lost before the reply arrived')
     }
   }
 

@@ -1,13 +1,13 @@
 /**
- * The subjects that each role needs at a NATS server, and no others (SPEC N5, ADR 68). The table is
- * made of the functions that name the subjects, so a subject cannot be renamed past it.
+ * The subjects that each role needs at a NATS server, and no others (SPEC N5). The table is made of
+ * the functions that name the subjects, so a subject cannot be renamed past it.
  */
 import { regionSubjectsOf, subjectsOf, tokenOfGroup, type Subjects } from './subjects.js'
 
 export const ROLES = ['node', 'writer', 'reader', 'admin'] as const
 export type Role = typeof ROLES[number]
 
-/** In the form of nats-server's configuration. */
+/** Permissions in the format of the nats-server configuration. */
 export interface Permissions {
   readonly publish: { readonly allow: readonly string[] }
   readonly subscribe: { readonly allow: readonly string[] }
@@ -15,13 +15,16 @@ export interface Permissions {
 
 export interface Grantee {
   readonly cluster: string
-  /** Of its node or client. `*` is for any name: such a user can read the answers to all others. */
+  /**
+   * The name of the user's node or client. `*` allows any name, but such a user can read the
+   * replies to all others.
+   */
   readonly name: string
-  /** It has the rights of each. */
+  /** The user gets the permissions of all these roles. */
   readonly roles: readonly Role[]
   /** The consumer groups that a reader may run, reset and forget. Default: none. */
   readonly groups?: readonly string[] | 'all' | undefined
-  /** The other regions of a node, as `regions.with` names them. Default: none. */
+  /** For a node, the other regions as listed in `regions.with`. Default: none. */
   readonly regions?: readonly string[] | undefined
 }
 

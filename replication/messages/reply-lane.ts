@@ -95,7 +95,9 @@ export class ReplyLane {
       const ahead = this.#aheadBytes
       if (ahead > 0 && ahead + part.length > limits.maxReplyAheadBytes) await this.#flush()
       for (let tries = 1; !transport.publish(subject, part); tries++) {
-        if (tries > limits.maxReplyTries) throw new BusyError('the connection takes nothing more')
+        if (tries > limits.maxReplyTries) {
+          throw new BusyError('the send buffer of the connection is full')
+        }
         await this.#flush() // then there is room, unless others have filled it again
       }
       this.#aheadBytes += part.length

@@ -11,10 +11,8 @@ import { ConfigError } from '../../engine/errors.js'
 export function checkToken (what: string, name: string): string {
   if (!isToken(name)) {
     throw new ConfigError(
-      `${what} ${
-        describe(name)
-      } cannot be used: 1 to ${MAX_NAME_CHARS} letters, digits, '-' and '_' ` +
-        'are allowed'
+      `${what} ${describe(name)} is invalid. Use 1 to ${MAX_NAME_CHARS} letters, digits, '-' ` +
+        "and '_'"
     )
   }
   return name

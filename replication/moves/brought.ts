@@ -203,8 +203,9 @@ export class Brought {
     if (given.length === 0) return
     for (const group of given) this.forget(group)
     const error = new Error(
-      `${holder} does not take what the store of ${self.id} had of placement groups ` +
-        `${given.join(', ')}: they are ready without that`
+      `${holder} did not accept the data that ${self.id} recovered from its disk for ` +
+        `placement groups ${given.join(', ')}. They become ready although ${holder} lacks that ` +
+        'data'
     )
     onEvent({ type: 'repair-failed', cache, node: holder, error })
   }
@@ -215,8 +216,8 @@ export class Brought {
     const holder = this.#groups.get(group)?.holder?.id
     return holder === undefined || !this.#waits(group) || !membership.members.has(holder)
       ? undefined
-      : `${self.id} waits until ${holder} has what the store of ${self.id} had of placement ` +
-        `group ${group} of ${cache}`
+      : `${self.id} is waiting until ${holder} has fetched the data of placement group ` +
+        `${group} of ${cache} that ${self.id} recovered from its disk`
   }
 
   /** The group is proven, or held no longer. */

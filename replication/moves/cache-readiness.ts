@@ -59,6 +59,8 @@ export class CacheReadiness {
     const { brought, held } = this.#parts
     if (!this.#isLoaded) return `${id} is still loading ${cache}`
     if (group !== undefined) return brought.lack(group) ?? held.lack(group)
-    return this.keepsFetched ? undefined : `${id} has yet to store what it fetched of ${cache}`
+    return this.keepsFetched
+      ? undefined
+      : `${id} is still writing the data of ${cache} that it fetched to its disk`
   }
 }

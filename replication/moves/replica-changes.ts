@@ -1,7 +1,7 @@
 /**
- * Changes the number of replicas of a running cache (SPEC R46, ADR 82). The number and its revision
- * are one register: heartbeats carry it, stores keep it, and the latest revision wins. So one node
- * is asked, and a node that was away follows when it hears any other.
+ * Changes the number of replicas of a running cache (SPEC R46). The number and its revision are one
+ * register: heartbeats carry it, stores keep it, and the latest revision wins. So one node is
+ * asked, and a node that was away follows when it hears any other.
  *
  *   the setting (no revision) --a change here, or a later revision heard or stored--> revised
  *
@@ -58,13 +58,15 @@ export class ReplicaChanges {
     const others = [...membership.members.values()].filter(({ caches }) => cache in caches)
     const takers = [self, ...others].filter(({ weight = 1 }) => weight > DRAINED_WEIGHT).length
     if (!this.#isInRange(replicas)) {
-      throw new ConfigError(`replicas ${replicas}: give a number from 1 to ${limits.maxReplicas}`)
+      throw new ConfigError(
+        `replicas must be a number from 1 to ${limits.maxReplicas}, got ${replicas}`
+      )
     }
     // Writes that wait for a majority, or for all, would begin to fail.
     if (replicas > shape.replicas && replicas > takers) {
       throw new ConfigError(
-        `${replicas} replicas of ${cache} need as many nodes that are not drained, and ` +
-          `${self.id} knows of ${takers}: start more first`
+        `${replicas} replicas of ${cache} need as many nodes that are not drained, but ` +
+          `${self.id} knows only ${takers}. Start more nodes first`
       )
     }
   }

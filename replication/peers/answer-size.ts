@@ -1,7 +1,7 @@
 /**
- * How many bytes a peer is asked for at a time (D15, SPEC R30). Heartbeats and live deltas wait
- * behind an answer on their way here. So an answer is as large as the link carries in a short time.
- * Only the one who asks can measure that: the slow link may lie between the server and itself.
+ * How many bytes a peer is asked for at a time (SPEC R30). Heartbeats and live deltas wait behind
+ * an answer on their way here. So an answer is as large as the link carries in a short time. Only
+ * the one who asks can measure that: the slow link may lie between the server and itself.
  *
  *   first, and after a rest   limits.firstAnswerBytes
  *   an answer has come        what would have taken intervals.answerOnLinkMs; 4 times more at most

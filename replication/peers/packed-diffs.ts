@@ -61,7 +61,7 @@ class Unpacker {
   }
 
   shard (): number {
-    if ((this.#shard += this.reader.difference()) < 0) throw new RangeError('a shard below 0')
+    if ((this.#shard += this.reader.difference()) < 0) throw new RangeError('negative shard number')
     return this.#shard
   }
 
@@ -71,7 +71,9 @@ class Unpacker {
 }
 
 function listed<T> (table: readonly T[], number: number): T {
-  if (number >= table.length) throw new RangeError(`number ${number} of ${table.length}`)
+  if (number >= table.length) {
+    throw new RangeError(`index ${number} is outside a table of ${table.length}`)
+  }
   return table[number] as T
 }
 
@@ -146,7 +148,7 @@ export function unpackDiffs (
     const [shard, head] = [unpacker.shard(), listed(heads, reader.count())]
     headBytes += head.length
     if (++diffCount > limits.maxItemsPerRequest || headBytes > limits.maxWholeMessageBytes) {
-      throw new RangeError('more diffs than any answer has')
+      throw new RangeError('too many diffs in one reply')
     }
     const update = Buffer.concat([head, reader.bytes()])
     const known = decodeStateVector(vectors.get(shard) ?? NO_VECTOR, limits)
@@ -159,6 +161,6 @@ export function unpackDiffs (
   const rest = reader.list(() => unpacker.shard())
   const [gone, unproven] = [unpacker.counts(), unpacker.counts()]
   const tooLarge = reader.list((): Pair => [reader.count(), reader.count()])
-  if (reader.left > 0) throw new RangeError('diffs have bytes behind their end')
+  if (reader.left > 0) throw new RangeError('unexpected bytes after the diffs')
   return { diffs, rest, gone, unproven, tooLarge }
 }

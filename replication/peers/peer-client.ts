@@ -76,7 +76,7 @@ export class PeerClient {
   /** The life under this name, as last heard. @throws UnavailableError when it has left */
   life (peer: string): NodeLife {
     const incarnation = this.#context.membership.members.get(peer)?.incarnation
-    if (incarnation === undefined) throw new UnavailableError(`${peer} has left`)
+    if (incarnation === undefined) throw new UnavailableError(`${peer} has left the cluster`)
     return { id: peer, incarnation }
   }
 
@@ -135,7 +135,7 @@ export class PeerClient {
       asked,
       timing.requestTimeoutMs,
       {
-        what: `${op} at ${peer.id}`,
+        what: `${op} request to node ${peer.id}`,
         changes: false,
         node: peer.id,
         isPatient: true,
@@ -149,7 +149,7 @@ export class PeerClient {
     if (!parsed.success) {
       throw new EnvelopeError(
         'shape',
-        `the answer of ${peer.id} to ${op} is not shaped as it should be`
+        `the reply of ${peer.id} to the ${op} request is malformed`
       )
     }
     return parsed.output

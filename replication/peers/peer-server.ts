@@ -66,7 +66,7 @@ export class PeerServer {
   async answer (value: unknown): Promise<unknown> {
     const parsed = v.safeParse(this.#question, value)
     if (!parsed.success) {
-      throw new EnvelopeError('shape', 'the question is not shaped as it should be')
+      throw new EnvelopeError('shape', 'the request is malformed')
     }
     if (parsed.output.to !== this.#context.self.incarnation) return NO_ANSWER
     const { history = '' } = value as { readonly history?: unknown }
@@ -128,13 +128,13 @@ export class PeerServer {
   async #round (
     { q: packed }: Extract<PeerQuestion, { op: 'round' }>
   ): Promise<PeerAnswer<'round'>> {
-    const question = shaped('the question', () => decodeRoundQuestion(packed, this.#context.limits))
+    const question = shaped('the request', () => decodeRoundQuestion(packed, this.#context.limits))
     return encodeRoundAnswer(await answerRound(this.#context, this.#parts, question))
   }
 
   async #pull (question: Extract<PeerQuestion, { op: 'pull' }>): Promise<PeerAnswer<'pull'>> {
     const limits = this.#limitsFor(question)
-    const asked = shaped('the question', () => unpackVectors(question.packed, limits))
+    const asked = shaped('the request', () => unpackVectors(question.packed, limits))
     return packDiffs(await answerDiffs(this.#context, this.#parts, asked, limits), asked, limits)
   }
 

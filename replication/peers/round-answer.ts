@@ -36,7 +36,7 @@ interface RoundParts {
   readonly outbox: Pick<Outbox, 'sequence'>
 }
 
-/** 1.4 are needed, and the estimate may be too low. One round in fifty needs more (ADR 76). */
+/** 1.4 are needed, and the estimate may be too low. One round in fifty needs more. */
 const SYMBOLS_PER_DIFFERENCE = 1.9
 const SPARE_SYMBOLS = 10
 /** Of the symbols that were too few. */

@@ -16,6 +16,6 @@ export function isAboutShards (op: string): boolean {
 export function assertHistory (topology: Pick<Topology, 'history'>, history: unknown): void {
   if (topology.history === history) return
   throw new UnavailableError(
-    'the shards are being split or merged, and one node has not followed yet'
+    'the shards are being split or merged, and one of the two nodes has not applied that yet'
   )
 }

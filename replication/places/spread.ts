@@ -43,16 +43,20 @@ export function spreadOf (
     )
     if (crowded.length > 0) {
       warnings.push(
-        `copies of ${counted(crowded.length, 'placement group')} share a ${level}, and need ` +
-          'not: that lasts while they move'
+        `replicas of ${counted(crowded.length, 'placement group')} share a ${level} until ` +
+          'they have finished moving'
       )
     }
     if (there === 1 && nodes.length > 1 && replicas > 1) {
-      warnings.push(`all nodes have the same ${level}: its loss would take every copy`)
+      warnings.push(
+        `all nodes have the same ${level}, so its failure would take down every replica`
+      )
     }
     if (without.length > 0) {
       const which = without.length === 1 ? without[0]?.id : `each of ${without.length} nodes`
-      warnings.push(`${which} has no ${level}, and counts as in another one than the others`)
+      warnings.push(
+        `${which} has no ${level}, and is treated as the only node in a ${level} of its own`
+      )
     }
   }
   return { summary: summary.join(', '), warnings }

@@ -90,12 +90,17 @@ export class Arrivals {
   take (arrival: Arrival): void {
     const { limits } = this.context
     const { shard, diff } = arrival
-    const eras = shaped('an era', () => arrival.eras.map(it => decodeStateVector(it, limits)))
+    const eras = shaped(
+      'a summary of retired writers',
+      () => arrival.eras.map(it => decodeStateVector(it, limits))
+    )
     const result = diff === undefined ? undefined : this.#merge(arrival, diff, eras)
     if (result?.outcome === 'refused') {
-      throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the diff`)
+      throw new UpdateRefusedError(result.reason, `shard ${shard} refused the diff`)
     }
-    if (result?.outcome === 'gap') throw new UnavailableError(`shard ${shard} lacks a premise`)
+    if (result?.outcome === 'gap') {
+      throw new UnavailableError(`shard ${shard} lacks earlier updates that the diff depends on`)
+    }
     if (result?.outcome === 'merged') this.entries += result.entries
     for (const premise of eras) {
       this.parts.writes.takeUpdate(shard, withPremise({ premise, update: null }))
@@ -125,7 +130,9 @@ export class Arrivals {
     )
     // It may still have records that were deleted here. It is reset when it asks in turn.
     if (!canPatch(own, theirs)) {
-      throw new UnavailableError(`the other region has yet to hear of deletes in shard ${shard}`)
+      throw new UnavailableError(
+        `the other region has not yet received some deletes in shard ${shard}`
+      )
     }
     const premise = meet(since, theirs)
     if (!shards.hasSeen(shard, premise)) return { outcome: 'gap' }
@@ -143,13 +150,13 @@ export class Arrivals {
    */
   #floorOf (shard: number, bytes: Uint8Array): Floor {
     const { limits, membership: { time } } = this.context
-    const floor = shaped('a floor', () => decodeFloor(bytes, limits))
+    const floor = shaped('a record of purged tombstones', () => decodeFloor(bytes, limits))
     const aheadMs = floor.forgotten / VERSION_UNITS_PER_MS - time.nowMs()
     if (aheadMs <= limits.maxFutureMs) return floor
     throw new UnavailableError(
-      `the other region has forgotten deletes in shard ${shard} that are dated ` +
-        `${Math.round(aheadMs / 1000)} s ahead, which would stop all its writes here: ` +
-        'wait as long, or start that region again with empty disks'
+      `the other region has purged tombstones of shard ${shard} whose timestamps are ` +
+        `${Math.round(aheadMs / 1000)} s in the future, which would block all writes to that ` +
+        'shard here. Wait that long, or restart that region with empty disks'
     )
   }
 }

@@ -50,7 +50,9 @@ export class BlockFetch {
       const sender = { incarnation, known, below: this.#vectorOf(answer.below), floorDigest }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) {
-        throw new UnavailableError(`shard ${this.shard} begins anew: its sender ${setback}`)
+        throw new UnavailableError(
+          `the transfer of shard ${this.shard} restarts, because its sender ${setback}`
+        )
       }
       for (const block of blocks) await turnsOf(ports).runAhead(() => incoming.keep(block))
       if (end === null) continue
@@ -62,7 +64,9 @@ export class BlockFetch {
         diff: { update, known: answer.known, floor: end.floor },
         assertSafe: floor => {
           if (!incoming.mayRevive(known, floor)) return
-          throw new UnavailableError(`tombstones were dropped while shard ${this.shard} travelled`)
+          throw new UnavailableError(
+            `tombstones were purged during the transfer of shard ${this.shard}`
+          )
         }
       }
     }

@@ -132,7 +132,9 @@ export class RegionForwarder {
     const least = this.#parts.sources.of(behind[0]?.group ?? 0)?.number ?? 0
     const { number, changes } = await wire.ask(life, { op: 'changes', since })
     // It would be asked again at once, and for ever.
-    if (number < least) throw new UnavailableError('an answer is older than an offer before it')
+    if (number < least) {
+      throw new UnavailableError('a reply is older than the last change notification')
+    }
     if (!this.#closed) backlog.caughtUp(groups, number, decodeChangedShards(changes, limits))
     this.#hasCaughtUp.add(life)
   }

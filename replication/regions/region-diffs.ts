@@ -109,7 +109,7 @@ export class RegionDiffs {
         } else if (await this.#take(life, one, answer)) left.delete(one)
         release(one)
       }
-      if (!isOfUse) throw new UnavailableError('an answer has put all its shards off')
+      if (!isOfUse) throw new UnavailableError('the other region postponed all requested shards')
     } finally {
       for (const { shard, followed } of left) followed.dirty.set(shard, NO_DIGEST)
       wanted.forEach(release)
@@ -121,7 +121,9 @@ export class RegionDiffs {
   }
 
   #assertWanted (wanted: WantedShard): void {
-    if (!this.#isWanted(wanted)) throw new UnavailableError('another node forwards the shard now')
+    if (!this.#isWanted(wanted)) {
+      throw new UnavailableError('another node now fetches the shard from the other region')
+    }
   }
 
   /** @returns whether the shard has all of the answer. @throws as isUnanswered */
@@ -135,7 +137,9 @@ export class RegionDiffs {
     if (begun !== undefined) this.broken.delete(followed)
     try {
       if (answer.unread === shard) {
-        throw new UnavailableError(`region ${wire.region} cannot read shard ${shard} of its store`)
+        throw new UnavailableError(
+          `region ${wire.region} cannot read shard ${shard} from its store`
+        )
       }
       const large = from &&
         await this.#blocks(life, wanted, begun ?? new BlockFetch(this.#context, shard, from))

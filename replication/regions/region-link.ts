@@ -62,7 +62,7 @@ export class RegionLink {
       this.forwarder.go()
     } catch (error) {
       if (!(error instanceof EnvelopeError)) throw error
-      const subject = `an offer of region ${this.region}`
+      const subject = `a change notification from region ${this.region}`
       this.#context.onEvent({ type: 'message-refused', subject, reason: error.reason })
     }
   }

@@ -1,6 +1,6 @@
 /**
- * The messages between two regions (SPEC R50, ADR 85). Regions share the dots of their entries, so
- * the state vector of a shard is the cursor from which its forwarder goes on.
+ * The messages between two regions (SPEC R50). Regions share the dots of their entries, so the
+ * state vector of a shard is the cursor from which its forwarder goes on.
  *
  *   offer     to all nodes of the other region: the placement groups that this node answers for,
  *             and the shards of these that changed since its last offer
@@ -10,7 +10,7 @@
  *   seen      what all replicas and consumer groups of the region have seen
  *   reminder  the number of a question whose answer has not come (region-wire.ts)
  *
- * Questions and answers are compressed where that saves an eighth (ADR 86).
+ * Questions and answers are compressed where that saves an eighth.
  */
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
@@ -128,12 +128,12 @@ export function unpackValue<S extends v.GenericSchema> (
   packed: unknown,
   { maxCompressedBytes }: Limits
 ): { readonly value: v.InferOutput<S>, readonly bytes: number, readonly plainBytes: number } {
-  return shaped('a message of another region', () => {
+  return shaped('a message from another region', () => {
     const bytes = v.parse(v.bytes, packed)
     const [form, rest] = [bytes[0], bytes.subarray(1)]
     const plain = form === COMPRESSED ? decompress(rest, maxCompressedBytes) : rest
     if ((form !== PLAIN && form !== COMPRESSED) || !plain || !isPlainCbor(plain, MOST_DEPTH)) {
-      throw new RangeError('it is not one plain value')
+      throw new RangeError('its content is malformed')
     }
     const value = v.parse(schema, decodeCbor(plain))
     return { value, bytes: bytes.length, plainBytes: plain.length }
@@ -157,7 +157,7 @@ export function encodeChangedShards (changes: readonly ChangedShard[]): Uint8Arr
 
 /** @throws EnvelopeError */
 export function decodeChangedShards (bytes: Uint8Array, { maxShards }: Limits): ChangedShard[] {
-  return shaped('the changes of another region', () => {
+  return shaped('the changes from another region', () => {
     const [reader, changes] = [new ByteReader(bytes), [] as ChangedShard[]]
     while (reader.left > 0) {
       if (changes.push([reader.count(), reader.count()]) > maxShards) {

@@ -46,7 +46,7 @@ export class RegionServer {
   async answer (question: RegionQuestion): Promise<unknown> {
     const { limits, ports } = this.context
     if (this.#waiting >= limits.maxRegionQuestions) {
-      throw new BusyError(`${this.#waiting} questions of this region wait already`)
+      throw new BusyError(`${this.#waiting} requests from this region are already waiting`)
     }
     this.#waiting++
     try {
@@ -70,13 +70,18 @@ export class RegionServer {
   #assertProven (group: number): void {
     const { cache, self } = this.context
     if (isProven(this.#parts.held.phase(group))) return
-    throw new UnavailableError(`${self.id} has not all of placement group ${group} of ${cache}`)
+    throw new UnavailableError(
+      `${self.id} has no in-sync replica of placement group ${group} of ${cache}`
+    )
   }
 
   #assertShards (shards: readonly number[], most: number): void {
     const { topology } = this.context
     if (shards.length > most || !shards.every(shard => topology.includes(shard))) {
-      throw new EnvelopeError('shape', 'a question names too many shards, or one that there is not')
+      throw new EnvelopeError(
+        'shape',
+        'the request names too many shards, or a shard that does not exist'
+      )
     }
     for (const shard of shards) this.#assertProven(topology.groupOf(shard))
   }
@@ -123,7 +128,7 @@ export class RegionServer {
       shard => unread.push(shard)
     )
     for (const group of [...gone, ...unproven ?? []]) {
-      throw new UnavailableError(`placement group ${group} has moved meanwhile`)
+      throw new UnavailableError(`placement group ${group} moved during the request`)
     }
     const [large, left] = [new Map(tooLarge), new Set([...rest, ...unread])]
     const sent = diffs.filter(({ update, floor }) => floor || update.length > EMPTY_UPDATE_BYTES)
@@ -155,7 +160,7 @@ export class RegionServer {
     return await shards.visit(shard, needOfBlocks(shards, shard, position), upTo => {
       this.#assertShards([shard], 1)
       const found = shards.withRecords(shard)
-      if (found === undefined) throw new UnavailableError(`shard ${shard} is empty here`)
+      if (found === undefined) throw new UnavailableError(`shard ${shard} is empty on this node`)
       const sent = { ...blocksOfDiff(found, position, limits, upTo), isProven: true }
       return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
     })

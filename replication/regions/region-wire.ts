@@ -84,7 +84,9 @@ export class RegionWire {
   #assertTopology (meant: RegionShape): void {
     const { cache, topology } = this.#context
     if (hasShape(topology.shape, meant)) return
-    throw new UnavailableError(`cache ${cache} has other shards here than the question means`)
+    throw new UnavailableError(
+      `the request assumes a shard layout of cache ${cache} that differs from the one here`
+    )
   }
 
   offer (offer: unknown): void {
@@ -103,7 +105,7 @@ export class RegionWire {
     const { cache, topology, limits, ports: { clock } } = this.#context
     const shape = regionShapeOf(topology.shape)
     const [number, askedMs] = [this.#asked++, clock.monotonicMs()]
-    const what = `${question.op} of region ${this.region}`
+    const what = `${question.op} request to region ${this.region}`
     let isLost = false
     const messageAgain = (isMissing: boolean): number | undefined => {
       isLost = isMissing

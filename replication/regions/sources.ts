@@ -49,7 +49,7 @@ export class RegionSources {
   hear (value: unknown): HeardOffer | null {
     const { topology: { shape, history }, limits, ports } = this.#context
     const [life, number, theirs, nowMs, beatMs, bits, changes] = shaped(
-      'an offer',
+      'a change notification',
       () => v.parse(RegionOffer, value)
     )
     const silentAtMs = ports.clock.monotonicMs() +
@@ -74,13 +74,15 @@ export class RegionSources {
   /** @throws EnvelopeError on a history that cannot be */
   #refusalOfShape (here: TopologyShape, [shards, groups, history]: RegionShape): string {
     const [{ cache, limits }, { region }] = [this.#context, this]
-    shaped('an offer', () => v.parse(v.nullable(historyWithin(limits)), history))
+    shaped('a change notification', () => v.parse(v.nullable(historyWithin(limits)), history))
     const first = firstShards({ shards, history: history ?? undefined })
     const [ours, theirs] = [here.history ?? '', history ?? '']
     if (first !== firstShards(here) || groups !== here.groups) {
-      return `cache ${cache} ${ours + theirs === '' ? 'has' : 'began with'} ${first} shards in ` +
-        `${groups} placement groups in region ${region}, and ${firstShards(here)} in ` +
-        `${here.groups} here: give it the same in both`
+      return `cache ${cache} ${
+        ours + theirs === '' ? 'has' : 'was created with'
+      } ${first} shards ` +
+        `in ${groups} placement groups in region ${region}, and ${firstShards(here)} in ` +
+        `${here.groups} here. Use the same settings in both regions`
     }
     const counts =
       `cache ${cache} has ${shards} shards in region ${region}, and ${here.shards} here`
@@ -92,11 +94,12 @@ export class RegionSources {
         { length: longer.length - shorter.length },
         (_, n) => least * 2 ** (n + 1)
       )
-      return `${counts}: split it to ${steps.join(', then to ')} ` +
+      return `${counts}. Split it to ${steps.join(', then to ')} ` +
         (shorter === ours ? 'here' : `in region ${region}`)
     }
     return `${counts}, after the splits (s) and merges (m) ${theirs || 'none'} there and ` +
-      `${ours || 'none'} here: both need the same ones, in the same order`
+      `${ours || 'none'} here. Both regions need the same splits and merges, in the same ` +
+      'order'
   }
 
   /**
@@ -108,8 +111,8 @@ export class RegionSources {
     const { membership, limits: { maxFutureMs } } = this.#context
     return nowMs - membership.time.nowMs() <= maxFutureMs
       ? undefined
-      : `the time of region ${this.region} is more than ${maxFutureMs} ms ahead of the time ` +
-        'here: set the clocks right'
+      : `the clocks of region ${this.region} are more than ${maxFutureMs} ms ahead of the ` +
+        'clocks here. Correct the clocks that are wrong'
   }
 
   of (group: number): RegionSource | undefined {

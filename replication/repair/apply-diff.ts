@@ -1,4 +1,4 @@
-/** A diff that was fetched is merged, resets the shard (D6), or has to wait for its sender. */
+/** A diff that was fetched is merged, resets the shard, or has to wait for its sender. */
 import { decodeStateVector } from '../../engine/base/state-vector.js'
 import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'

@@ -104,7 +104,10 @@ function assertAsked (
   const named = [...diffs.map(({ shard }) => shard), ...tooLarge.map(([shard]) => shard)]
   const other = named.find(shard => !asked.has(shard)) ?? rest.find(shard => !asked.delete(shard))
   if (other === undefined) return
-  throw new EnvelopeError('shape', `the answer of ${peer.id} names shard ${other} unasked`)
+  throw new EnvelopeError(
+    'shape',
+    `the reply of ${peer.id} contains shard ${other}, which was not requested`
+  )
 }
 
 export class DiffFetch {
@@ -241,7 +244,7 @@ export class DiffFetch {
       )
       const unsent = await merging
       if (unsent.length === page.length) {
-        throw new Error(`${peer.id} sends none of ${unsent.length} shards`)
+        throw new Error(`${peer.id} sent none of the ${unsent.length} requested shards`)
       }
       pageShards = Math.max(LEAST_PAGE_SHARDS, PAGE_GROWTH * (page.length - unsent.length))
       waiting = unsent.concat(free.slice(page.length), taken)

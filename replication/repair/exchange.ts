@@ -1,6 +1,6 @@
 /**
- * One exchange of anti-entropy (D5): fetches from a peer everything that it has of some placement
- * groups and that is lacking here.
+ * One exchange of anti-entropy: fetches from a peer everything that it has of some placement groups
+ * and that is lacking here.
  *
  *   a round (trip 1, rounds/) -> the shards that differ -> their diffs (trip 2, diff-fetch.ts)
  *

@@ -2,7 +2,7 @@
  * Rest between repairs that bring nothing, because this node refuses what the peer has. Without
  * rest every heartbeat of every peer would fetch the same difference, to refuse it again.
  *
- *   an upgrade is needed  the shard stands before an entry of a newer release (ADR 12). It is asked
+ *   an upgrade is needed  the shard stands before an entry of a newer release. It is asked
  *                         of a peer again once a minute: its entry may be history by then
  *   any other refusal     the diff was damaged or too large, or the log took nothing. The shard
  *                         is asked of a peer again after 10 s

@@ -1,5 +1,5 @@
 /**
- * When a peer is asked for something that is missing here, and in which way (D5):
+ * When a peer is asked for something that is missing here, and in which way:
  *
  *   missing batches   taken from the inbox where they came behind a gap; else asked for again,
  *                     while the peer still keeps them; else the groups differ

@@ -1,6 +1,6 @@
 /**
- * Puts back the intact blocks and deltas of damaged shards, where no other node has them (SPEC S11,
- * ADR 37). An operator asks for it, because it gives the damaged ones up for good.
+ * Puts back the intact blocks and deltas of damaged shards, where no other node has them (SPEC
+ * S11). An operator asks for it, because it gives the damaged ones up for good.
  *
  *   read the quarantine --> for each shard: decode --> fetch from every holder --> merge the rest
  *
@@ -27,15 +27,20 @@ import type { Exchange } from './exchange.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { inheriting } from '../../engine/split/parting.js'
 
-/** A shard that had intact blobs in the quarantine. */
+/** The result of `salvage` for a shard that had intact data in the quarantine. */
 export interface SalvagedShard {
   readonly cache: string
   readonly shard: number
-  /** Writes that were put back. It is 0 where the shard had them all, as from another node. */
+  /**
+   * The number of writes restored. It is 0 if the shard already had them all, for example from
+   * another node.
+   */
   readonly entries: number
-  /** Why the shard was left as it is, in words. Its blobs stay for another try. */
+  /** Why the shard was left unchanged. Its data stays in the quarantine for another attempt. */
   readonly refused?: string
-  /** Holders that did not confirm the salvaged shard in time. Their next repair brings it. */
+  /**
+   * Replicas that did not confirm the salvaged shard in time. They get it with their next repair.
+   */
   readonly unconfirmed?: readonly string[]
 }
 
@@ -100,24 +105,27 @@ export class Salvage {
       }
       if (remains.isEmpty) return { entries: 0 }
       if (this.#context.regions !== undefined) {
-        return refusal('other regions may have more, and would lose it; see docs/regions.md')
+        return refusal(
+          'the cache is shared with other regions, which may have more of this shard and ' +
+            'would lose it'
+        )
       }
       this.#shard = shard // before others are asked: of two nodes, one at least sees the other
       for (const peer of this.#allHoldersOrThrow(group)) {
         if (await client.ask(client.life(peer), 'salvages', { shard })) {
-          return refusal(`${peer} is salvaging it too; try again on one node`)
+          return refusal(`${peer} is salvaging it too. Try again on one node only`)
         }
         await exchange.exchange(peer, [group], () => fetched.add(peer))
       }
       const left = this.#allHoldersOrThrow(group).filter(peer => !fetched.has(peer))
-      if (left.length > 0) return refusal(`${left.join(', ')} may have more; try again`)
+      if (left.length > 0) return refusal(`${left.join(', ')} may have more of its data. Try again`)
     } catch (error) {
       if (error instanceof TypeError) throw error
       return refusal(messageOf(error))
     }
     const result = shards.salvage(shard, remains)
     if (result.outcome === 'refused') return refusal(`it cannot be merged: ${result.reason}`)
-    if (result.outcome === 'gap') return refusal('it has moved meanwhile; try again')
+    if (result.outcome === 'gap') return refusal('it moved during the salvage. Try again')
     if (result.outcome === 'known') return { entries: 0 }
     const holders = [...fetched]
     const have = await Promise.all(
@@ -157,11 +165,16 @@ export class Salvage {
     const { held, peers, roster } = this.#parts
     this.#assertOpen()
     const phase = held.phase(group) ?? 'not held'
-    if (phase !== 'ready') throw new UnavailableError(`its placement group is ${phase} here`)
+    if (phase !== 'ready') {
+      throw new UnavailableError(`its placement group is ${phase} on this node`)
+    }
     // One that has handed the group over may still have it on its disk.
     const away = roster.absent.map(({ node }) => node).join(', ')
     if (away !== '') {
-      throw new UnavailableError(`${away} may have it whole: start that, or run millpond forget`)
+      throw new UnavailableError(
+        `${away} may have an intact replica. Start that node, or give up its data with ` +
+          'millpond forget'
+      )
     }
     return peers.all().filter(peer => peers.groupAt(peer, group) !== undefined).map(({ id }) => id)
   }

@@ -134,7 +134,8 @@ export class Transfers {
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
       if (starts < limits.maxTransferStarts) continue
       throw new LimitError(
-        `shard ${shard} takes too long to fetch: meanwhile ${peer.id} ${outcome}; use more shards`
+        `the transfer of shard ${shard} restarted too often, because ${peer.id} ${outcome}. ` +
+          'Use more shards'
       )
     }
   }
@@ -206,7 +207,7 @@ export class Transfers {
     // The shard may have been dropped here meanwhile.
     if (!covers(shards.known(shard), incoming.since)) return 'given up'
     if (incoming.mayRevive(known, shards.floor(shard))) {
-      return 'has heard of tombstones that are dropped here'
+      return 'has seen tombstones that were purged here'
     }
     const update = shards.isSpilled(shard) ? this.#forTail(diff, incoming) : diff.update
     if (update === null) return 'cold'

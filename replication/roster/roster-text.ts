@@ -89,7 +89,7 @@ export function rosterFrom (
   text: string
 ): { stores: SavedStore[], migrated: number[], damaged: DamagedGroups } & SavedOutOfSync {
   const parsed = v.safeParse(Saved, JSON.parse(text))
-  if (!parsed.success) throw new SyntaxError('the roster is not shaped as it should be')
+  if (!parsed.success) throw new SyntaxError('the list of known stores is malformed')
   const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
     ...store,
     told: { openedMs, count },

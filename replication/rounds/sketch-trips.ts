@@ -1,6 +1,6 @@
 /**
- * The asker's side of a round (D16, SPEC R32): one question about all placement groups that may
- * differ from a peer's. The answer tells the shards that differ (peers/round-answer.ts).
+ * The asker's side of a round (SPEC R32): one question about all placement groups that may differ
+ * from a peer's. The answer tells the shards that differ (peers/round-answer.ts).
  *
  *   ask --> decoded? --yes--> committed cursors of the shards in which those differ --> diffs
  *    ^         | no
@@ -91,7 +91,7 @@ export class SketchTrips {
         left: all.slice(groups.length)
       }
     }
-    throw new EnvelopeError('shape', `the answers of ${peer.id} do not tell which shards differ`)
+    throw new EnvelopeError('shape', `the replies of ${peer.id} do not show which shards differ`)
   }
 
   async diffs (peer: NodeLife, asked: AskedVectors): Promise<DiffsAnswer> {
@@ -183,7 +183,9 @@ export class SketchTrips {
       const wanted = await turnsOf(ports).runAhead(() => peel(differenceOf(theirs, ours), isItem))
       return wanted && { wanted, onlyHere: [] }
     }
-    if (finding.groups.length !== groups.length) throw refusal(peer, 'it leaves a group out')
+    if (finding.groups.length !== groups.length) {
+      throw refusal(peer, 'it leaves out a placement group')
+    }
     const items: UnlikeItems[] = []
     await eachSketch(this.#context, this.#parts, groups, (sketch, _, place) => {
       items.push(
@@ -221,7 +223,7 @@ function joined (
   { from, symbols }: Extract<Finding, { kind: 'symbols' }>
 ): Symbols {
   if (symbols.length === 0 || (from !== 0 && from !== countOf(had))) {
-    throw refusal(peer, 'its symbols do not follow those that are here')
+    throw refusal(peer, 'its symbols do not continue those received before')
   }
   const all = noSymbols(from + countOf(symbols))
   all.set(had.subarray(0, from * SUMS_PER_SYMBOL))
@@ -234,5 +236,5 @@ function refusal (peer: NodeLife, why: string): EnvelopeError {
 }
 
 function answerOf (peer: NodeLife): string {
-  return `the answer of ${peer.id}`
+  return `the reply of ${peer.id}`
 }

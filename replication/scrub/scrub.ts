@@ -1,6 +1,6 @@
 /**
- * The scrub of one cache on one node (SPEC R37 to R39, ADR 78). A round takes timing.scrubPeriodMs,
- * and comes to each shard number once. Each holder makes its own rounds, and mends only itself.
+ * The scrub of one cache on one node (SPEC R37 to R39). A round takes timing.scrubPeriodMs, and
+ * comes to each shard number once. Each holder makes its own rounds, and mends only itself.
  *
  *   a shard --> compared with the other holders (comparison.ts) --> held against its own store
  *

@@ -50,7 +50,7 @@ export class SumsServer {
     try {
       return decodeStateVector(cut, this.#context.limits)
     } catch {
-      throw new EnvelopeError('shape', 'the cut of the question is no state vector')
+      throw new EnvelopeError('shape', 'the request has an invalid state vector')
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * Which replicas are believed where the sums of a bucket differ (SPEC R38, ADR 78): more than half
- * of the holders, of which more have the sum by themselves than there are others.
+ * Which replicas are believed where the sums of a bucket differ (SPEC R38): more than half of the
+ * holders, of which more have the sum by themselves than there are others.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 

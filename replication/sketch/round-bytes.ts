@@ -93,11 +93,13 @@ export function decodeRoundQuestion (bytes: Uint8Array, limits: Limits): RoundQu
   const marks = reader.byte()
   const groups = reader.list(() => reader.count())
   if (groups.length > limits.maxGroups || new Set(groups).size < groups.length) {
-    throw new RangeError('a round names too many placement groups, or one twice')
+    throw new RangeError('a repair round names too many placement groups, or one twice')
   }
   const first = readSums(reader, SUMS_PER_SYMBOL)
   const probes = marks & HAS_PROBES ? reader.bytes() : null
-  if (probes && probes.length !== PROBE_BYTES) throw new RangeError(`${probes.length} probes`)
+  if (probes && probes.length !== PROBE_BYTES) {
+    throw new RangeError(`invalid number of probes: ${probes.length}`)
+  }
   const had = marks & HAD_SYMBOLS
     ? { count: reader.count(), first: readSums(reader, SUMS_PER_SYMBOL) }
     : null
@@ -133,7 +135,7 @@ export function decodeRoundAnswer (bytes: Uint8Array): RoundAnswer {
     return said < 0 ? null : { sequence: Math.floor(said / 2), isProven: said % 2 === 1 }
   })
   const finding = readFinding(reader)
-  if (reader.left > 0) throw new RangeError('a round has bytes behind its end')
+  if (reader.left > 0) throw new RangeError('unexpected bytes after a repair round')
   return { facts, finding }
 }
 
@@ -153,7 +155,7 @@ function readFinding (reader: ByteReader): Finding {
     case 'filter':
       return { kind, groups: reader.list(filled) }
     default:
-      throw new RangeError('a round has a finding of no known kind')
+      throw new RangeError('a repair round has a result of an unknown kind')
   }
 }
 
@@ -169,7 +171,7 @@ function readSums (reader: ByteReader, count: number): Uint32Array {
   for (let at = 0; at < count; at++) {
     const sum = (reader.byte() << 24 | reader.byte() << 16 | reader.byte() << 8 | reader.byte()) >>>
       0
-    if (sum >= PRIME) throw new RangeError(`${sum} is no sum of a sketch`)
+    if (sum >= PRIME) throw new RangeError(`invalid checksum in a repair round: ${sum}`)
     sums[at] = sum
   }
   return sums

@@ -1,6 +1,6 @@
 /**
  * The Tracing port, and the form in which a context travels: the text of a W3C `traceparent`. The
- * one adapter is node/tracing/open-telemetry.ts. No `tracestate` travels, and no baggage (ADR 70).
+ * one adapter is node/tracing/open-telemetry.ts. No `tracestate` travels, and no baggage.
  *
  *   write --> forward --> take            on the way to a holder
  *     '-- along the record --> receive, process

@@ -16,7 +16,10 @@ const TOKEN = '[!-)+,/-=?-~-]+'
 const SUBJECT = new RegExp(`^${TOKEN}(?:\\.${TOKEN})*$`)
 const PATTERN = new RegExp(`^(?:>|(?:\\*|${TOKEN})(?:\\.(?:\\*|${TOKEN}))*(?:\\.>)?)$`)
 
-/** @throws LimitError when it is too long; TypeError when it is not well formed */
+/**
+ * Checks a subject.
+ * @throws LimitError if it is too long; TypeError if it is malformed
+ */
 export function assertSubject (subject: string, limits: Limits): void {
   if (typeof subject === 'string' && subject.length > limits.maxSubjectBytes) {
     throw new LimitError(
@@ -32,7 +35,10 @@ export function assertSubject (subject: string, limits: Limits): void {
   }
 }
 
-/** @throws LimitError when it is too long; TypeError when it is not well formed */
+/**
+ * Checks a subscription pattern.
+ * @throws LimitError if it is too long; TypeError if it is malformed
+ */
 export function assertPattern (pattern: string, limits: Limits): void {
   if (typeof pattern === 'string' && pattern.length > limits.maxSubjectBytes) {
     throw new LimitError(

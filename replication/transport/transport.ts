@@ -10,7 +10,7 @@
 
 export interface IncomingMessage {
   readonly subject: string
-  /** The receiver's own copy: no other subscription and no sender sees a change of it. */
+  /** The receiver's own copy. Changing it affects neither the sender nor other subscriptions. */
   readonly bytes: Uint8Array
   /**
    * The subject on which the sender waits for an answer. Without one the property is absent, not
@@ -18,12 +18,12 @@ export interface IncomingMessage {
    */
   readonly replyTo?: string
   /**
-   * Set, with no bytes and no `replyTo`, on a message that the network itself sends to the reply
-   * subject when a message with `replyTo` reached no subscriber at all. Only the connection that
-   * published hears it. Absent on every other message.
+   * Marks the notice that the network sends to the reply subject when a message with `replyTo`
+   * reached no subscriber. That notice has no bytes and no `replyTo`, and only the publishing
+   * connection receives it. Absent on every other message.
    */
   readonly noResponders?: true
-  /** The header of that name, unchecked. Only the adapter for NATS has it. */
+  /** The `traceparent` header, not validated. Only the NATS adapter sets it. */
   readonly traceparent?: string
 }
 
@@ -33,75 +33,76 @@ export interface Subscription {
 }
 
 /**
- * One connection, which looks after itself until it is closed: after a loss the adapter, not its
- * user, connects again and subscribes again to every pattern that is open.
+ * One connection to the network. After a connection loss, the adapter must itself reconnect and
+ * restore all open subscriptions, until it is closed.
  */
 export interface Transport {
   /**
-   * A subject prefix that belongs to this connection alone, of one or more tokens without '*' and
-   * '>' (`_INBOX.x7Kq2`). The user subscribes to `<inbox>.*`, and replies arrive at
-   * `<inbox>.<token>`. It stays the same when the connection is found again.
+   * A subject prefix that belongs to this connection alone: one or more tokens without '*' and '>',
+   * such as `_INBOX.x7Kq2`. The caller subscribes to `<inbox>.*`, and replies arrive at
+   * `<inbox>.<token>`. It stays the same across reconnects.
    */
   readonly inbox: string
   /**
-   * The largest message `publish` takes, in bytes, from limits.minMessageBytes (64 KiB) up. A
-   * server that is found again may have changed it.
+   * The largest message that `publish` accepts, in bytes, from `limits.minMessageBytes` (64 KiB)
+   * up. It may change after a reconnect.
    */
   readonly maxMessageBytes: number
   /**
-   * True where the network knows all its subscribers at any moment, as within one process: that
-   * nobody listens to a subject is then final at once. Elsewhere a server may have died, and its
-   * subscribers be about to connect to another one. Default: false.
+   * True if the network always knows all its subscribers, as it does within one process. "No
+   * responders" is then final. On other networks a server may just have died, and its subscribers
+   * may be about to reconnect to another one. Default: false.
    */
   readonly isWhole?: boolean
-  /** False while the connection is known to be lost, and from the call of close on. */
+  /** False while the connection is known to be lost, and once `close` has been called. */
   readonly connected: boolean
   /**
-   * The patterns that are open, and that the network refuses. Nothing comes on them, and `health`
-   * names them. Default: none.
+   * The open subscription patterns that the network refuses. No messages arrive on them, and
+   * `health` lists them. Default: none.
    */
   readonly refusedPatterns?: readonly string[]
   /**
-   * Set while a pattern is refused for another reason than a permission, such as a limit of the
-   * server. `health` fails with this line. Default: none.
+   * Set while a subscription is refused for a reason other than permissions, such as a server
+   * limit. `health` then fails with this text. Default: none.
    */
   readonly subscriptionProblem?: string | undefined
   /**
-   * Sends one message, or drops it. The bytes are the caller's again when this returns, and nothing
-   * is delivered before that.
-   * @param traceparent for a header of that name. Only the adapter for NATS makes use of it
-   * @returns false when the message was dropped at once: not connected, or too many bytes wait to
-   *   leave. A dropped message is counted, not an error: the layer above repairs losses anyway.
-   * @throws LimitError when the message is larger than maxMessageBytes or a subject is too long;
-   *   TypeError when a subject is not well formed; ClosedError (code CLOSED) from the call of close
-   *   on. Any other exception is taken for a drop, so throw only where nothing was sent
+   * Sends one message, or drops it. The caller may reuse `bytes` when this returns, and nothing is
+   * delivered before it returns.
+   * @param traceparent sent as a header of that name. Only the NATS adapter uses it
+   * @returns false if the message was dropped at once, because there is no connection or too many
+   *   bytes are waiting to be sent. A drop is counted but is no error, since Millpond repairs
+   *   losses.
+   * @throws LimitError if the message exceeds `maxMessageBytes` or a subject is too long; TypeError
+   *   if a subject is malformed; ClosedError once `close` has been called. Any other exception
+   *   counts as a drop, so throw only if nothing was sent
    */
   publish(subject: string, bytes: Uint8Array, replyTo?: string, traceparent?: string): boolean
   /**
-   * Calls `onMessage` for every message whose subject matches, one after the other. An exception in
-   * a handler is reported (onProblem) and dropped. Those of a node or client throw none: they
-   * report a message that cannot be, and drop it.
-   * @throws LimitError when the pattern is too long; TypeError when it is not well formed;
-   *   ClosedError from the call of close on
+   * Calls `onMessage` for every message whose subject matches, one at a time. If a handler throws,
+   * the exception goes to `onProblem` and is otherwise ignored. The handlers of a node or client
+   * never throw: they report an invalid message and drop it.
+   * @throws LimitError if the pattern is too long; TypeError if it is malformed; ClosedError once
+   *   `close` has been called
    */
   subscribe(pattern: string, onMessage: (message: IncomingMessage) => void): Subscription
   /**
-   * Calls back whenever the connection is lost (false) or found again (true). Messages may have
-   * vanished in between. A close by this side is not a loss: from the call of close on no listener
-   * is called. The connection counts as made from the start, and is not reported.
+   * Calls `listener` whenever the connection is lost (false) or restored (true). Messages may have
+   * been lost in between. The initial connection is not reported, and no listener is called once
+   * `close` has been called.
    */
   onConnection(listener: (connected: boolean) => void): Subscription
   /**
-   * Resolves when everything published before has left this process and the server has answered.
-   * Subscriptions made before are known to the network by then.
-   * @throws ConnectionError when the connection is lost first; ClosedError from the call of close
-   *   on
+   * Resolves when everything published so far has left this process and the server has answered. By
+   * then the network also knows all subscriptions made so far.
+   * @throws ConnectionError if the connection is lost first; ClosedError once `close` has been
+   *   called
    */
   flush(): Promise<void>
   /**
-   * Flushes, then leaves; resolves also where the connection is lost. As soon as it is called,
-   * publish, subscribe and flush fail with ClosedError, nothing more is delivered and no listener
-   * is called, also while it still flushes. Calling it again does nothing, and waits for the same.
+   * Flushes and disconnects. It resolves even if the connection is lost. From the moment it is
+   * called, `publish`, `subscribe` and `flush` fail with ClosedError, no message is delivered and
+   * no listener is called. A second call just waits for the first.
    */
   close(): Promise<void>
   /** Messages dropped by publish since the start. */

@@ -1,5 +1,5 @@
 /**
- * Keeps state vectors and cursors short, however often nodes restart (SPEC E29, E30, ADR 44).
+ * Keeps state vectors and cursors short, however often nodes restart (SPEC E29, E30).
  *
  *   ended --its entries are taken over--> owns nothing --retired--> in the floor --> in an era
  *

@@ -1,10 +1,10 @@
 /**
- * Consumer groups that nobody uses expire (SPEC C18, ADR 42). Each placement group decides by
- * itself. One committed cursor in it has the date on which the consumer group was in use, and that
- * travels and rests with the cursor.
+ * Consumer groups that nobody uses expire (SPEC C18). Each placement group decides by itself. One
+ * committed cursor in it has the date on which the consumer group was in use, and that travels and
+ * rests with the cursor.
  *
  *   undated --a sweep--> dated --a consumer starts, commits or says that it runs--> dated anew
- *                          +--a sweep after timing.consumerGroupIdleMs--> forgotten (ADR 24)
+ *                          +--a sweep after timing.consumerGroupIdleMs--> forgotten
  *
  * A date is renewed only once it is an eighth of that time old, so it may be older than the last
  * use by as much: the sweep waits that much longer. Consumers cannot say anything while no node

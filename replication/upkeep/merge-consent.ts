@@ -1,7 +1,7 @@
 /**
- * No node splits in the place of a merge (SPEC R65, ADR 84). Two splits at once are one change, but
- * a split and a merge would part the cluster for good. So a merge waits until every store has
- * consented, and a store that has consented begins no split of these shards.
+ * No node splits in the place of a merge (SPEC R65). Two splits at once are one change, but a split
+ * and a merge would part the cluster for good. So a merge waits until every store has consented,
+ * and a store that has consented begins no split of these shards.
  *
  *   free --a merge is asked for here, or a consent is heard--> consented --another history--> free
  *

@@ -1,7 +1,7 @@
 /**
- * Doubles or halves the shards of a running cache (SPEC R61, R65, ADR 83, 84). The history of these
- * changes only grows: heartbeats carry it, stores keep it, and a node goes by the longest that it
- * has heard. So one node is asked, and a node that was away follows when it hears any other.
+ * Doubles or halves the shards of a running cache (SPEC R61, R65). The history of these changes
+ * only grows: heartbeats carry it, stores keep it, and a node goes by the longest that it has
+ * heard. So one node is asked, and a node that was away follows when it hears any other.
  *
  *   loading --the store is read, the node joins--> running --asked, or a longer one heard--> ...
  *
@@ -90,7 +90,8 @@ export class Splits {
     if (stored === '') return
     if (!isHistory(stored) || this.#excessOf(stored) !== undefined) {
       throw new StoreError(
-        `the store of ${this.#context.cache} tells of splits and merges that cannot be: ${stored}`
+        `the store of ${this.#context.cache} has an invalid history of splits and merges: ` +
+          stored
       )
     }
     this.#take(this.#saved = stored)
@@ -123,11 +124,14 @@ export class Splits {
     const { cache, shape } = this.#context
     if (shards === shape.shards) return
     if (shards !== 2 * shape.shards) {
-      throw new ConfigError(`${cache} has ${shape.shards} shards: a split makes twice as many`)
+      throw new ConfigError(
+        `${cache} has ${shape.shards} shards, and a split must double that number`
+      )
     }
     if (this.#consent.isBegun) {
       throw new ConfigError(
-        `a merge of ${cache} has begun: finish it with a merge to ${shape.shards / 2} shards`
+        `a merge of ${cache} is in progress. Finish it first, with a merge to ` +
+          `${shape.shards / 2} shards`
       )
     }
     this.#assertPossible(SPLIT)
@@ -143,19 +147,21 @@ export class Splits {
     if (shards === shape.shards) return true
     if (topology.generations.level === 0) {
       throw new ConfigError(
-        `${cache} has the ${shape.shards} shards that it began with, and a merge only undoes a ` +
-          'split: export it into a cache of fewer shards'
+        `${cache} has its original ${shape.shards} shards, and a merge can only undo a ` +
+          'split. To get fewer shards, export the cache and import it into a new one'
       )
     }
     if (2 * shards !== shape.shards) {
-      throw new ConfigError(`${cache} has ${shape.shards} shards: a merge leaves half as many`)
+      throw new ConfigError(
+        `${cache} has ${shape.shards} shards, and a merge must halve that number`
+      )
     }
     // A region that has made a split in the place of this merge would be parted for good.
     if (regions !== undefined) {
       const others = regions.others.join(' and ')
       throw new ConfigError(
-        `${cache} is shared with region ${others}, and a shared cache is not merged: start the ` +
-          'nodes without `regions`, and merge it in each region'
+        `${cache} is shared with region ${others}, and a shared cache cannot be merged. ` +
+          'Start the nodes without `regions`, then merge it in each region'
       )
     }
     // Its consent may never come, and no split could be made meanwhile.
@@ -164,7 +170,8 @@ export class Splits {
       .map(({ id }) => id)
     if (unsure !== undefined) {
       throw new ConfigError(
-        `${unsure} is away, or has other shards of ${cache}: merge once it is back, or forgotten`
+        `${unsure} is down, or has not applied the last split or merge of ${cache}. Try ` +
+          'again when it is back, or after millpond forget has removed it'
       )
     }
     this.#assertPossible(MERGE)
@@ -248,10 +255,13 @@ export class Splits {
   #excessOf (history: string): string | undefined {
     const { topology: { generations: { first } }, limits: { maxShards, maxMerges } } = this.#context
     const { least, numbers } = new Generations(first, history)
-    if (numbers - least > maxShards) return `${numbers - least} shards: ${maxShards} are allowed`
+    if (numbers - least > maxShards) {
+      return `${numbers - least} shards, but at most ${maxShards} are allowed`
+    }
     if (countIn(history, MERGE) > maxMerges) return `more merges than the ${maxMerges} allowed`
     if (numbers <= 2 * maxShards) return undefined
-    return `used ${numbers} numbers for its shards: ${2 * maxShards} are allowed`
+    return `used ${numbers} shard numbers in all its splits and merges, but at most ` +
+      `${2 * maxShards} are allowed`
   }
 
   #take (history: string): void {

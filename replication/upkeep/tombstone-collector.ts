@@ -1,5 +1,5 @@
 /**
- * Decides when tombstones are dropped (D6). At intervals each holder of a placement group finds out
+ * Decides when tombstones are dropped. At intervals each holder of a placement group finds out
  * which entries of its shards are stable (stability.ts).
  *
  *   tombstone   younger than tombstoneMinAgeMs    stays: an earlier event may still be on its way

@@ -117,7 +117,7 @@ export class HolderRequests {
       this.#messageOf(batch, true),
       waitMs,
       {
-        what: `write at ${holder.id}`,
+        what: `write to node ${holder.id}`,
         changes: true,
         node: holder.id,
         keepsWaiting: parcel.countsTwice,
@@ -130,7 +130,7 @@ export class HolderRequests {
     if (outcomes === undefined) {
       throw new EnvelopeError(
         'shape',
-        `${holder.id} answered a batch of writes with something else`
+        `${holder.id} sent an invalid reply to a batch of writes`
       )
     }
     return outcomes

@@ -138,8 +138,8 @@ export class LocalWrites {
     replicasNeeded(concern, shape.replicas)
     if (store.durable || !needsDisk(concern)) return
     throw new ConfigError(
-      `write concern ${textOf(concern)} needs a disk, and ${self.id} keeps its data in memory: ` +
-        'give the node a data directory, or leave the write concern at its default'
+      `write concern ${textOf(concern)} needs a disk, but ${self.id} keeps its data in ` +
+        'memory. Give the node a data directory, or use the default write concern'
     )
   }
 
@@ -160,11 +160,15 @@ export class LocalWrites {
     const { held } = this.#parts
     const group = topology.groupOf(shard)
     if (this.#closed || !held.has(group) || held.isParting(group)) {
-      throw new UnavailableError(`${self.id} does not hold placement group ${group} of ${cache}`)
+      throw new UnavailableError(
+        `${self.id} has no replica of placement group ${group} of ${cache}`
+      )
     }
     if (!this.takes(group, write)) {
-      const what = write.operations === undefined ? 'event as old as this one' : 'operation'
-      throw new UnavailableError(`${held.lack(group)}, and takes no ${what} until then`)
+      const what = write.operations === undefined
+        ? 'an event this old'
+        : 'a write to a counter, set, maximum, minimum or sequenced field'
+      throw new UnavailableError(`${what} needs an in-sync replica, but ${held.lack(group)}`)
     }
   }
 
@@ -188,11 +192,11 @@ export class LocalWrites {
     shards.assertRoom()
     const result = shards.merge(shard, update)
     if (result.outcome === 'refused') {
-      throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the update`)
+      throw new UpdateRefusedError(result.reason, `shard ${shard} refused the update`)
     }
     if (result.outcome === 'gap') {
       const { id } = this.#context.self
-      throw new UnavailableError(`${id} lacks the updates that came before in shard ${shard}`)
+      throw new UnavailableError(`${id} lacks earlier updates of shard ${shard}`)
     }
     outbox.addDelta(shard, update)
     flushes.soon()
@@ -204,7 +208,9 @@ export class LocalWrites {
     if (this.#closed) throw new UnavailableError(`${self.id} is closing`)
     const group = topology.groupOf(shard)
     if (this.#parts.held.isParting(group)) {
-      throw new UnavailableError(`${self.id} is about to give placement group ${group} up`)
+      throw new UnavailableError(
+        `${self.id} is handing placement group ${group} over to another node`
+      )
     }
   }
 
@@ -256,11 +262,11 @@ export class LocalWrites {
     if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
     await Promise.all([
       this.#parts.shards.pressure && this.#brake(timeoutMs),
-      this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
+      this.#within(timeoutMs, persister.synced(), 'waiting for the disk to store a write'),
       remembered.waiting === undefined ? undefined : this.#within(
         timeoutMs,
         remembered.waiting,
-        'the other nodes, which were to write down that this one is there'
+        'waiting for the other nodes to register this node'
       )
     ])
   }
@@ -311,7 +317,7 @@ export class LocalWrites {
     } catch (error) {
       if (!(error instanceof LogError)) throw error
       const { code, message, retryable } = error
-      throw new MillpondError(code, `${message}; the write is buffered, and not durable`, {
+      throw new MillpondError(code, `${message}; the write is in memory, but not yet on disk`, {
         changed: 'maybe',
         retryable,
         cause: error

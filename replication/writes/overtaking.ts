@@ -1,7 +1,7 @@
 /**
- * Writes that a holder did not take because something newer stands there (D18): the clock of this
- * process is behind another, or another write came first. The write is dated anew, above that, and
- * sent again: the holder has not taken it, so nothing of it is to be seen yet.
+ * Writes that a holder did not take because something newer stands there: the clock of this process
+ * is behind another, or another write came first. The write is dated anew, above that, and sent
+ * again: the holder has not taken it, so nothing of it is to be seen yet.
  *
  *   overtaken --> dated anew            the usual case
  *             --> as it is              what stands above it was written later by this process too,

@@ -61,7 +61,7 @@ export class WriteServer {
   async take (value: unknown): Promise<OutcomeRanges | typeof MISSING | typeof NO_ANSWER> {
     const parsed = v.safeParse(WriteBatch, value)
     if (!parsed.success) {
-      throw new EnvelopeError('shape', 'the batch of writes is not shaped as it should be')
+      throw new EnvelopeError('shape', 'the batch of writes is malformed')
     }
     const batch = parsed.output
     if (batch.to !== this.#options.incarnation) return NO_ANSWER
@@ -163,8 +163,8 @@ export class WriteServer {
     checkKey(key, limits)
     if (row === null) {
       throw new LimitError(
-        `the fields of ${JSON.stringify(key)} are larger or nested deeper than this node allows, ` +
-          'or none that it can read'
+        `the fields of ${JSON.stringify(key)} are too large, nested too deeply or unreadable ` +
+          'for this node. Check that clients and nodes use the same limits'
       )
     }
     return operations === undefined
@@ -178,9 +178,8 @@ export class WriteServer {
     if (version <= horizon && stamp <= horizon) return
     const whose = stamp > horizon ? 'the clock of its writer' : 'its event time'
     throw new FutureVersionError(
-      `${JSON.stringify(key)}: ${whose} is ${
-        clock.secondsAhead(Math.max(version, stamp))
-      } s ahead of ${clock.timeName}`
+      `${JSON.stringify(key)}: ${whose} is ${clock.secondsAhead(Math.max(version, stamp))} s ` +
+        `ahead of ${clock.timeName}. Correct the clock or the event time`
     )
   }
 }
@@ -191,7 +190,7 @@ function arrivedIn (writes: Uint8Array, writer: number, limits: Limits): Arrived
     return decodeWrites(writes, writer, limits)
   } catch (error) {
     if (!(error instanceof RangeError)) throw error
-    throw new EnvelopeError('shape', `a batch of writes is none: ${error.message}`)
+    throw new EnvelopeError('shape', `the batch of writes is malformed: ${error.message}`)
   }
 }
 

@@ -36,8 +36,9 @@ export class WritesUnderWay {
     return !this.isFull
       ? undefined
       : new BusyError(
-        `${waiting} writes of ${this.#bytes} bytes are on their way already, ${this.#leftOver} ` +
-          'of them given up by their callers; write again once some have ended'
+        `${waiting} writes (${this.#bytes} bytes) are already in flight, including ` +
+          `${this.#leftOver} that their callers no longer wait for. Write again when some have ` +
+          'finished'
       )
   }
 

@@ -77,7 +77,7 @@ export class CursorWatch {
 
 /**
  * A cursor names an era of the second sibling by its shifted id, and the floor tells the shifted
- * members under another one (ADR 84). The hash of the members proves which id stands for them.
+ * members under another one. The hash of the members proves which id stands for them.
  */
 function withShiftedEras (floor: FloorMarks, shift: number): FloorMarks {
   const eras = floor.eras.flatMap(era => [

@@ -16,7 +16,7 @@ interface Row {
   readonly state: string
   /**
    * It was delivered in a partition, and a third coordinator gave greater terms before that ended.
-   * That takes a second fault, and the row may stay (docs/reliability.md).
+   * That takes a second fault, and the row may stay (docs/failures.md).
    */
   isOutranked?: true
 }

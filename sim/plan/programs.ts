@@ -4,19 +4,22 @@ import type { Fault, Plan } from './plan.js'
 import { faultsOf } from './swarm.js'
 
 export interface WorldShape {
-  /** Nodes of the cluster, from 1 to 20. More take longer, and lose more ways apart. Default: 3. */
+  /**
+   * The number of nodes, from 1 to 20. More take longer to simulate, and can be partitioned in more
+   * ways. Default: 3.
+   */
   readonly nodes?: number
   /** Replicas of each record, from 1 to the number of nodes. Default: 2, or 1 on one node. */
   readonly replicas?: number
   /**
-   * How long faults come and go, from 1 ms to a day of virtual time. A longer run has more of them
+   * How long faults are injected, from 1 ms to a day of virtual time. A longer run has more of them
    * at once. Default: 10,000.
    */
   readonly faultsMs?: number
   /**
-   * How long after the faults the check comes, from 20,000 ms to a day of virtual time. Set it
-   * above the TTLs and pauses that are to end. Default: once programs and records were at rest for
-   * 5 s, between 20,000 and 60,000.
+   * How long after the faults the check runs, from 20,000 ms to a day of virtual time. Set it above
+   * any TTL or pause that should have ended by then. Default: when programs and records have been
+   * idle for 5 s, but between 20,000 and 60,000.
    */
   readonly settleMs?: number
 }
@@ -29,7 +32,7 @@ export const NODE_NAMES = /^(?:node\d+|spare)$/
 export const LEAST_SETTLE_MS = 20_000
 /**
  * The kinds of faults through which the library keeps its promises by itself. A broken disk or a
- * wrong clock takes more (docs/reliability.md).
+ * wrong clock takes more (docs/failures.md).
  */
 const KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
   'flap', 'slow-disk', 'leave', 'join'] as const satisfies ReadonlyArray<Fault['kind']>

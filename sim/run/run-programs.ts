@@ -44,7 +44,7 @@ export async function runPrograms (
     return endOf(world)
   }
   const rejected = (reason: unknown): void =>
-    world.fail('no promise is left to fail', stackOf(reason))
+    world.fail('no promise may reject unhandled', stackOf(reason))
   process.on('unhandledRejection', rejected)
   const stopCounting = watchMemberHeartbeats()
   try {
@@ -65,8 +65,8 @@ export async function runPrograms (
     if (doings.unrest !== undefined) return { problem: `${late} ${doings.unrest}` }
     const lastMs = scheduler.nowMs + QUIET_MS
     while ('problem' in end && scheduler.nowMs < lastMs) end = await endAfter(LOOK_MS)
-    if ('problem' in end) return { problem: `${late} replicas still differ: ${end.problem}` }
-    return { ...end, unfinished: `${late} ${doings.work ?? 'records still change'}` }
+    if ('problem' in end) return { problem: `${late}, replicas still differ: ${end.problem}` }
+    return { ...end, unfinished: `${late}, ${doings.work ?? 'records still change'}` }
   } catch (error) {
     return { problem: error instanceof Violation ? error.message : stackOf(error) }
   } finally {

@@ -180,7 +180,7 @@ function idOf ({ name, life }: Host, cache: string, group: number): string {
 
 /** The invariant that an event breaks by being reported at all, or null. */
 function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail'> | null {
-  if ('error' in event && messageOf(event.error).includes('its records were not read')) {
+  if ('error' in event && messageOf(event.error).includes('its records were not loaded')) {
     return {
       invariant: 'records of a cold shard are asked for in a visit',
       detail: stackOf(event.error)

@@ -1,6 +1,6 @@
 /**
- * Upkeep on a cold shard that is too large to be a guest (SPEC S24, ADR 59). It makes passes over
- * the blocks, and keeps only the records that it touches. Calls and deltas go on meanwhile.
+ * Upkeep on a cold shard that is too large to be a guest (SPEC S24). It makes passes over the
+ * blocks, and keeps only the records that it touches. Calls and deltas go on meanwhile.
  *
  *   begun --> done
  *     +--> the shard is hydrated or dropped, or the node closes: nothing is left to do

@@ -1,5 +1,5 @@
 /**
- * Folds an oversize shard, and collects its tombstones, while it stays cold (SPEC S24, ADR 59).
+ * Folds an oversize shard, and collects its tombstones, while it stays cold (SPEC S24).
  *
  *   find the touched keys --> read their records into an excerpt --> collect and retire there
  *     --> write all blocks anew (engine/cold/refold.ts) --> the snapshot and the row, in one step
@@ -156,7 +156,7 @@ async function rewrite (work: BlockWork, excerpt: Shard, mayFollow: MayFollow): 
     while (snapshot === null) snapshot = step()
     const row = decodeSnapshot(snapshot, limits) as ShardRow
     if (!sameVector(knownInRow(row), knownInRow(table.rows.get(shard)))) {
-      throw new DamageError(`the store lacks deltas of shard ${shard}`)
+      throw new DamageError(`some writes to shard ${shard} are missing from the store`)
     }
     persister.snapshot(shard, snapshot)
     persister.tails.hasLateBlocks(shard, fold.lateBlocks)

@@ -1,6 +1,6 @@
 /**
- * Where the records of a shard are after a split or a merge (SPEC R61, ADR 83). The numbers change
- * at once, and the records follow a parent at a time.
+ * Where the records of a shard are after a split or a merge (SPEC R61). The numbers change at once,
+ * and the records follow a parent at a time.
  *
  *   intact    a parent none of whose descendants exists. It takes their writes and reads
  *   unborn    a shard that does not exist yet, and has an ancestor that does

@@ -1,6 +1,6 @@
 /**
- * Merges and resets that take many turns of the event loop, and are atomic all the same (SPEC S14,
- * ADR 53). Between two steps the shard is cold, with the facts that it had before the first.
+ * Merges and resets that take many turns of the event loop, and are atomic all the same (SPEC S14).
+ * Between two steps the shard is cold, with the facts that it had before the first.
  *
  *   resident --a step--> cold --a step--> ... --the last step--> resident, and stored
  *                          +--a call needs its records: all steps at once--^

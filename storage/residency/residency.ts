@@ -1,5 +1,5 @@
 /**
- * Where a shard is (D17):
+ * Where a shard is:
  *
  *   resident   in memory, and on disk behind the write-behind queue
  *   cold       in the store only; a few facts about it are in memory
@@ -91,7 +91,7 @@ export interface ColdShard {
  */
 export class ColdShardError extends MillpondError {
   constructor (readonly shard: number) {
-    super('STORE', `shard ${shard} is cold, and its records were not read`, {
+    super('STORE', `shard ${shard} is not in memory, and its records were not loaded. Try again`, {
       changed: 'no',
       retryable: true
     })
@@ -101,14 +101,14 @@ export class ColdShardError extends MillpondError {
 /** Work that began before a split has come to a parent that is gone. Nothing changed. */
 export class SplitShardError extends UnavailableError {
   constructor (shard: number) {
-    super(`shard ${shard} was split or merged meanwhile`)
+    super(`shard ${shard} was split or merged during the call. Try again`)
   }
 }
 
 /** A visit was not done: the store is slow or fails. Nothing changed. */
 export class UnreadShardError extends UnavailableError {
   constructor (shard: number, why: string, cause?: unknown) {
-    super(`shard ${shard} is cold, and ${why}`, cause)
+    super(`shard ${shard} is not in memory, and ${why}`, cause)
   }
 }
 

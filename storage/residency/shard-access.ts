@@ -1,7 +1,7 @@
 /**
- * How work comes to records that may be on disk only (SPEC S5, ADR 57). Callers go through these
- * methods whatever their store is. Here no shard is ever spilled, so nothing waits:
- * spilling-shard-set.ts overrides each of them.
+ * How work comes to records that may be on disk only (SPEC S5). Callers go through these methods
+ * whatever their store is. Here no shard is ever spilled, so nothing waits: spilling-shard-set.ts
+ * overrides each of them.
  */
 import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'

@@ -302,7 +302,7 @@ export abstract class ShardTable extends ShardAccess {
     return this.isSpilled(shard) ? this.rows.digest(shard) : this.#summary(shard).digest
   }
 
-  /** The entry of a newer release that a shard cannot get past (ADR 12); null for none. */
+  /** The entry of a newer release that a shard cannot get past; null for none. */
   blockedBy (shard: number): NewerForm | null {
     const residency = this.at(shard)
     switch (residency.state) {

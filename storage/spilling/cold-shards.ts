@@ -153,8 +153,8 @@ export class ColdShards {
   assertRoom (): void {
     if (!this.spills.isStuck) return
     throw new BusyError(
-      `memoryBudgetBytes (${this.context.budget.bytes}) is used up, and the store takes ` +
-        'nothing: free or add space on the disk'
+      `memoryBudgetBytes (${this.context.budget.bytes}) is used up, and the store cannot be ` +
+        'written. Free or add disk space'
     )
   }
 

@@ -1,7 +1,7 @@
 /**
  * When the pieces of cold reads have their turns (SPEC B6). Dozens of reads are under way at once.
- * They share one place among the work that goes ahead (ADR 60). Else each piece of a commit, a
- * status or a repair would wait behind all of them.
+ * They share one place among the work that goes ahead. Else each piece of a commit, a status or a
+ * repair would wait behind all of them.
  *
  * A shard that a peer or a fetch waits for has a place of its own: a recovery is many such reads
  * in a row.

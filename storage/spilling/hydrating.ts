@@ -143,7 +143,9 @@ export class Hydrating {
     const row = table.rows.get(shard)
     const hasAll = sameVector(found.stateVector, row.stateVector) &&
       sameVector(found.known, knownInRow(row))
-    if (isWhole && !hasAll) throw new DamageError(`the store lacks deltas of shard ${shard}`)
+    if (isWhole && !hasAll) {
+      throw new DamageError(`some writes to shard ${shard} are missing from the store`)
+    }
     if (!isWhole) table.writeAs(shard, found.incarnation)
     empty.isFilled = true
     table.warm(found)

@@ -58,7 +58,7 @@ export class Readers {
     const steps = eachOfTail(opened, delta => reader.append(delta), () => {
       if (this.#kept.get(shard) !== kept) return
       if (!sameVector(reader.stateVector, this.#context.table.rows.get(shard).stateVector)) {
-        throw new DamageError(`the store lacks deltas of shard ${shard}`)
+        throw new DamageError(`some writes to shard ${shard} are missing from the store`)
       }
       const { checksums = [], floor = NO_FLOOR, blockBytes = 0 } = opened.source.snapshot ?? {}
       kept.reader = reader

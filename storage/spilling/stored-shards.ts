@@ -38,7 +38,7 @@ export class StoredShardReads {
     this.#open.set(shard, [...this.#open.get(shard) ?? [], later])
     try {
       const tail = await cold.tail(shard)
-      if (tail === undefined) throw new DamageError(`shard ${shard} is damaged in its store`)
+      if (tail === undefined) throw new DamageError(`shard ${shard} is damaged on disk`)
       const { onlyBlock, deltas } = tail
       const source: BlockSource = {
         limits,

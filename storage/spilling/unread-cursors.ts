@@ -56,7 +56,7 @@ export class UnreadCursors {
       const asked = left.slice(0, limits.maxItemsPerStep)
       const page = await cold.cursors(asked) ?? await mend().then(() => cold.cursors(asked))
       if (page === undefined) {
-        throw new DamageError(`cursors of placement group ${group} are damaged`)
+        throw new DamageError(`the committed cursors of placement group ${group} are damaged`)
       }
       for (const damage of page.damaged) onEvent({ type: 'shard-damaged', ...damage })
       const steps = eachInSteps(

@@ -1,7 +1,7 @@
 /**
- * Work that waits for records of a cold shard (SPEC S16, ADR 57). Each shard has a line. The
- * records of its first visits are read together, and each work is done on an excerpt. Where no
- * excerpt will do, the shard is hydrated.
+ * Work that waits for records of a cold shard (SPEC S16). Each shard has a line. The records of its
+ * first visits are read together, and each work is done on an excerpt. Where no excerpt will do,
+ * the shard is hydrated.
  *
  *   invariants   1. the visits of a shard are done, or fail for their read, in the order in which
  *                   they came: so a program reads what it wrote, and deltas keep their order. A
@@ -97,7 +97,12 @@ export class Visits {
   add<T> (shard: number, need: Need, work: Visitor<T>, terms: VisitTerms<T>): Promise<T> {
     const { limits, table } = this.#context
     if (this.waiting >= limits.maxColdWaits) {
-      return Promise.reject(new BusyError(`${this.waiting} calls wait for cold shards already`))
+      return Promise.reject(
+        new BusyError(
+          `${this.waiting} calls are already waiting for shards to be read from disk. Make ` +
+            'fewer calls at a time, or raise memoryBudgetBytes'
+        )
+      )
     }
     const { timeoutMs = intervals.coldWaitMs, instead, unfinished } = terms
     const looked = this.#parts.windows.looked
@@ -106,7 +111,12 @@ export class Visits {
         // A pass that goes on may take longer than any request. One that hangs is a failure.
         if (this.#parts.windows.looked > looked) visit.putOff?.()
         visit.isWanted = false
-        reject(new UnreadShardError(shard, `is still being read after ${timeoutMs} ms; try again`))
+        reject(
+          new UnreadShardError(
+            shard,
+            `is still being read from disk after ${timeoutMs} ms. Try again`
+          )
+        )
       })
       const end = (outcome: () => T): void => {
         forget()
@@ -269,15 +279,17 @@ export class Visits {
     if (!isWanted) return true
     if (!isRunning() || table.incarnationOf(shard) !== incarnation) {
       const isGone = table.at(shard).state === 'absent'
-      const why = isGone ? 'it was given up meanwhile' : 'it was found damaged, or fetched anew'
-      fail(new Error(isRunning() ? `${why}; try again` : 'the node closes'))
+      const why = isGone
+        ? 'it was handed over to another node during the call'
+        : 'it was found damaged, or was replaced from another replica'
+      fail(new Error(isRunning() ? `${why}. Try again` : 'this node is closing'))
       return true
     }
     // Its caller would send a reset out of an excerpt that begins at the old position.
     if (
       table.isSpilled(shard) && below !== undefined && !sameVector(below, table.floor(shard).below)
     ) {
-      fail(new Error('its floor has risen meanwhile'))
+      fail(new Error('tombstones were purged from it during the call'))
       return true
     }
     const excerpt = table.isSpilled(shard)

@@ -70,7 +70,7 @@ async function bornOf (cold: ColdShards, births: Births, parent: number, isDue: 
   }
   await births.withKin(parent, steps).catch((error: unknown) => {
     const cause = asError(error)
-    const why = `could not be replaced by its heirs: ${cause.message}`
+    const why = `could not be split or merged: ${cause.message}`
     throw new UnreadShardError(parent, why, cause)
   })
 }

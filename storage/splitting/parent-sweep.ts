@@ -6,7 +6,7 @@
  *                       store --> drop the parents there
  *
  * All nodes go in one order, so a replica seldom has to split a parent at once for the delta of a
- * child. The sweep rests between its steps, the longer the busier the event loop is (ADR 88).
+ * child. The sweep rests between its steps, the longer the busier the event loop is.
  */
 import { pause } from '../../engine/base/pause.js'
 import { intervals, splitYieldMs } from '../../engine/timing.js'

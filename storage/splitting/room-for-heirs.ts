@@ -64,7 +64,7 @@ export function assertRoomForHeirs (
   const spilled = stage === 'asked' ? [] : parents.filter(it => table.isSpilled(it))
   for (const parent of spilled) cold.chores.foldOnce(parent)
   throw new UnavailableError(
-    `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +
-      `is ${budget.bytes}: raise memoryBudgetBytes, and the heap with it`
+    `shard ${parents.join(' and ')} and the new shards need ${needed} bytes of memory, but ` +
+      `the budget is ${budget.bytes}. Raise memoryBudgetBytes and the heap size`
   )
 }

@@ -70,5 +70,5 @@ export async function readBack (
 }
 
 function stillDamaged (): never {
-  throw new DamageError('the store is damaged again right after it was mended. Check the disk')
+  throw new DamageError('the store is damaged again right after it was repaired. Check the disk')
 }

@@ -28,18 +28,20 @@ interface ShardBlobs {
   readonly cursors: LazyMap<string, Uint8Array>
 }
 
-/** The data, which outlives the Store that has it open. Like a file, open once at a time. */
+/**
+ * In-memory data that outlives the Store that opens it. Only one store can have it open at a time.
+ */
 export class MemoryDisk {
   readonly #meta = new Map<string, string>()
   readonly #shards = new Map<number, ShardBlobs>()
   readonly #notes: WholeShards['notes'] = {}
   #owner: MemoryStore | undefined
 
-  /** @throws StoreError when a store has it open already */
+  /** @throws StoreError if it is already open */
   open (): Store {
     if (this.#owner !== undefined) {
       throw new StoreError(
-        'this memory disk is already open: close the store that has it first',
+        'this memory disk is already open. Close the store that uses it first',
         undefined,
         { changed: 'no' }
       )
@@ -51,15 +53,15 @@ export class MemoryDisk {
   }
 
   /**
-   * Leaves the disk as a killed process would: the store that has it open fails from now on, and
-   * the next one finds every commit.
+   * Simulates a killed process. The store that has the disk open fails from now on, and the next
+   * store finds every commit.
    */
   crash (): void {
     this.#owner?.release()
   }
 }
 
-/** A store on a disk of its own, gone when it is closed. */
+/** Opens a store in memory. Its data is gone when it is closed. */
 export function openMemoryStore (): Store {
   return new MemoryDisk().open()
 }
@@ -170,7 +172,7 @@ class MemoryStore implements Store {
   #assertOpen (): void {
     if (this.#onRelease === undefined) {
       throw new StoreError(
-        'this memory store is closed: nothing was read or stored',
+        'this memory store is closed, so nothing was read or stored',
         undefined,
         { changed: 'no', retryable: false }
       )

@@ -1,7 +1,7 @@
 /**
- * Finds the process that has a store open and has lost its lock (SPEC S1, ADR 46). A POSIX lock
- * ends when its process closes any descriptor of the file, as a backup by the node's own program
- * does. Two writers would then overwrite each other's commits.
+ * Finds the process that has a store open and has lost its lock (SPEC S1). A POSIX lock ends when
+ * its process closes any descriptor of the file, as a backup by the node's own program does. Two
+ * writers would then overwrite each other's commits.
  *
  * Only Linux lists open files, and only those of the processes that this one may look into.
  */

@@ -52,8 +52,8 @@ export class SpareRoster {
       return readFileSync(this.#path)
     } catch (cause) {
       throw new StoreError(
-        `cannot read ${this.#path}, which belongs to the store beside it: check the permissions ` +
-          `of that file (${messageOf(cause)})`,
+        `cannot read ${this.#path}, which is part of the store (${messageOf(cause)}). Check ` +
+          'the permissions of that file',
         cause
       )
     }

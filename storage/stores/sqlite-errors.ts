@@ -7,41 +7,40 @@ import { StoreError } from '../../engine/errors.js'
 
 /** The way out when a file cannot be trusted any more. */
 export const START_OVER =
-  'Move the file and its -wal file aside and start again: the node fetches its shards from the ' +
-  'other replicas. With replicas 1 there are none, and only a copy of the file brings them back'
+  'Move the file and its -wal file aside, and start the node again. It then fetches its ' +
+  'shards from the other replicas. With replicas 1, only a backup can restore them'
 
 export const MIGRATE_FIRST =
-  'Start a node on this data directory once, which migrates it. For a backup before that, stop ' +
-  'the old node and copy the directory'
+  'Start a node on this data directory once to migrate it. To make a backup first, stop the ' +
+  'old node and copy the directory'
 
 const IN_THE_WAY =
-  'a file stands where its directory should be. Give the node another data directory, or move ' +
-  'that file away'
+  'the path of its directory is a file. Give the node another data directory, or move that file'
 const NO_DIRECTORY =
-  'its directory cannot be made. Check the permissions of the directory above it, or give the ' +
-  'node another data directory'
+  'its directory cannot be created. Check the permissions of the parent directory, or give ' +
+  'the node another data directory'
 
 /** Advice on errors, by SQLite's result code, whole or primary, or that of the operating system. */
 const ADVICE: { readonly [code: string]: string } = {
   SQLITE_BUSY:
-    'another process has it open. A store belongs to one node: stop the other one, or give the ' +
-    'node another data directory',
+    'another process has it open, and a store can belong to only one node. Stop the other ' +
+    'process, or give the node another data directory',
   SQLITE_FULL:
-    'there is no space left for it. Free or add space; what was stored before is intact, ' +
-    'and later writes are only in memory here',
+    'there is no space left for it. What was stored before is intact, but this node has ' +
+    'later writes only in memory. Free or add disk space',
   SQLITE_CORRUPT:
-    'the file is damaged. A node that runs mends it by itself, given room for a copy. ' +
-    `Where no start succeeds: ${START_OVER}`,
+    'the file is damaged. A running node repairs it by itself if the disk has space for a ' +
+    `copy. If the node cannot start: ${START_OVER}`,
   SQLITE_NOTADB:
-    `this is not a SQLite file, or its beginning is damaged. Check the path first. ${START_OVER}`,
+    `this is not a SQLite file, or its header is damaged. Check the path first. ${START_OVER}`,
   SQLITE_READONLY: 'it cannot be written. Check the permissions of the file and of its directory',
   SQLITE_CANTOPEN:
     'it cannot be opened. Check that the path is a file and that this user may read and write it ' +
     'and its directory',
-  SQLITE_ERROR: `its tables are not those that Millpond made, or are damaged. ${START_OVER}`,
+  SQLITE_ERROR: `its tables were not created by Millpond, or are damaged. ${START_OVER}`,
   SQLITE_IOERR_LOCK:
-    'it cannot be locked. Check the permissions of the file and of its directory: this user must ' +
-    'be able to write both; and that its file system has locks',
+    'it cannot be locked. Check that this user may write the file and its directory, and ' +
+    'that the file system supports locks',
   SQLITE_IOERR: 'the disk reported an error. Check the disk and the system log',
   EEXIST: IN_THE_WAY,
   ENOTDIR: IN_THE_WAY,

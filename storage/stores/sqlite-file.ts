@@ -42,9 +42,9 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     assertNoLink(path)
     if (isLogAlone(path)) {
       throw new StoreError(
-        `cannot open the store ${path}: the file is missing, and its log ${path}-wal is there. ` +
-          'Put that same file back. With an empty one, the log may give some records or none. ' +
-          'To begin anew, or from a backup, remove the log'
+        `cannot open the store ${path}: the file is missing, but its write-ahead log ` +
+          `${path}-wal exists. Put the original file back; an empty file in its place may ` +
+          'recover only some records, or none. To start empty or from a backup, remove the log'
       )
     }
     assertNoOtherWriter(path)
@@ -140,7 +140,7 @@ export function settingIn (path: string, name: string): string | undefined {
     return db.prepare<[string], { value: string }>(SQL.getMeta).get(name)?.value
   } catch (cause) {
     if ((cause as { code?: string }).code !== 'SQLITE_BUSY') return undefined
-    throw openingError('look into the store', path, cause)
+    throw openingError('inspect the store', path, cause)
   } finally {
     db?.close()
   }
@@ -199,7 +199,7 @@ function assertOurs (db: SqlConnection, path: string): boolean {
   if (version === 1) throw schema1Error(path)
   if (version !== SCHEMA_VERSION && !MIGRATIONS.has(version)) {
     throw new StoreError(
-      `cannot open the store ${path}: it has schema version ${version}, this version of ` +
+      `cannot open the store ${path}: it has schema version ${version}, but this version of ` +
         `Millpond reads ${SCHEMA_VERSION}. Run the version that wrote it, or give the node an ` +
         'empty data directory'
     )

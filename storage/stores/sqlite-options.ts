@@ -5,7 +5,7 @@ import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
 
-/** Does a piece of work once the event loop has room for it, and resolves then. */
+/** Runs a piece of work when the event loop has time for it, and then resolves. */
 export type Pacer = (piece: () => void) => Promise<void>
 
 export interface SqliteStoreOptions {
@@ -15,30 +15,30 @@ export interface SqliteStoreOptions {
    */
   readonly path: string
   /**
-   * 'sync' (default): commits survive a power failure, for the price of an fsync each, which takes
-   * milliseconds on most disks. 'async': they survive only the end of the process.
+   * With 'sync' (default), commits survive a power failure, at the cost of one fsync each, which
+   * takes milliseconds on most disks. With 'async', they survive only a crash of the process.
    */
   readonly durability?: 'async' | 'sync'
   /**
-   * Bytes past which the file refuses to grow, as on a full disk, from 1 up: durable writes fail
-   * from then on, and what is buffered stays in memory. It keeps one cache from filling the disk of
-   * others. Default: no bound but the disk.
+   * The largest size of the file in bytes, from 1 up. Beyond it the store acts as on a full disk:
+   * durable writes fail, and buffered ones stay in memory. This keeps one cache from filling a
+   * shared disk. Default: no limit.
    */
   readonly maxFileBytes?: number
   /**
-   * How many shards the cache has, from 1 up. A new file for 1,024 or more gets smaller pages: it
-   * is written less, for some more CPU. Default: 1.
+   * The number of shards of the cache, from 1 up. A new file for 1,024 or more shards uses smaller
+   * pages, which saves disk writes and costs a little more CPU. Default: 1.
    */
   readonly shards?: number
   /**
-   * Of these the store keeps maxWalPages, maxIdleWalBytes, maxQuarantinedBlobs, minDeadDeltaBytes,
+   * The store uses maxWalPages, maxIdleWalBytes, maxQuarantinedBlobs, minDeadDeltaBytes,
    * maxCommitBytes, maxCommitBlobs, maxTrailBytes, maxStoreCacheBytes and spareDiskBytes.
    */
   readonly limits: Limits
   /**
-   * Runs the upkeep that follows some commits: a checkpoint, or the copy of rows that are mostly
-   * dead. Each keeps the event loop for about as long as a commit. Default: a millisecond later,
-   * whatever else is done in that turn. The commit waits for it, and does not fail with it.
+   * Schedules the maintenance that follows some commits: a checkpoint, or rewriting rows that are
+   * mostly obsolete. Each blocks the event loop about as long as a commit. The commit waits for it,
+   * but does not fail if it fails. Default: it runs a millisecond later, however busy the loop is.
    */
   readonly pace?: Pacer
 }
@@ -72,14 +72,14 @@ export function checkSqliteOptions (options: SqliteStoreOptions): void {
     'maxStoreCacheBytes'])
 }
 
-/** The block of a small shard is less than a page, and its fold writes whole ones (ADR 39). */
+/** The block of a small shard is less than a page, and its fold writes whole ones. */
 export function pageBytesOf ({ shards = 1 }: SqliteStoreOptions): number {
   return shards < 1024 ? 4096 : 2048
 }
 
 /**
  * The options of a store on a thread that has no turns to keep short. Upkeep follows its commit at
- * once. Checkpoints are rarer and longer, which saves bytes and CPU (ADR 38).
+ * once. Checkpoints are rarer and longer, which saves bytes and CPU.
  */
 export function asOnThread (options: Omit<SqliteStoreOptions, 'pace'>): SqliteStoreOptions {
   const limits = { ...options.limits, maxWalPages: options.limits.maxWalPages * 4 }

@@ -62,7 +62,9 @@ export class SqliteSettings {
     }
     if (spare.text === undefined || spare.clear() || isSpared) return
     throw new StoreError(
-      `cannot write down the roster of the store ${this.#file.path}: an older one stands beside it`
+      `cannot update the list of known stores in ${this.#file.path}: an older copy in the ` +
+        '-roster file beside it cannot be removed or replaced. Check the disk and the ' +
+        'permissions of that file'
     )
   }
 

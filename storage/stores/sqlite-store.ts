@@ -34,8 +34,10 @@ import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
 import { migrate } from './reading/migrations.js'
 
 /**
- * @throws StoreError when the file is open elsewhere, is not ours, is from a newer version, or
- * cannot be read or written; nothing was changed then. TypeError naming the option that cannot be
+ * Opens or creates a SQLite store.
+ * @throws StoreError if the file is open elsewhere, is not a Millpond store, is from a newer
+ *   release, or cannot be read or written. Nothing was changed then. TypeError that names an
+ *   invalid option
  */
 export function openSqliteStore (options: SqliteStoreOptions): Store {
   checkSqliteOptions(options)
@@ -219,9 +221,10 @@ class SqliteStore implements Store {
 
   #lostError (doing: string): StoreError {
     return new StoreError(
-      `cannot ${doing} the store ${this.#path}: the file was removed or replaced while it was ` +
-        'open, or cut short. Restart the node; it fetches what other nodes have. Without a ' +
-        'replica, read out what it still has first: an export ends at the first shard that is gone'
+      `cannot ${doing} the store ${this.#path}: the file was removed, replaced or truncated ` +
+        'while it was open. Restart the node, which then fetches the data from other replicas. ' +
+        'If there are none, first read out what the node still has; an export stops at the ' +
+        'first lost shard'
     )
   }
 

@@ -93,7 +93,7 @@ export class CommitLoop {
 
   /** Lets `change` add something to the next commit. @throws ClosedError */
   protected enqueue (change: (next: Unstored) => void): void {
-    if (this.#closed) throw new ClosedError('the persister')
+    if (this.#closed) throw new ClosedError('the store')
     change(this.#queue)
     this.#plan()
   }
@@ -169,7 +169,7 @@ export class CommitLoop {
       this.#running.waiters ??= createWaiters()
       return this.#running.waiters.promise
     }
-    if (this.#closed && this.#running === undefined) throw new ClosedError('the persister')
+    if (this.#closed && this.#running === undefined) throw new ClosedError('the store')
     this.#waiters ??= createWaiters()
     this.#plan()
     return this.#waiters.promise

@@ -13,7 +13,7 @@
  * caller also opened the store, and closes it after close().
  *
  * A store that ends with its process is never read back. It is given nothing, and so no fold is
- * ever worth it (ADR 67).
+ * ever worth it.
  */
 
 import type { StoredShard } from '../store.js'

@@ -5,13 +5,13 @@
  * A snapshot costs about its own size to write. One that is written whenever the deltas have
  * outgrown it at most doubles the bytes written, and a restart reads at most twice the bytes it
  * needs. A bound on the number of deltas keeps tails of tiny ones short. The tail of a large shard
- * may be a quarter longer: the store shares the shapes that each delta counts here (ADR 39).
+ * may be a quarter longer: the store shares the shapes that each delta counts here.
  *
  * A small shard that is folded alone writes whole pages for its snapshot and for its old block. So
- * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes (ADR 38).
+ * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes.
  *
  * The fold of a shard that only grows has nothing to leave out.
- * Its tail may be longer (ADR 48). The tail has a bound still: a few dead entries may be large.
+ * Its tail may be longer. The tail has a bound still: a few dead entries may be large.
  */
 
 import type { Limits } from '../../engine/limits.js'

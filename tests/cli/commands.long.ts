@@ -104,7 +104,7 @@ test.serial('a consumer group is described and reset, and read by a member', asy
   const [reset] = await lines('groups', 'reset', 'g', '--to', 'earliest')
   const [described] = await lines('groups', 'describe', 'g')
   await lines('groups', 'pause', 'g')
-  t.regex(await output(t, ['status', '--lag', ...where.cache]), /tombstones held\n.* g +0 +[1-9]/)
+  t.regex(await output(t, ['status', '--lag', ...where.cache]), /unread deletes\n.* g +0 +[1-9]/)
   await lines('groups', 'resume', 'g')
   const { length: keys } = changesIn(await output(t, [...consume, '--member', ...where.cache]))
   t.true(keys > 0)
@@ -139,7 +139,7 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
   const changes = parseLines<{ key: string }>(await output(t, consume))
   t.deepEqual(
     changes.map(change => Object.keys(change)),
-    changes.map(() => ['key', 'deleted', 'fields', 'changed', 'version', 'shard'])
+    changes.map(() => ['key', 'deleted', 'fields', 'changed', 'version', 'shard', 'token'])
   )
   t.like(changes.find(({ key }) => key === 'b'), {
     deleted: false,
@@ -180,7 +180,7 @@ test.serial('a record that is not there is one line on standard error and status
   t.is(forgotten.status, 1)
   t.regex(
     forgotten.stderr,
-    /^millpond: no node of cluster \S+ waits for a store or node "nobody"\n$/
+    /^millpond: no node of cluster \S+ is waiting for a store or node named "nobody"\n$/
   )
 })
 
@@ -326,7 +326,7 @@ test.serial('a consumer tells of itself in its log and its metrics (SPEC C13)', 
   t.is(await health(), 'ok\n')
   await node.end('SIGTERM')
   await waitFor(() => consumer.stderr.includes('consumer-unheld'), 'the loss of the node')
-  t.is(await health(), 'no node in view holds 4 placement groups of cache offers\n')
+  t.is(await health(), '4 placement groups of cache offers have no reachable replica\n')
   t.is((await fetch(url.replace('/metrics', '/healthz'))).status, 503)
   t.true((await (await fetch(url)).text()).includes(`_consumer_unheld_groups${labels} 4\n`))
   const { stderr } = await consumer.end('SIGINT')
@@ -445,7 +445,10 @@ test.serial('a dump that is ingested is dumped the same (SPEC I3)', async t => {
   await client.close()
   const dump = await output(t, ['dump', ...from.cache])
   const args = ['ingest', '-', '--format', 'ndjson', '--key', 'key', ...to.cache]
-  t.regex((await millpond(t, args, dump)).stderr, /^millpond: this is a dump: .*\n$/)
+  t.regex(
+    (await millpond(t, args, dump)).stderr,
+    /^millpond: this is the output of millpond dump, .*\n$/
+  )
   t.is(await output(t, ['dump', ...to.cache]), dump)
 })
 
@@ -524,7 +527,7 @@ test.serial('status ends with status 1 once a killed node is out of view (SPEC I
   await n2.end('SIGKILL')
   await waitFor(async () => {
     const { status, stdout } = await millpond(t, ['status', ...where.cluster])
-    return status === 1 && stdout.includes('n2 does not answer: it is away')
+    return status === 1 && stdout.includes('n2 does not answer: it is down')
   }, 'n2 to be missed')
   await output(t, ['forget', 'n2', ...where.cluster])
   t.is((await millpond(t, ['status', ...where.cluster])).status, 0)

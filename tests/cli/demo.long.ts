@@ -67,7 +67,7 @@ test('the rows of a file can be the events, and the report is text for people', 
   t.regex(stderr, /^millpond: line 302: column 'at' is not an event time: "never"\n$/)
   const [events, replicas] = stdout.split('\n')
   t.regex(events ?? '', /^300 events on 20 distinct records in .*; 1 rows could not be used$/)
-  t.regex(replicas ?? '', /^3 replicas are identical, and every record is what the events say;/)
+  t.regex(replicas ?? '', /^3 replicas are identical, and every record matches the events;/)
   t.regex(
     stdout,
     /\nThe slow consumer's backlog never exceeded \d+ of 20 live records, after 300 events\.\n/
@@ -77,7 +77,7 @@ test('the rows of a file can be the events, and the report is text for people', 
 test('the cold demo finds every record after its kill (SPEC S19)', async t => {
   t.timeout(120_000)
   const text = await output(t, ['demo', '--cold', '1000'])
-  t.regex(text, /memory +\d+ shards resident and 9\d\d cold/)
+  t.regex(text, /memory +\d+ shards in memory .* and 9\d\d only on disk/)
   t.regex(text, /records +all as they were written/)
 })
 

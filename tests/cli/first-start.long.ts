@@ -40,7 +40,7 @@ test.serial('a node keeps its name in its directory', async t => {
 test.serial('a new cache begins with as many nodes as replicas, and says so', async t => {
   const [place, folder] = [await placeOf(t), temporaryFolder(t)]
   const first = startMillpond(t, ['node', ...place, '--data', join(folder, 'a')])
-  const line = /"level":"warn".*waits for 1 more node .*single node, use --expect-nodes 1/
+  const line = /"level":"warn".* is waiting for 1 more node.*single node, use --expect-nodes 1/
   await waitFor(() => line.test(first.stderr), 'the line of the wait', 60_000)
   t.is(first.stdout, '')
   await startNode(t, [...place, '--data', join(folder, 'b')])

@@ -42,13 +42,13 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['demo', '--input', 'x.csv'], /--key is missing/],
   [['demo', '--input', 'x.txt', '--key', 'k'], /cannot tell the format of x\.txt.*--format/],
   [['demo', '--cold', '--items', '5'], /--cold.*cannot be used with.*--items/],
-  [['node', '--memory-mib', '64'], /--memory-mib: .*give --data too/],
+  [['node', '--memory-mib', '64'], /--memory-mib needs a disk.*give --data too/],
   [['node', '--shards', '0'], /--shards "0": give a whole number from 1 to 65536/],
   [['node', '--durability', 'full'], /--durability "full": give one of async, sync/],
-  [['node', '--durability', 'sync'], /--durability "sync": without a directory .*give --data too/],
+  [['node', '--durability', 'sync'], /--durability "sync" needs a disk; give --data too/],
   [['node', '--log-level', 'loud'], /--log-level "loud": give one of silent, error/],
   [['node', '--index', 'country'], /--index "country": give fields with equality or range/],
-  [['node', '--shards', '4', '--groups', '8'], /groups 8 is more than shards 4/],
+  [['node', '--shards', '4', '--groups', '8'], /groups \(8\) must not be more than shards \(4\)/],
   [['node', '--name', 'a.b'], /node name.*a\.b/],
   [['node', '--metrics-port', '70000'],
     /--metrics-port "70000": give a whole number from 0 to 65535/],
@@ -71,7 +71,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
     /--rate "1e-9": give a number of at least 0\.001/],
   [['chaos', '--scenario', 'node-kiled'], /scenario "node-kiled" does not exist; .*node-killed/],
   [['chaos', '--scenario', 'node-killed', '--minutes', '3'],
-    /--scenario "node-killed": it has a time of its own; leave out --minutes$/],
+    /--scenario "node-killed" has its own duration; leave out --minutes$/],
   [['chaos', '--shards', '4', '--groups', '9'], /--groups 9: give at least as many --shards/],
   [['chaos', '--report', '/dev/null/x'], /--report "\/dev\/null\/x": .*give another folder/],
   [['chaos', '--replicas', '5'], /--replicas 5: there are 4 nodes; give fewer replicas/],
@@ -103,15 +103,15 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['put', 'k', 'a=1', '--ttl', '0'], /^--ttl "0": give a whole number of at least 1/],
   [['delete', ''], /^key "": a key must not be empty/],
   [['query', 'price!=2'], /^condition "price!=2": give a field, one of = < <= > >=/],
-  [['query', 'a=1', 'a=2'], /^condition "a=2": the field has = already/],
+  [['query', 'a=1', 'a=2'], /^condition "a=2": the field already has a = condition/],
   [['query', '{"a":{"like":1}}'], /^a.like is not an operator/],
   [['watch', 'k', '--prefix', 'p'], /^--prefix "p": give a key or a prefix, not both/],
   [['watch', '--from', 'now'], /^--from "now": give one of earliest, latest/],
   [['top', '--every', '5'], /^--every "5": give a whole number from 100/],
   [['status', '--watch', 'often'], /^--watch "often": give a whole number from 100/],
-  [['status', '--count', '2'], /^--count 2: it counts the looks of --watch/],
+  [['status', '--count', '2'], /^--count 2 applies only to --watch/],
   [['completion', 'csh'], /^shell "csh": give one of bash, zsh, fish/],
-  [['init', '/dev/null/x'], /^directory "\/dev\/null\/x": ENOTDIR.*give one that/],
+  [['init', '/dev/null/x'], /^directory "\/dev\/null\/x": ENOTDIR.*give a writable directory/],
   [['export', '--after', ''], /^key "": a key must not be empty/],
   [['import', '-', '--stores', '0'], /^--stores "0": give a whole number from 1/],
   [['forget', ''], /^store "": give the id of a store/],
@@ -123,19 +123,20 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['forget-group', ''], /^group "": group must be the name of the consumer group/],
   [['store'], /^store "": give inspect, verify, compact or backup/],
   [['store', 'mend', 'data'],
-    /^unknown command 'mend'; known are inspect, verify, compact, backup/],
-  [['store', 'verify', 'nowhere'], /^directory "nowhere": ENOENT.*that the node has as --data/],
+    /^unknown command 'mend'; valid names are inspect, verify, compact, backup/],
+  [['store', 'verify', 'nowhere'], /^directory "nowhere": ENOENT.*the node's --data directory/],
   [['store', 'inspect', '.', '--cache', 'x'], /^directory ".": it has no store of --cache "x"/],
   [['store', 'backup', '.'], /'--to <target>' not specified.*see millpond store backup --help/],
-  [['help', 'stauts'], /^help "stauts": there is no such command; known are status, .*--help$/],
+  [['help', 'stauts'],
+    /^help "stauts": there is no such command; valid names are status, .*--help$/],
   [['help', 'x'.repeat(100_000)], /^help "x{40}…": there is no such command/],
   [['grow'], /unknown command 'grow'.*see millpond --help/],
   [['status', '--nats', 'nats://me:secret@host'],
-    /credentials in a NATS server URL are not used.*give --nats-user and --nats-pass/],
+    /credentials in a NATS server URL are not supported.*give --nats-user and --nats-pass/],
   [['status', '--nats', ','], /--nats ",": give a NATS server, such as nats:/],
   [['status', '--nats', 'nats://:x'], /--nats: not a NATS server URL: nats:..:x/],
   [['node', '--data', import.meta.filename],
-    /cannot open the store .*: a file stands where .* directory should be. Give .* with --data/]
+    /cannot open the store .*: the path of its directory is a file. Give .* with --data/]
 ]
 for (const [args, line] of WRONG) {
   const shown = args.map(arg => arg === '' ? '""' : arg.slice(0, 60)).join(' ')
@@ -236,14 +237,18 @@ test.serial('a cluster nobody runs and a cache or node it does not have are name
   await refuses(
     t,
     ['dump', ...where.slice(0, 4), '--cache', 'others'],
-    /cache "others" is not one cluster r\d+ runs \(offers\)/
+    /cluster r\d+ does not run cache "others"; it runs offers/
   )
   await refuses(
     t,
     ['status', ...where.slice(0, 4), '--cache', 'others'],
-    /cache "others" is not one cluster r\d+ runs \(offers\)/
+    /cluster r\d+ does not run cache "others"; it runs offers/
   )
-  await refuses(t, ['dump', ...where, '--node', 'n2'], /--node "n2": no such node; there are n1/)
+  await refuses(
+    t,
+    ['dump', ...where, '--node', 'n2'],
+    /--node "n2": no such node; the nodes are n1/
+  )
 })
 
 test.serial('a second process under a taken name is refused, and the first goes on', async t => {
@@ -251,7 +256,11 @@ test.serial('a second process under a taken name is refused, and the first goes 
   const flags = [...where, '--name', 'n1', '--shards', '4', '--replicas', '1', '--log-level',
     'silent']
   await startNode(t, flags)
-  await refuses(t, ['node', '--memory', ...flags], /node name n1 is taken.*choose another name/)
+  await refuses(
+    t,
+    ['node', '--memory', ...flags],
+    /node name n1 is already used.*Choose another name/
+  )
   await output(t, ['status', ...where])
 })
 
@@ -262,7 +271,7 @@ test.serial('settings that contradict the cluster are refused with both values',
     t,
     ['node', '--memory', ...where, '--name', 'n2', '--shards', '8', '--replicas', '1',
       '--log-level', 'silent'],
-    /cache offers: shards 8 here, 4 there, groups 8 here, 4 there \(groups follow from shards .*n1/
+    /offers .* n1: shards 8 here, 4 there, groups 8 here, 4 there \(by default, groups is/
   )
 })
 
@@ -279,7 +288,7 @@ test.serial('settings contradicting the data directory are refused with both val
     ['node', ...flags, '--shards', '8', '--log-level', 'silent'],
     new RegExp(
       'shards 8 contradicts the data in the store of cache offers \\(.*\\), which was written ' +
-        'with shards 4: use 4, or give another directory with --data'
+        'with shards 4. Use 4, or give another directory with --data'
     )
   )
 })
@@ -314,7 +323,7 @@ test.serial('too many replicas, and a file behind --cursors, are told in flags',
     [['delete', 'k', '--ack', 'durable:5'], /^--ack durable:5: the cache has 2 replicas; give/],
     [['import', '-', '--stores', '5'], /^--stores 5: the cache has 2 replicas; give 2 at most$/],
     [['export', '--cursors', 'out.ndjson'],
-      /^--cursors "out.ndjson": no such .*name it first: millpond export out.ndjson --cursors$/]
+      /^--cursors "out.ndjson": no such .*put it first: millpond export out.ndjson --cursors$/]
   ]
   for (const [args, line] of told) {
     const { status, stderr } = await millpond(t, [...args, ...where])

@@ -36,8 +36,8 @@ test('a node that was stopped and replaced ends with status 3 (SPEC R17)', async
   first.child.kill('SIGCONT')
   const { status, stderr } = await first.ended
   t.is(status, 3)
-  t.regex(stderr, /^millpond: another process began later under the name n1, so this one closed/)
-  t.regex(stderr, /after it had handed over what it had/)
+  t.regex(stderr, /^millpond: a newer process took the name n1, so this one closed/)
+  t.regex(stderr, /after it had handed over its data/)
   const dumped = await millpond(t, ['dump', ...cluster, '--cache', 'offers'])
   t.is(dumped.stdout.split('\n').filter(line => line !== '').length, 2)
 })

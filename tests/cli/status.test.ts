@@ -62,7 +62,7 @@ test('shards that wait for an upgrade are named with record and field (SPEC E26)
 test('a node says what it waits for, and what it went on without (SPEC R22)', t => {
   const shown = text({ waitsFor: 'n1 waits for n2', lostGroups: [3, 7] }).split('\n')
   t.true(shown.includes('n1 is not ready: n1 waits for n2'))
-  t.true(shown.includes('n1 went on without stores that had held placement groups 3, 7'))
+  t.true(shown.includes('n1 went on without nodes that had data of placement groups 3, 7'))
   t.notRegex(text({}), /not ready:|went on/)
 })
 
@@ -71,8 +71,8 @@ test('a node that goes by slower ones shows both timings (SPEC R13)', t => {
   const slow = { heartbeatMs: 4000, failureTimeoutMs: 24_000 }
   t.true(
     text({}, { timing: { ...slow, configured } }).split('\n').includes(
-      'n1 uses the timing of slower nodes: heartbeat 4000 ms, failure timeout 24000 ms; its own ' +
-        'timing is 500 ms, 3000 ms'
+      'n1 uses the heartbeat settings of slower nodes: heartbeat 4000 ms, failure timeout 24000 ' +
+        'ms (its own are 500 ms and 3000 ms)'
     )
   )
   t.notRegex(text({}), /slower nodes/)
@@ -81,7 +81,7 @@ test('a node that goes by slower ones shows both timings (SPEC R13)', t => {
 test('consumers that are not listed are said to be of all caches (SPEC B1)', t => {
   t.is(
     text({}, { unlistedConsumers: 4 }).split('\n\n').at(-1),
-    'consumers in the processes of nodes\nand 4 more on n1, of all caches\n'
+    'consumers that run inside nodes\nand 4 more on n1, of all caches\n'
   )
 })
 
@@ -93,9 +93,9 @@ test('replicas are not called identical while a node lacks something (SPEC R24)'
 test('too few nodes and a loss stand right below the line of the cache', t => {
   t.regex(
     text({ replicas: 2, lostGroups: [1, 3] }),
-    /identical\nfewer nodes than replicas run it: 1\ndata may be lost: 2 groups went on without/
+    /identical\ntoo few nodes for all replicas: only 1\ndata may be lost: 2 placement groups/
   )
-  t.notRegex(text({ replicas: 1 }), /fewer nodes|may be lost/)
+  t.notRegex(text({ replicas: 1 }), /too few nodes|may be lost/)
 })
 
 test('a store that fails is a problem of the status until it works again (SPEC I4)', async t => {
@@ -141,7 +141,7 @@ test('a dead node stays listed, and a cache without nodes is a problem (SPEC I4)
   cluster.kill('c')
   await time.advance(65_000)
   const replaced = await time.wait(ask(client))
-  t.regex(describeStatus(replaced), /\nc is down: it fell silent 6\d s ago\n/)
+  t.regex(describeStatus(replaced), /\nc is down: its heartbeats stopped 6\d s ago\n/)
   t.deepEqual(statusProblems(replaced), [])
   await cluster.close('d')
   await time.advance(1000)
@@ -153,5 +153,5 @@ test('a dead node stays listed, and a cache without nodes is a problem (SPEC I4)
 test('a drain and a split show what is left', t => {
   t.regex(text({}, { isDrained: true }), /\nn1 is draining: 1 placement groups left\n/)
   t.regex(text({ held: [] }, { isDrained: true }), /\nn1 is drained/)
-  t.regex(text({ history: 's', parentsLeft: 3 }), /\nn1 is splitting: it has 3 shards left\n/)
+  t.regex(text({ history: 's', parentsLeft: 3 }), /\nn1 is splitting shards, with 3 left\n/)
 })

@@ -23,7 +23,7 @@ test('a node in memory that could not hand over ends with status 1 (SPEC R23, R2
   t.is((await fetch(`${url}/readyz`)).status, 503)
   const { status, stderr } = await node.ended
   t.is(status, 1)
-  t.regex(stderr, /ended before others had all of offers/)
+  t.regex(stderr, /stopped before other nodes had all its data of offers/)
 })
 
 test('a signal that npm passes on as well is no second one (SPEC R23)', async t => {

@@ -23,7 +23,7 @@ test('a node starts from a backup that was made under load (SPEC S1, S21, S22)',
   const writing = (async () => {
     while (load.goesOn) await write()
   })()
-  t.is(await output(t, ['store', 'verify', dataDir]), 'idle: sound\noffers: sound\n')
+  t.is(await output(t, ['store', 'verify', dataDir]), 'idle: intact\noffers: intact\n')
   const confirmed = load.rounds
   const report = await output(t, ['store', 'backup', dataDir, '--to', to, '--json'])
   load.goesOn = false
@@ -31,7 +31,7 @@ test('a node starts from a backup that was made under load (SPEC S1, S21, S22)',
   t.like(JSON.parse(report), { caches: [{ cache: 'idle' }, { cache: 'offers', damaged: 0 }] })
   const compact = await millpond(t, ['store', 'compact', dataDir])
   t.is(compact.status, 2)
-  t.regex(compact.stderr, /^millpond: cannot compact .*stop its node first\n$/)
+  t.regex(compact.stderr, /^millpond: cannot compact .*Stop its node first\n$/)
   await node.close()
 
   const modes = ['..', '.', ...readdirSync(to)].map(name => statSync(join(to, name)).mode & 0o777)
@@ -53,6 +53,6 @@ test('damage is status 1, and no backup is written over (SPEC S22)', async t => 
   t.regex(backup.stdout, /^offers: damaged, .*\n {2}snapshots: block 0 of shard 0 is missing\n$/)
   const again = await millpond(t, ['store', 'backup', dataDir, '--to', to])
   t.is(again.status, 2)
-  t.regex(again.stderr, /exists already/)
-  t.regex(await output(t, ['store', 'inspect', to]), /\n {2}tail of shard 1 +3 +300\n/)
+  t.regex(again.stderr, /already exists/)
+  t.regex(await output(t, ['store', 'inspect', to]), /\n {2}log of shard 1 +3 +300\n/)
 })

@@ -8,7 +8,7 @@ import { millpond } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'
 
 const WRONG: ReadonlyArray<readonly [args: string[], line: RegExp]> = [
-  [['status', '--json=x'], /^--json takes no value: give it alone; see millpond status --help$/],
+  [['status', '--json=x'], /^--json takes no value; see millpond status --help$/],
   [['groups', '--json=x'], /^--json takes no value/],
   [['groups', 'descibe', 'g'], /^unknown command 'descibe'.*describe.*millpond groups --help$/],
   [['context', 'bogus'], /^unknown command 'bogus'.*see millpond context --help$/],

@@ -257,7 +257,7 @@ export function clusterContract (
       )
       await t.throwsAsync(node('a', { timing: { ...TIMING, joinWaitMs: 500 } }), {
         code: 'CONFIG_CONFLICT',
-        message: /node name a is taken/
+        message: /node name a is already/
       })
       t.deepEqual(events.filter(({ type }) => type === 'config-conflict'), [])
       t.truthy(await node('b'), 'the name is free after the failure')

@@ -98,7 +98,7 @@ export function fieldsContract (
         t.false(await cache.hasElement('nobody', 'tags', 'new'))
         await t.throwsAsync(cache.hasElement('k', 'high', 'new'), {
           code: 'FIELD_KIND',
-          message: /field high is no set: it reads as number 5/
+          message: /field high is not a set; its value is number 5/
         })
       }
       await far.removeFromSet('nobody', 'tags', 'x', all)
@@ -265,7 +265,7 @@ export function fieldsContract (
       )
       await t.throwsAsync(far.update('k', (() => Promise.resolve({})) as unknown as () => Fields), {
         instanceOf: TypeError,
-        message: /returns at once.* gave a promise/
+        message: /a synchronous function.* returned a promise/
       })
     }
   )

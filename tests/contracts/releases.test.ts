@@ -1,7 +1,7 @@
 /**
  * Pins the values that stores keep and that nodes compare. A round trip through encoder and decoder
  * would not notice a change. A stored form must stay readable, and a change of any other value
- * needs a new envelope version (UPGRADING.md). Entries are pinned in
+ * needs a new envelope version. Entries are pinned in
  * tests/engine/fields/kinds.test.ts.
  */
 import test from 'ava'

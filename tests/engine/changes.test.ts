@@ -162,7 +162,7 @@ test('a record of several writers comes once, over however many pages (SPEC C4)'
 
 // It was never given the records that change most: they always lie at the end of the log.
 for (const [limit, often] of [[16, 40], [2, 5]] as const) {
-  test(`a reader of ${limit} at a time, slower than the writers, comes to every record (D7)`, t => {
+  test(`a reader of ${limit} at a time, slower than the writers, comes to every record`, t => {
     const shard = openShard(1)
     const counts = new Map<string, number>()
     const seed = pickSeed()

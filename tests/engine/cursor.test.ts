@@ -94,7 +94,7 @@ test('a cursor of a newer format says so', t => {
   bytes[0] = 7
   t.throws(() => decodeCursor(bytes, 3, limits), {
     instanceOf: CursorError,
-    message: /format 7 is not known here \(2,3,4,5,6 are\)/
+    message: /format 7 is unknown \(this release reads 2,3,4,5,6\)/
   })
 })
 

@@ -8,19 +8,19 @@ test('the bounds agree with each other (SPEC B1)', t => {
 test('bounds that contradict each other are named', t => {
   t.throws(() => assertLimits({ ...limits, maxDeltaBytes: limits.maxEntryBytes }), {
     instanceOf: TypeError,
-    message: /a delta must hold an entry of the largest size/
+    message: /maxDeltaBytes must be at least twice maxEntryBytes/
   })
   t.throws(() => assertLimits({ ...limits, maxPartBytes: 1, maxWholeMessageBytes: 1 }), {
     instanceOf: TypeError,
-    message: /one part of a message; the largest update must fit/
+    message: /maxBatchOverheadBytes; maxWholeMessageBytes must be at least/
   })
   t.throws(() => limitsWith({ maxDeltaBytes: limits.maxPartBytes - 1 }), {
     instanceOf: TypeError,
-    message: /a delta and what its batch adds must fit into one part of a message/
+    message: /maxPartBytes must be at least maxDeltaBytes \+ maxBatchOverheadBytes/
   })
   t.throws(() => limitsWith({ maxLostNameChars: 57 }), {
     instanceOf: TypeError,
-    message: /a part of a name, with the id of a process life behind it, must be a name/
+    message: /maxLostNameChars must leave room in a node name/
   })
 })
 
@@ -40,12 +40,12 @@ test('a name that is no bound is refused, and so is a value that holds none', t 
   for (const bounds of [null, 5, [], undefined]) {
     t.throws(() => limitsWith(bounds as unknown as Partial<Limits>), {
       instanceOf: TypeError,
-      message: /^limitsWith takes an object of bounds, got /
+      message: /^limitsWith takes an object of limits, got /
     })
   }
   t.throws(() => limitsWith({ maxKeyBytess: 1 } as unknown as Partial<Limits>), {
     instanceOf: TypeError,
-    message: 'limits.maxKeyBytess is not a bound'
+    message: 'limits.maxKeyBytess is not a known limit'
   })
   t.throws(() => assertLimits(null as unknown as Limits), { instanceOf: TypeError })
   t.throws(() => assertLimits({} as Limits), { instanceOf: TypeError, message: /maxKeyBytes/ })
@@ -55,5 +55,8 @@ test('some bounds can be replaced, and the others stay as they are (SPEC B1)', t
   const some = limitsWith({ maxKeysPerGet: 3 })
   t.deepEqual(some, { ...limits, maxKeysPerGet: 3 })
   t.true(Object.isFrozen(some))
-  t.throws(() => limitsWith({ maxPartBytes: 1 }), { instanceOf: TypeError, message: /one part/ })
+  t.throws(() => limitsWith({ maxPartBytes: 1 }), {
+    instanceOf: TypeError,
+    message: /maxPartBytes must be/
+  })
 })

@@ -37,7 +37,7 @@ const wrong: ReadonlyArray<readonly [title: string, config: unknown, message: Re
   ['too many replicas', { ...good, caches: { prices: { replicas: 17 } } },
     /caches\.prices\.replicas.*17/],
   ['more groups than shards', { ...good, caches: { prices: { shards: 4, groups: 8 } } },
-    /groups 8.*shards 4/],
+    /groups \(8\).*shards \(4\)/],
   ['an index of an unknown kind', { ...good, caches: { prices: { indexes: { price: 'hash' } } } },
     /caches\.prices\.indexes\.price.*"hash"/],
   ['an index without a field', { ...good, caches: { prices: { indexes: { '': 'range' } } } },
@@ -112,15 +112,15 @@ test('a client may set only the least failure timeout: it sends no heartbeats', 
 
 const words: ReadonlyArray<readonly [config: object | undefined, message: string]> = [
   [{ timing: { heartBeatMs: 100 } },
-    'timing.heartBeatMs is not a setting; known are heartbeatMs, flushIntervalMs, ' +
+    'timing.heartBeatMs is not a setting; valid names are heartbeatMs, flushIntervalMs, ' +
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, shardIdleMs, ' +
     'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, consumerGroupIdleMs, ' +
     'consumerGroupAbandonedMs, scrubPeriodMs, requestTimeoutMs'],
   [{ caches: { prices: { replica: 3 } } },
-    'caches.prices.replica is not a setting; known are replicas, shards, groups, indexes'],
+    'caches.prices.replica is not a setting; valid names are replicas, shards, groups, indexes'],
   [{ nats: { servers: 'x', tls: { ca: 'x' } } },
-    'nats.tls.ca is not a setting; known are caFile, certFile, keyFile, handshakeFirst'],
+    'nats.tls.ca is not a setting; valid names are caFile, certFile, keyFile, handshakeFirst'],
   [{ timing: { heartbeatMs: 1 } }, 'timing.heartbeatMs must be a number from 10 to 60000, got 1'],
   [{ timing: { heartbeatMs: NaN } },
     'timing.heartbeatMs must be a number from 10 to 60000, got NaN'],
@@ -140,14 +140,15 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
   [{ caches: { prices: { indexes: { prototype: 'range' } } } },
     'caches.prices.indexes: a field named prototype cannot be indexed; leave it out'],
   [{ dataDir: '' }, 'dataDir: name a directory, or leave it out to keep the data in memory'],
-  [{ zone: '\ud800' }, 'zone: zone "\\ud800" holds a lone surrogate, which has no UTF-8 form'],
+  [{ zone: '\ud800' }, 'zone: zone "\\ud800" contains a lone surrogate, which has no UTF-8 form'],
   [{ zone: 'z'.repeat(257) },
     `zone: zone "${'z'.repeat(40)}"… has 257 bytes, at most 256 are allowed`],
   [{ caches: { prices: null } },
     'caches.prices must be an object of shards, replicas, groups, indexes, got null'],
   [{ durability: 'fsync' }, 'durability must be "async" or "sync", got "fsync"'],
-  [{ cluster: undefined }, 'cluster is missing: give a string'],
-  [{ nats: {} }, 'nats.servers is missing: give a string, or an array of 1 or more, each a string'],
+  [{ cluster: undefined }, 'cluster is missing; it must be a string'],
+  [{ nats: {} },
+    'nats.servers is missing; it must be a string, or an array of 1 or more, each a string'],
   [{ nats: { servers: [] } },
     'nats.servers must be a string, or an array of 1 or more, each a string, got an array'],
   [{ nats: { servers: 'x', pass: 1234 } }, 'nats.pass must be a string, got a number'],
@@ -156,8 +157,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, regions, timing, ' +
     'got undefined'],
   [{ timing: { failureTimeoutMs: 1000 } },
-    'failureTimeoutMs 1000 is less than three times heartbeatMs 500 (the default): one lost ' +
-    'heartbeat would look like a dead node; set heartbeatMs to at most 333 too, or ' +
+    'failureTimeoutMs 1000 is less than three times heartbeatMs 500 (the default), so one lost ' +
+    'heartbeat would look like a dead node. Set heartbeatMs to at most 333 too, or ' +
     'failureTimeoutMs to at least 1500']
 ]
 for (const [config, message] of words) {

@@ -30,7 +30,7 @@ test('a node with a copy of the data of another one does not start (SPEC A2)', a
   t.teardown(() => again.close())
   await t.throwsAsync(open('b', 'b'), {
     code: 'CONFIG_CONFLICT',
-    message: /the data directories of b and a are copies of one, and a runs/
+    message: /the data directories of b and a are copies of each other, and a is running/
   })
   const other = await open('b', 'another')
   t.teardown(() => other.close())

@@ -79,7 +79,7 @@ for (const cache of Object.keys(CACHES)) {
     const { time, open, damage, commits, events } = world()
     await damage(cache)
     for (let attempt = 0; attempt < 3; attempt++) {
-      await t.throwsAsync(time.wait(open()), { code: 'STORE', message: /shard 3 cannot be read/ })
+      await t.throwsAsync(time.wait(open()), { code: 'STORE', message: /shard 3 cannot be loaded/ })
       t.is(time.pending('a'), 0)
       await time.advance(10_000)
     }
@@ -102,7 +102,7 @@ test('a store that cannot be closed keeps no other from being closed (SPEC S6)',
       }
       : {}
   })
-  await t.throwsAsync(time.wait(failing), { message: /shard 3 cannot be read/ })
+  await t.throwsAsync(time.wait(failing), { message: /shard 3 cannot be loaded/ })
   t.is(time.pending('a'), 0)
   t.true(closed.includes('prices'))
 })
@@ -164,7 +164,7 @@ test('a start that the cluster refuses leaves no settings in its store (SPEC R9)
     )
   const node = await open('a', 4, new MemoryDisk())
   await t.throwsAsync(open('b', 8, disk), { code: 'CONFIG_CONFLICT', message: /shards 8 here/ })
-  await t.throwsAsync(open('a', 4, disk), { code: 'CONFIG_CONFLICT', message: /name a is taken/ })
+  await t.throwsAsync(open('a', 4, disk), { code: 'CONFIG_CONFLICT', message: /name a is already/ })
   const joined = await open('b', 4, disk)
   await time.wait(joined.close())
   await time.wait(node.close())

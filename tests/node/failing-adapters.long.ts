@@ -278,7 +278,7 @@ test('a store that fails as it is read, or gives what it must not, is named', as
     [{ shards: () => ({ [Symbol.iterator]: () => ({ next: () => null }) }) }, { name: 'TypeError' },
       /null/],
     [{ setMeta: () => Promise.reject(new Error('EIO')) }, { name: 'TypeError' },
-      /setMeta.*gave a promise/],
+      /setMeta.*returned a promise/],
     [rows({ ...row, shard: 4 }), { code: 'STORE' }, /shard 4 .*not one of the shards/],
     [rows({ ...row, shard: -1 }), { code: 'STORE' }, /shard -1 /],
     [{ getMeta: () => null }, { name: 'TypeError' }, /getMeta.*got null/],
@@ -377,7 +377,7 @@ test.serial('a promise that rejects where none belongs ends no process (SPEC B4)
   const node = await openNode(config, { onInside })
   t.regex((await warned).message, /onInside failed: a mistake/)
   const late = node.cache('offers').update('k', untyped(() => Promise.reject(new Error('late'))))
-  await t.throwsAsync(late, { instanceOf: TypeError, message: /returns at once.*a promise/ })
+  await t.throwsAsync(late, { instanceOf: TypeError, message: /a synchronous function.*a promise/ })
   await node.close()
 })
 

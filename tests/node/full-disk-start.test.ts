@@ -79,7 +79,10 @@ test.serial('a node knows who had its data though its disk was full (SPEC R22)',
   t.deepEqual(cluster.eventsOf('upkeep-failed'), [])
   await cluster.startNode('a')
   await time.advance(10_000)
-  t.regex(cluster.node('a').waitsFor ?? '', /a waits for b, c, which held placement group/)
+  t.regex(
+    cluster.node('a').waitsFor ?? '',
+    /a is waiting for b, c, which may have data of placement group/
+  )
   const reads = keys.map(key => cluster.cache('a').get(key))
   await cluster.start('b', 'c')
   t.deepEqual(await time.wait(Promise.all(reads)), keys.map(() => ({ n: 1 })))
@@ -91,7 +94,10 @@ test.serial('a node whose roster is lost waits for stores it cannot name (SPEC R
   writeFileSync(`${path}-roster`, '')
   await cluster.startNode('a')
   await time.advance(10_000)
-  t.regex(cluster.node('a').waitsFor ?? '', /a waits for unknown stores, which held placement/)
+  t.regex(
+    cluster.node('a').waitsFor ?? '',
+    /a is waiting for unknown stores, which may have data of placement/
+  )
   const client = await cluster.connect('operator', { connectTimeoutMs: 100 })
   t.like(await time.wait(client.forget('unknown')), [{ id: 'unknown' }])
   await time.wait(cluster.node('a').whenReady())

@@ -68,7 +68,7 @@ test('a record that is too deep for its holder is refused by the holder', async 
   await client.cache('offers').put('k', { a: nested(3) } as never)
   const refused = client.cache('offers').put('k', { a: nested(4) } as never)
   const beside = client.cache('offers').put('l', { a: 1 })
-  await t.throwsAsync(refused, { code: 'LIMIT_EXCEEDED', message: /"k".*nested deeper/ })
+  await t.throwsAsync(refused, { code: 'LIMIT_EXCEEDED', message: /"k".*nested too deeply/ })
   await beside
   t.deepEqual(await client.cache('offers').get('k'), { a: nested(3) } as never)
 })

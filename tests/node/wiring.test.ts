@@ -62,7 +62,7 @@ test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)'
   }
   await sleep(0)
   t.true(warnings.length >= 2 && warnings.length <= 4, `${warnings.length}: one each`)
-  t.regex(String(warnings[0]), /^onEvent failed at an event [\w-]+: a mistake/)
+  t.regex(String(warnings[0]), /^onEvent threw at the event [\w-]+: a mistake/)
 })
 
 test('a configuration that is refused leaves no timer: a mock might drop it for good', async t => {

@@ -99,7 +99,7 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
   let tries = 0
   await until(async () => {
     const { changed, message = '' } = await copy(KEYS[tries++ % KEYS.length] as string)
-    return changed === 'no' && message.includes('takes no operation')
+    return changed === 'no' && message.includes('needs an in-sync replica')
   }, 'the joiner to refuse an increment')
   await isNotReady()
   cluster.signal('a', 'SIGCONT')

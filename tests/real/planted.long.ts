@@ -6,8 +6,8 @@ import { schedule } from '../../chaos/scenarios/storm.js'
 
 /** The bug, and the words in which the verdict tells of it. */
 const BUGS: ReadonlyArray<readonly [bug: string, told: RegExp]> = [
-  ['last-bound-wins', /lacks operation|was shown .* in m(?:ax|in) /],
-  ['cursor-skips', /was never shown|has not seen/]
+  ['last-bound-wins', /lacks operation|received .* in m(?:ax|in) /],
+  ['cursor-skips', /never received|has not seen/]
 ]
 
 for (const [bug, told] of BUGS) {

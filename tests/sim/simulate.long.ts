@@ -44,7 +44,7 @@ test('a program that throws an error of its own ends the run', async t => {
       programs: { reader: () => Promise.reject(new RangeError('too far')) },
       check: () => undefined
     }),
-    { instanceOf: SimulationError, message: /reader goes on: too far/ }
+    { instanceOf: SimulationError, message: /reader must not throw: too far/ }
   )
 })
 

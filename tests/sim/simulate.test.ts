@@ -39,7 +39,7 @@ test.serial('a program that is refused for good ends the run', async t => {
   }
   await t.throwsAsync(briefly({ programs: { refused } }), {
     instanceOf: SimulationError,
-    message: /refused goes on: .*LIMIT_EXCEEDED/
+    message: /refused must not throw: .*LIMIT_EXCEEDED/
   })
 })
 
@@ -97,7 +97,7 @@ test.serial('a run does not pass where nothing is written, or the writing has no
   }
   await t.throwsAsync(briefly({ programs: { reader } }), { message: /no program wrote/ })
   const endless = (process: SimulatedProcess) => writer({ ...process, isOver: () => false })
-  await t.throwsAsync(briefly({ programs: { endless } }), { message: /heed isOver/ })
+  await t.throwsAsync(briefly({ programs: { endless } }), { message: /must stop when isOver/ })
 })
 
 test.serial('begin is awaited, and wrong functions and names are refused', async t => {
@@ -133,14 +133,14 @@ test.serial('a slow program is waited for, and is named where its time was too s
   }
   await t.notThrowsAsync(briefly(options))
   await t.throwsAsync(briefly({ ...options, settleMs: 20_000 }), {
-    message: /not done; .*settleMs.* slow still works/
+    message: /not done; .*settleMs.* slow is still running/
   })
 })
 
 test.serial('a program that fails for ever, or lets no time pass, ends the run', async t => {
   const failing = () => Promise.reject(new UnavailableError('away'))
   await t.throwsAsync(briefly({ programs: { writer, failing } }), {
-    message: /failing still fails with UNAVAILABLE/
+    message: /failing is still failing with UNAVAILABLE/
   })
   const spinning = async ({ cache, isOver }: SimulatedProcess): Promise<void> => {
     while (!isOver()) await cache.flush()

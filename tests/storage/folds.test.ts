@@ -120,14 +120,16 @@ test('a store that gives other blocks than it got ends the start', async t => {
   node.finish()
   await node.sync()
   const shards = () => readAll(node.store).map(each => ({ ...each, blocks: each.blocks.slice(1) }))
-  t.throws(() => readBack({ shards }), { code: 'STORE', message: /did not give block 0/ })
+  t.throws(() => readBack({ shards }), { code: 'STORE', message: /did not return block 0/ })
 })
 
 test('a snapshot from before blocks ends the start with one line', async t => {
   const store = new MemoryDisk().open()
   const hex = '050100000000e2010101057072696365e807010700010304016b000003f94100'
   await store.commit(batch({ snapshots: [{ shard: 0, snapshot: Buffer.from(hex, 'hex') }] }))
-  t.throws(() => readBack(store), { message: /^.*not one of this release; nothing was changed.*$/ })
+  t.throws(() => readBack(store), {
+    message: /^.*a format that this release cannot read; nothing was changed.*$/
+  })
 })
 
 test('a file without room for two snapshots takes the next in the place of the last', async t => {

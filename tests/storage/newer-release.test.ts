@@ -40,9 +40,9 @@ test('a store of a newer release is refused by name, and stays as it is (SPEC E2
   const error = t.throws(() => loadAll(older.shards, older.store), { instanceOf: StoreError })
   t.regex(
     error.message,
-    /^shard 3 cannot be read back: .*record "k": field "price" is of kind 4711/
+    /^shard 3 cannot be loaded: .*record "k": field "price" is of kind 4711/
   )
-  t.regex(error.message, /upgrade this node; nothing was changed\. Start it with the release/)
+  t.regex(error.message, /Upgrade this node; nothing was changed\. Start the node with the release/)
   t.like(error, { code: 'STORE', changed: 'no', retryable: false })
   t.is(older.events.filter(({ type }) => type === 'newer-release').length, 1)
   await older.close()
@@ -66,7 +66,7 @@ test('a store written under larger bounds is refused by name, and stays as it is
   })
   t.throws(() => loadAll(smaller.shards, smaller.store), {
     instanceOf: StoreError,
-    message: /^shard \d+ cannot be read back: .*the release and the limits that wrote it/
+    message: /^shard \d+ cannot be loaded: .*the release and the limits that wrote it/
   })
   await smaller.close()
   const again = openShardSet(3, { store: disk.open() })
@@ -90,8 +90,7 @@ test('a start that is refused tells of the damage that was set aside before', as
   }
   t.throws(() => loadAll(opened.shards, store), {
     instanceOf: StoreError,
-    message:
-      /^shard 3 .*; nothing was changed but that damaged blobs \(3\) were set aside\. Start it/
+    message: /^shard 3 .*; nothing was changed, except that .* quarantined \(blobs: 3\)\. Start/
   })
   await opened.close()
 })

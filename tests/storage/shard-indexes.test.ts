@@ -80,12 +80,12 @@ for (const indexes of [undefined, {}]) {
     const { shards, put, find } = open(1, new MemoryDisk(), indexes)
     put('k', 1)
     t.is(shards.indexes.of(TOPOLOGY.shardOf('k')), undefined)
-    t.throws(() => find({ price: 1 }), { code: 'NOT_INDEXED', message: /no field is indexed/ })
+    t.throws(() => find({ price: 1 }), { code: 'NOT_INDEXED', message: /the cache has no index/ })
   })
 }
 
 test('a shard that nothing was written to refuses what the others refuse', t => {
   const { find } = open(1, new MemoryDisk(), DECLARED)
   t.deepEqual(find({ price: 1 }), [])
-  t.throws(() => find({ stock: 1 }), { code: 'NOT_INDEXED', message: /indexed are country/ })
+  t.throws(() => find({ stock: 1 }), { code: 'NOT_INDEXED', message: /indexed fields are country/ })
 })

@@ -130,7 +130,7 @@ test('the transport suite finds a star at the end that takes several tokens', as
       subscribe: (pattern, onMessage) => transport.subscribe(pattern.replace(/\*$/, '>'), onMessage)
     }))
   t.deepEqual(failed, [
-    'spoilt: a star at the end of a pattern stands for one token as well, and not for several'
+    'spoilt: * at the end of a pattern also matches exactly one token'
   ])
 })
 
@@ -149,7 +149,7 @@ test('the transport suite finds a close that looks like a lost connection', asyn
     })
   })
   t.deepEqual(failed, [
-    'spoilt: a connection that is closed by its own side tells no listener of it'
+    'spoilt: closing a connection does not call its listeners'
   ])
 })
 
@@ -161,10 +161,10 @@ test('a suite waits for a time, and for a shorter one once it waited in vain', a
     message: 'no'
   })
   await t.throwsAsync(patience.settled(new Promise(() => undefined), 'a flush'), {
-    message: 'waited 80 ms in vain for a flush'
+    message: 'timed out after 80 ms waiting for a flush'
   })
   await t.throwsAsync(patience.until(() => false, 'a message'), {
-    message: 'waited 10 ms in vain for a message'
+    message: 'timed out after 10 ms waiting for a message'
   })
 })
 

@@ -51,7 +51,7 @@ async function heard (client: MillpondClient, node: string): Promise<void> {
   const names = [...nodes, ...unanswered].map(member => member.node)
   if (!names.includes(node)) {
     throw new ConfigError(
-      `--node ${JSON.stringify(node)}: no such node; there are ${names.join(', ')}`
+      `--node ${JSON.stringify(node)}: no such node; the nodes are ${names.join(', ')}`
     )
   }
   const pollMs = intervals.namedNodePollMs
@@ -59,9 +59,8 @@ async function heard (client: MillpondClient, node: string): Promise<void> {
     const patienceMs = namedNodePatienceMs(client.timing)
     if (waitedMs >= patienceMs) {
       throw new UnavailableError(
-        `--node ${
-          JSON.stringify(node)
-        }: no heartbeat of it for ${patienceMs} ms; is it still running?`
+        `--node ${JSON.stringify(node)}: no heartbeat from it for ${patienceMs} ms. Check ` +
+          'that it is still running'
       )
     }
     await sleep(pollMs)

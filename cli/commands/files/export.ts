@@ -1,5 +1,5 @@
 /**
- * `millpond export [FILE]`: all that a cache keeps, as lines of JSON (docs/export.md). A file that
+ * `millpond export [FILE]`: all that a cache keeps, as lines of JSON (docs/backup.md). A file that
  * is there is never overwritten. An export that breaks off leaves a file without an end, which
  * `import` reads up to the cut, and says after which key to go on.
  */
@@ -76,9 +76,8 @@ async function groupsOf (
   // It is not taken for the file: a misspelled group would make one.
   const mayBeFile = file === '-' && cursors !== true && unknown === cursors.at(-1)
   const ofFile = mayBeFile
-    ? `. If it is the file, name it first: millpond export ${unknown} ${
-      ['--cursors', ...cursors.slice(0, -1)].join(' ')
-    }`
+    ? `. If that is the output file, put it first: millpond export ${unknown} ` +
+      (['--cursors', ...cursors.slice(0, -1)].join(' '))
     : ''
   throw new ConfigError(
     `--cursors ${JSON.stringify(unknown)}: no such consumer group; millpond groups lists them` +
@@ -93,10 +92,10 @@ async function writeFile (
 ): Promise<number> {
   const handle = await open(file, 'wx', 0o600).catch((error: unknown) => {
     const why = errorCodeOf(error) === 'EEXIST'
-      ? 'it exists already, and no export writes over a file: remove it, or name another file, ' +
-        'as for the rest of an export with --after'
+      ? 'it already exists, and export never overwrites a file. Remove it, or name another ' +
+        'file. An export resumed with --after needs a new file too'
       : messageOf(error)
-    throw new ConfigError(`cannot make ${file}: ${why}`, error)
+    throw new ConfigError(`cannot create ${file}: ${why}`, error)
   })
   const disk = handle.createWriteStream({ flush: true })
   const stream = /\.gz$/i.test(file) ? createGzip() : new PassThrough()
@@ -118,8 +117,9 @@ async function writeFile (
 function leftBehind (file: string, error: Error): Error {
   const { line, status } = failureOf(error)
   if (status === EXIT.internal) return error
-  const advice = 'remove it and export again. If it is not empty, you can import it instead, ' +
-    'which names the key for export --after'
+  const advice =
+    'remove it and export again. Or, if it is not empty, import it: the import then prints ' +
+    'the key to pass to export --after'
   return new CommandError(status, `${line}; ${file} is incomplete: ${advice}`, error)
 }
 
@@ -143,6 +143,11 @@ async function write (
     await lines.flush()
   }
   if (signal.aborted) throw new CommandError(EXIT.no, `interrupted after ${entries} entries`)
-  if (!lines.isOpen) throw new CommandError(EXIT.no, 'the export is cut off: its reader has left')
+  if (!lines.isOpen) {
+    throw new CommandError(
+      EXIT.no,
+      'the export is incomplete, because the reader of its output has exited'
+    )
+  }
   return entries
 }

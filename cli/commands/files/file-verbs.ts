@@ -11,7 +11,7 @@ import { withReadFlags } from './read-flags.js'
 
 export function withFileVerbs (program: Command, end: (status: number) => void): void {
   const ingest = program.command('ingest')
-    .description('write the rows of a CSV or NDJSON file, plain or gzip')
+    .description('write the rows of a CSV or NDJSON file (plain or gzip) into a cache')
     .argument('<file>', 'the file; - is standard input')
   withReadFlags(withCache(ingest), true)
     .option(
@@ -29,27 +29,32 @@ export function withFileVerbs (program: Command, end: (status: number) => void):
     })
 
   withCache(program.command('dump').description('print all records as NDJSON, sorted by key'))
-    .option('--node <id>', 'the replica of this node, and only what it holds')
+    .option('--node <id>', "read only this node's replicas")
     .addOption(jsonAnywayOption())
     .action(async (flags: DumpFlags) => end(await runDump(flags)))
 
   withCache(
-    program.command('export').description('write all records with their kinds, times and deletes')
-      .argument('[file]', 'a new file, gzip where it ends with .gz; - is standard output', '-')
+    program.command('export').description(
+      'export all records with their field kinds, timestamps and deletes'
+    )
+      .argument('[file]', 'a new file, gzipped if it ends with .gz; - is standard output', '-')
   )
-    .option('--after <key>', 'go on behind this key, in the order of an export', keyArgument)
+    .option('--after <key>', 'resume an export after this key', keyArgument)
     .option(
       '--cursors [group...]',
-      'with the positions of these consumer groups, or of all; name the file before it'
+      'include the positions of these consumer groups, or of all; put the file name before ' +
+        'this flag'
     )
     .addOption(jsonAnywayOption())
     .action(async (file: string, flags: ExportFlags) => end(await runExport(file, flags)))
 
   withCache(
-    program.command('import').description('merge an export into a cache of any name and size')
+    program.command('import').description(
+      'merge an export into a cache of any name and number of shards'
+    )
       .argument('<file>', 'the file, plain or gzip; - is standard input')
   )
-    .option('--after <key>', 'go on behind this key, which has to be in the file', keyArgument)
+    .option('--after <key>', 'resume after this key, which must be in the file', keyArgument)
     .option(
       '--stores <n>',
       'replicas that must have stored a record (default: all that are in sync)',

@@ -1,5 +1,5 @@
 /**
- * `millpond import FILE`: merges an export into a cache (docs/export.md). Status 1 says that not
+ * `millpond import FILE`: merges an export into a cache (docs/backup.md). Status 1 says that not
  * all of it is there: the import broke off, or parts were left out.
  */
 import { readExport } from '../../../connectors/files/export-lines.js'
@@ -43,7 +43,7 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
             progress.update(entries)
           },
           onLeftOut: (key, why) => {
-            progress.say(`millpond: left out of ${JSON.stringify(key)}: ${why}`)
+            progress.say(`millpond: skipped part of ${JSON.stringify(key)}: ${why}`)
           }
         })
       } catch (error) {
@@ -61,10 +61,16 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
   await writeNdjson([result])
   if (result.deletedUntilMs !== undefined) {
     const until = new Date(Math.ceil(result.deletedUntilMs)).toISOString()
-    process.stderr.write(`millpond: old deletes stayed behind: replay no event up to ${until}\n`)
+    process.stderr.write(
+      `millpond: the export lacks deletes up to ${until}. Do not replay older events, or ` +
+        'deleted records may come back\n'
+    )
   }
   if (result.leftOut === 0) return EXIT.ok
-  throw new CommandError(EXIT.no, `${result.leftOut} parts were left out; the lines above say why`)
+  throw new CommandError(
+    EXIT.no,
+    `${result.leftOut} parts of records were skipped; the lines above say why`
+  )
 }
 
 /** @param last the key up to which all is stored, where there is one */
@@ -73,22 +79,24 @@ export function lineOfBreak (error: unknown, last: string | undefined): string {
   const why = isOfStores ? tooFewStores(messageOf(error)) : messageOf(error)
   if (last !== undefined) return `${why}; ${adviceAfter(last)}`
   if (error === 'interrupted') {
-    return 'interrupted before a part was sure to be stored; import again'
+    return 'interrupted before anything was known to be stored. Run the import again'
   }
-  return isOfStores ? `${why}, and import all again` : why
+  return isOfStores ? `${why}, then run the whole import again` : why
 }
 
 /** The words of the holder are about one attempt at one batch, and say that it stands. */
 function tooFewStores (message: string): string {
   const [count] = / \d+ of \d+ confirmed/.exec(message) ?? []
-  return `the import broke off: too few stores had a batch within ${
-    intervals.importTimeoutMs / 1000
-  } s${count === undefined ? '' : ` (${count.trim()})`}; start more nodes or give fewer --stores`
+  return 'the import stopped, because too few replicas stored a batch within ' +
+    `${intervals.importTimeoutMs / 1000} ` +
+    `s${count === undefined ? '' : ` (${count.trim()})`}. Start more nodes or lower ` +
+    '--stores'
 }
 
 /** The key is quoted for a shell: another key would pass over records without a word. */
 function adviceAfter (key: string): string {
   const flag = `--after='${key.replaceAll("'", String.raw`'\''`)}'`
-  return `a part is stored. Go on with ${flag}: give that to import where the file is whole. ` +
-    'Where it is cut off, give it to export for a file of the rest, and import that'
+  return 'part of the export is stored. If the file is complete, resume the import with ' +
+    `${flag}. If it is truncated, give that flag to export to get the rest, and import ` +
+    'that file'
 }

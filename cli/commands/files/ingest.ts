@@ -125,10 +125,8 @@ class Ingest {
     if (this.#unconfirmed > 0) {
       throw new CommandError(
         EXIT.no,
-        `${this.#unconfirmed} rows stand, but fewer replicas than --ack ${
-          textOf(this.#ack)
-        } asks for ` +
-          'confirmed them in time'
+        `${this.#unconfirmed} rows were written, but fewer replicas than --ack ` +
+          `${textOf(this.#ack)} requires confirmed them in time`
       )
     }
     if (this.#rejected > 0) {
@@ -172,9 +170,9 @@ class Ingest {
   #beginDump (): void {
     this.#isOfDump = this.#isDated = true
     this.#progress.say(
-      'millpond: this is a dump: each record is written with its version. Counters and sets ' +
-        'become plain values, and nothing expires. A record that is too large for one put is ' +
-        'rejected. (--fields takes the lines as they are.)'
+      'millpond: this is the output of millpond dump, so each record is written with its ' +
+        'version. Counters and sets become plain values, and nothing expires. A record that is ' +
+        'too large for one put is rejected. To take the lines as plain rows, give --fields.'
     )
   }
 
@@ -198,10 +196,10 @@ class Ingest {
       this.#reject(line, error.message)
     } else {
       const again = this.#isDated
-        ? 'ingest the file again, it does no harm'
-        : 'to ingest the file again writes all its rows anew, over later ones: --at names the ' +
-          'column with their event time, which prevents that'
-      const unsure = 'rows that do not count as written may stand all the same'
+        ? 'it is safe to ingest the file again'
+        : 'ingesting the file again would overwrite later writes with its rows, unless ' +
+          '--at names a column with their event time'
+      const unsure = 'rows that are not counted as written may have been written anyway'
       this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`, error)
     }
   }

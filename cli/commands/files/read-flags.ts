@@ -10,38 +10,57 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
   return command.addOption(key.makeOptionMandatory(needsKey))
     .option(
       '--at <field>',
-      'the column that holds the event time (ISO 8601, or since 1970 in s, ms, µs or ns); of two ' +
-        'writes the later event wins'
+      'the column that holds the event time (ISO 8601, or Unix time in s, ms, µs or ns); of ' +
+        'two writes, the later event wins'
     )
-    .option('--at-format <format>', "a pattern such as 'd/M/yyyy H:mm', or excel, unix or unix-ms")
-    .option('--at-zone <zone>', 'of times without one, such as Europe/Berlin (default: UTC)')
+    .option(
+      '--at-format <format>',
+      "the format of event times: a pattern such as 'd/M/yyyy H:mm', or excel, unix or " +
+        'unix-ms'
+    )
+    .option(
+      '--at-zone <zone>',
+      'the time zone of times that have none, such as Europe/Berlin (default: UTC)'
+    )
     .option(
       '--fields <a,b,c>',
       'the columns to take as fields (default: all but the key)',
       names
     )
-    .option('--types <a=type,b=type>', `of columns: ${COLUMN_TYPES.join(', ')}`, types)
+    .option('--types <a=type,b=type>', `the types of columns: ${COLUMN_TYPES.join(', ')}`, types)
     .option(
       '--format <format>',
       'csv or ndjson (default: from the name of the file)',
       oneOf('--format', FORMATS)
     )
-    .option('--encoding <name>', 'such as windows-1252 or utf-16le (default: utf-8)')
+    .option(
+      '--encoding <name>',
+      'the text encoding, such as windows-1252 or utf-16le (default: utf-8)'
+    )
     .option(
       '--delimiter <text>',
-      'between the cells of a CSV (default: comma, semicolon or tab, by the header)',
+      'the delimiter of a CSV (default: comma, semicolon or tab, detected from the header)',
       text => text === 'tab' || text === '\\t' ? '\t' : text
     )
-    .option('--header-line <n>', 'of a CSV with a title', wholeNumber('--header-line', 1))
+    .option(
+      '--header-line <n>',
+      'the line of the CSV header, if a title precedes it',
+      wholeNumber('--header-line', 1)
+    )
     .option(
       '--decimal <mark>',
-      'in a CSV: . or , and numbers may then have thousands separators',
+      'the decimal mark of a CSV: . or , (numbers may then have thousands separators)',
       oneOf('--decimal', ['.', ','])
     )
-    .option('--missing <a,b>', 'texts that count as an empty cell', list('--missing', 'NA,n/a'))
+    .option(
+      '--missing <a,b>',
+      'values that count as an empty cell, such as NA',
+      list('--missing', 'NA,n/a')
+    )
     .option(
       '--empty-cells <what>',
-      'skip leaves the field alone, null and text set it (default: skip)',
+      'what an empty cell does: skip leaves the field unchanged, null and text set it to ' +
+        "null or '' (default: skip)",
       oneOf('--empty-cells', EMPTY_CELLS)
     )
 }

@@ -11,31 +11,47 @@ import type { CacheFlags } from '../../cluster.js'
 export function withGroupVerbs (groups: Command, end: (status: number) => void): void {
   const about = (verb: string, description: string): Command =>
     withCache(groups.command(verb).description(description))
-      .argument('<group>', 'its name', groupArgument).addOption(jsonAnywayOption())
+      .argument('<group>', 'the name of the consumer group', groupArgument).addOption(
+        jsonAnywayOption()
+      )
   groups.description('list, describe, monitor, pause, resume or reset consumer groups')
-  withCache(groups.command('list', { isDefault: true }).description('print them as NDJSON'))
+  withCache(
+    groups.command('list', { isDefault: true }).description('list the consumer groups as NDJSON')
+  )
     .addOption(jsonAnywayOption())
     .action(async (flags: CacheFlags) => end(await runGroups(flags)))
-  about('describe', 'print its members, its lag and the trend of that; exit status 1 for no group')
+  about(
+    'describe',
+    "print a group's members, lag and lag trend; exit status 1 if there is no such group"
+  )
     .action(async (name: string, flags: CacheFlags) => end(await runDescribeGroup(name, flags)))
-  withCache(groups.command('monitor').description('describe all again and again, also as metrics'))
-    .option('--every <ms>', 'between two looks', milliseconds('--every', 100), intervals.monitorMs)
+  withCache(
+    groups.command('monitor').description(
+      'describe all groups repeatedly, and optionally serve that as metrics'
+    )
+  )
+    .option(
+      '--every <ms>',
+      'the pause between two updates',
+      milliseconds('--every', 100),
+      intervals.monitorMs
+    )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
     .addOption(jsonAnywayOption())
     .action(async (flags: MonitorFlags) => {
       const { runMonitor } = await import('./monitor.js')
       end(await runMonitor(flags))
     })
-  about('pause', 'give its consumers nothing more')
+  about('pause', "stop deliveries to a group's consumers")
     .action(async (name: string, flags: CacheFlags) => end(await runPauseGroup(name, true, flags)))
-  about('resume', 'end a pause')
+  about('resume', 'resume a paused group')
     .action(async (name: string, flags: CacheFlags) => end(await runPauseGroup(name, false, flags)))
-  about('reset', 'move it, and print what waits there; stop its consumers first')
+  about('reset', 'move a group to another position and print its new lag; stop its consumers first')
     .requiredOption(
       '--to <where>',
       'earliest, latest, or a time such as 2027-01-04T09:00Z',
       beginningOf('--to')
     )
-    .option('--preview', 'change nothing')
+    .option('--preview', 'only print the lag that would result')
     .action(async (name: string, flags: ResetFlags) => end(await runResetGroup(name, flags)))
 }

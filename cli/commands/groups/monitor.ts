@@ -21,7 +21,7 @@ export interface MonitorFlags extends CacheFlags, ObservationFlags {
 export async function runMonitor (flags: MonitorFlags): Promise<number> {
   const [{ cache, cluster, every: everyMs }, lines] = [flags, new LineWriter()]
   let [groups, atMs, isEnding] = [[] as MonitoredGroup[], 0, false]
-  let problem: string | undefined = 'the first look has not ended'
+  let problem: string | undefined = 'the lag has not been measured yet'
   const { onEvent, measured, serve } = observe(flags, { cluster }, () => isEnding)
   const server = await serve({
     shown: () => ({ monitored: [{ cache, groups, atMs }] }),
@@ -43,7 +43,7 @@ export async function runMonitor (flags: MonitorFlags): Promise<number> {
         } catch (error) {
           if (!mayBeAnswered(error)) throw error
           groups = [] // old figures would silence an alert
-          problem = `no figures: ${error.message}`
+          problem = `cannot measure the lag: ${error.message}`
           process.stderr.write(`millpond: ${problem}\n`)
           await sleep(everyMs, undefined, { signal }).catch(() => {})
         }

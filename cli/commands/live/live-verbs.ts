@@ -13,28 +13,32 @@ export function withLiveVerbs (program: Command, end: (status: number) => void):
       .option('--cache <name>', 'only this cache (default: all)')
       .option(
         '--lag',
-        'with the lag of each consumer group: it walks through all that waits, twice'
+        'include the lag of each consumer group; this goes through all unread records twice'
       )
   verb(
     'status',
     'print the totals, nodes and placement of each cache; exit status 1 if a node or store fails'
   )
     .addOption(
-      new Option('--watch [ms]', 'again and again, with this pause, until q or Ctrl-C')
+      new Option('--watch [ms]', 'refresh with this pause, until q or Ctrl-C')
         .preset(String(intervals.liveViewMs)).argParser(pause('--watch'))
     )
-    .option('--count <n>', 'with --watch: end after so many looks', wholeNumber('--count', 1))
-    .option('--json', 'print all there is as one JSON object; with --watch one for each look')
+    .option('--count <n>', 'with --watch: exit after this many updates', wholeNumber('--count', 1))
+    .option('--json', 'print the full status as one JSON object; with --watch, one for each update')
     .action(async (flags: StatusFlags) => end(await runStatus(flags)))
 
-  verb('top', 'a live view of nodes, records, rates and memory, until q or Ctrl-C')
+  verb('top', 'show a live view of nodes, records, rates and memory, until q or Ctrl-C')
     .option(
       '--every <ms>',
-      'the pause between two looks, 100 to 3600000',
+      'the pause between two updates, 100 to 3600000',
       pause('--every'),
       intervals.liveViewMs
     )
-    .option('--count <n>', 'end after so many looks (default: never)', wholeNumber('--count', 1))
-    .option('--json', 'print one JSON object for each look')
+    .option(
+      '--count <n>',
+      'exit after this many updates (default: never)',
+      wholeNumber('--count', 1)
+    )
+    .option('--json', 'print one JSON object for each update')
     .action(async (flags: TopFlags) => end(await runTop(flags)))
 }

@@ -26,7 +26,7 @@ export async function runChangeOfShards (
     if (wanted === undefined) {
       const { shards } = await progressOf(client, cache)
       throw new ConfigError(
-        `give --to with the number of shards afterwards: cache ${JSON.stringify(cache)} has ` +
+        `--to is missing. Give the new number of shards: cache ${JSON.stringify(cache)} has ` +
           `${shards}, and a ${how} ${how === 'split' ? 'doubles' : 'halves'} them`
       )
     }
@@ -41,7 +41,7 @@ async function progressOf (client: MillpondClient, cache: string) {
   const all = nodes.flatMap(({ node, caches: { [cache]: it } }) => it ? [{ node, ...it }] : [])
   const [latest] = all.toSorted((a, b) => (b.history ?? '').length - (a.history ?? '').length)
   if (latest === undefined) {
-    throw new CommandError(EXIT.no, `no node that answers runs cache ${JSON.stringify(cache)}`)
+    throw new CommandError(EXIT.no, `no reachable node runs cache ${JSON.stringify(cache)}`)
   }
   const waiting = all.filter(it => it.history !== latest.history || (it.parentsLeft ?? 0) > 0)
   const parentsLeft = all.reduce((sum, it) => sum + (it.parentsLeft ?? 0), 0)
@@ -67,7 +67,7 @@ async function untilChanged (
     const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
     tell([
       ...waiting.flatMap(it => obstaclesToHeirs(it.node, it)),
-      ...away.map(node => `${node} is away, and follows when it is back`),
+      ...away.map(node => `${node} is down, and will apply the change when it is back`),
       ...silent.map(node => `${node} does not answer`)
     ])
     if (shards === wanted) {

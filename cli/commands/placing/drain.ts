@@ -70,8 +70,8 @@ function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly Nod
     if (cache === undefined) continue
     throw new CommandError(
       EXIT.no,
-      `${other} is drained and has to keep placement groups of ${cache}: too few nodes are not ` +
-        `drained. ${node} stays drained: start a node, or give --undo`
+      `${other} is drained but must keep placement groups of ${cache}, because too few other ` +
+        `nodes can take them. ${node} stays drained. Start another node, or give --undo`
     )
   }
 }
@@ -81,7 +81,10 @@ export async function placeAt (client: MillpondClient, node: string, change: Pla
   if (!client.nodes.includes(node)) await sleep(client.timing.heartbeatMs)
   if (client.nodes.includes(node)) return { node, ...await client.place(node, change) }
   const there = client.nodes.join(', ')
-  throw new CommandError(EXIT.no, `no node ${JSON.stringify(node)} is heard; there are ${there}`)
+  throw new CommandError(
+    EXIT.no,
+    `no node named ${JSON.stringify(node)} is reachable; the nodes are ${there}`
+  )
 }
 
 /** By cache. @throws CommandError where waiting does not help */
@@ -89,7 +92,8 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
   if (isDrained !== true) {
     throw new CommandError(
       EXIT.no,
-      `${node} is drained no longer: that was undone, or it restarted without a data directory`
+      `${node} is no longer drained. The drain was undone, or the node restarted without a ` +
+        'data directory'
     )
   }
   return Object.fromEntries(
@@ -98,9 +102,9 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
       if (kept === 0) return [cache, held.length]
       throw new CommandError(
         EXIT.no,
-        `${node} keeps ${kept} placement groups of ${cache}: it hears too few other nodes for ` +
-          `${replicas} replicas, and those that are drained take data again. It stays drained: ` +
-          'start a node, or give --undo'
+        `${node} keeps ${kept} placement groups of ${cache}, because it reaches too few ` +
+          `other nodes for ${replicas} replicas, so drained nodes are assigned data again. It ` +
+          'stays drained. Start another node, or give --undo'
       )
     })
   )

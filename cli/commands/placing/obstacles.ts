@@ -21,23 +21,24 @@ export function tellingOnce (): (reasons: readonly string[]) => void {
 export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
   return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
     ...scrub.keptBackGroups === undefined ? [] : [
-      `${status.node} keeps placement groups of ${cache} in which the contents of replicas have ` +
-      'differed, until its scrub finds them equal (docs/scrub.md)'
+      `${status.node} keeps placement groups of ${cache} whose replicas had different ` +
+      'contents, until its scrub finds them equal'
     ],
     ...all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
       const { isStoreFailing, waitsFor = [] } = owner.caches[cache] ?? {}
-      return isStoreFailing === true ? `the store of ${cache} at ${owner.node} fails` : waitsFor
+      return isStoreFailing === true ? `${owner.node} cannot write its store of ${cache}` : waitsFor
     })
   ])
 }
 
 /** The reasons for which a node keeps parents after a split or a merge. */
 export function obstaclesToHeirs (node: string, status: NodeStatus['caches'][string]): string[] {
-  if (status.isStoreFailing === true) return [`the store at ${node} fails`]
+  if (status.isStoreFailing === true) return [`${node} cannot write its store`]
   if (status.parentsKeptFor === undefined) return []
   // Under writers the bytes in it differ at each try, and each would be a new reason.
   return [
-    `${node} keeps a parent: ${status.parentsKeptFor.replace(/need \d+ bytes of/, 'need more')}`
+    `${node} cannot replace an old shard: ` +
+    status.parentsKeptFor.replace(/need \d+ bytes of/, 'need more')
   ]
 }
 
@@ -50,7 +51,7 @@ export function assertIsUndisputed ({ node, caches }: NodeStatus, step = 'a drai
   if (cache === undefined) return
   throw new CommandError(
     EXIT.no,
-    `${node} has shards of ${cache} whose contents differ, and ${step} would delete records that ` +
-      'may be the right ones. Nothing was changed: mend them first (docs/scrub.md)'
+    `${node} has shards of ${cache} whose replicas differ, and ${step} could delete the ` +
+      'correct records. Nothing was changed. Repair the replicas first (see docs/failures.md)'
   )
 }

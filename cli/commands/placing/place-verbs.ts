@@ -20,28 +20,35 @@ interface PlaceFlags extends ClusterFlags {
 export function withPlaceVerbs (program: Command, end: (status: number) => void): void {
   const verb = (name: string, description: string): Command =>
     withCluster(
-      program.command(name).description(description).argument('<node>', 'its name', nodeArgument)
+      program.command(name).description(description).argument(
+        '<node>',
+        'the name of the node',
+        nodeArgument
+      )
     ).addOption(jsonAnywayOption())
 
   verb('place', 'print the weight, zone and host of a node, or change them')
     .option(
       '--to-weight <n>',
-      'its share of the data beside that of the others, 0.001 to 1000; a change moves data',
+      'its share of the data relative to other nodes, 0.001 to 1000; a change moves data',
       positiveNumber('--to-weight', 1 / limits.maxWeight, limits.maxWeight)
     )
-    .option('--to-zone <zone>', `its zone; '' for none`)
-    .option('--to-host <host>', `its host; '' for none`)
+    .option('--to-zone <zone>', "its new zone; '' for none")
+    .option('--to-host <host>', "its new host; '' for none")
     .action(async (node: string, flags: PlaceFlags, command: Command) => {
       // They would be taken, change nothing at the node, and end with 0.
       const own = ['zone', 'host'].find(name => name in typedFlags(command))
       if (own !== undefined) {
-        throw new ConfigError(`--${own} is that of this command: for the node give --to-${own}`)
+        throw new ConfigError(
+          `--${own} applies to this command's own process. To change the node, give ` +
+            `--to-${own}`
+        )
       }
       end(await runPlace(node, flags))
     })
 
-  verb('drain', 'move all data off a node that keeps running, and wait until it has none')
-    .option('--undo', 'the node takes its share again; this does not wait')
+  verb('drain', 'move all data off a running node, and wait until it has none')
+    .option('--undo', 'let the node take its share of the data again, without waiting')
     .action(async (node: string, flags: DrainFlags) => end(await runDrain(node, flags)))
 
   withCache(
@@ -49,7 +56,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
       .description('change the number of replicas of a running cache, and wait until it has them')
       .argument(
         '<n>',
-        `how many, 1 to ${limits.maxReplicas}`,
+        `the new number of replicas, 1 to ${limits.maxReplicas}`,
         wholeNumber('replicas', 1, limits.maxReplicas)
       )
   ).addOption(jsonAnywayOption())
@@ -62,10 +69,10 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
   for (const [how, what, least] of changes) {
     withCluster(
       program.command(how).description(`${what}, and wait until that is done`)
-        .argument('<cache>', 'its name')
+        .argument('<cache>', 'the name of the cache')
     ).option(
       '--to <n>',
-      'required: the number of shards afterwards, so that a repeated command changes nothing',
+      'required: the new number of shards, so that repeating the command changes nothing',
       wholeNumber('--to', least, limits.maxShards)
     ).addOption(jsonAnywayOption()).action(async (cache: string, flags: ShardsFlags) =>
       end(await runChangeOfShards(how, cache, flags))

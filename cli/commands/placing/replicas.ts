@@ -22,7 +22,7 @@ export async function runReplicas (replicas: number, flags: ReplicasFlags): Prom
     for (const node of (await askMembers(client, LOOK)).nodes) {
       const status = node.caches[cache]
       if (status === undefined || status.replicas <= replicas) continue
-      assertIsUndisputed({ ...node, caches: { [cache]: status } }, 'fewer replicas')
+      assertIsUndisputed({ ...node, caches: { [cache]: status } }, 'lowering the replicas')
     }
     await client.setReplicas(cache, replicas)
     await untilMoved(client, cache, replicas)
@@ -76,11 +76,15 @@ function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: nu
 function assertCanEnd (nodes: readonly NodeStatus[], cache: string, replicas: number): void {
   const counts = nodes.map(({ caches }) => caches[cache]?.replicas)
   if (nodes.length > 0 && !counts.includes(replicas)) {
-    throw new CommandError(EXIT.no, `${cache} has ${counts[0]} replicas by now: another change won`)
+    throw new CommandError(
+      EXIT.no,
+      `${cache} now has ${counts[0]} replicas, because another change overrode this one`
+    )
   }
   if (nodes.length >= replicas) return
   throw new CommandError(
     EXIT.no,
-    `${cache} is to have ${replicas} replicas, and ${nodes.length} nodes answer: start more`
+    `${cache} needs ${replicas} replicas, but only ${nodes.length} nodes answer. Start more ` +
+      'nodes'
   )
 }

@@ -15,8 +15,8 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
     verb(name, description).argument('<key>', 'the key of the record', keyArgument)
       .option(
         '--at <time>',
-        'the event time, such as 2027-01-04T09:00Z, or a number since 1970; the ' +
-          'later event wins (default: now)',
+        'the event time, such as 2027-01-04T09:00Z or a Unix time; the later event wins ' +
+          '(default: now)',
         eventTime('--at')
       )
       .option(
@@ -27,21 +27,24 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
       )
       .addOption(ifForgottenOption())
 
-  verb('get', 'print a record as JSON; exit status 1 when there is none, 2 when no node could say')
+  verb(
+    'get',
+    'print a record as JSON; exit status 1 if it does not exist, 2 if no node could answer'
+  )
     .argument('<key>', 'the key of the record', keyArgument)
-    .option('--versions', 'each field with its kind, version, time and expiry')
+    .option('--versions', 'print each field with its kind, version, time and expiry')
     .action(async (key: string, flags: GetFlags) => end(await runGet(key, flags)))
 
-  writing('put', 'set fields of a record; its other fields stay')
+  writing('put', 'set fields of a record, and leave its other fields unchanged')
     .argument(
       '<fields...>',
-      'name=value, where a value is JSON or else text; or an object of JSON; - reads one from ' +
+      'name=value, where the value is JSON or else text; or a JSON object; - reads one from ' +
         'standard input'
     )
     .option('--replace', 'remove the other fields')
     .option(
       '--ttl <ms>',
-      'the fields are gone so long after their time (default: never)',
+      'time to live of the fields, counted from their event time (default: no expiry)',
       milliseconds('--ttl', 1)
     )
     .action(async (key: string, terms: string[], flags: PutFlags) =>
@@ -55,20 +58,24 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
   verb('query', 'print the records that meet conditions on indexed fields, as NDJSON')
     .argument(
       '<conditions...>',
-      `such as country=France 'price<2' 'tags contains new', or one object of JSON`
+      "such as country=France 'price<2' 'tags contains new', or one JSON object"
     )
-    .option('--limit <n>', 'records at most (default: all)', wholeNumber('--limit', 1))
+    .option('--limit <n>', 'the most records to print (default: all)', wholeNumber('--limit', 1))
     .action(async (terms: string[], flags: QueryFlags) => end(await runQuery(terms, flags)))
 
   verb('watch', 'print changes as NDJSON, without a consumer group')
     .argument('[key]', 'only this record (default: all)', keyArgument)
-    .option('--prefix <text>', 'only keys that begin so')
+    .option('--prefix <text>', 'only keys with this prefix')
     .option(
       '--from <where>',
-      'latest: changes from now on; earliest: first all records as they are',
+      'latest: changes from now on; earliest: all existing records first',
       oneOf('--from', ['earliest', 'latest']),
       'latest'
     )
-    .option('--count <n>', 'end after so many changes (default: never)', wholeNumber('--count', 1))
+    .option(
+      '--count <n>',
+      'exit after this many changes (default: never)',
+      wholeNumber('--count', 1)
+    )
     .action(async (key: string | undefined, flags: WatchFlags) => end(await runWatch(key, flags)))
 }

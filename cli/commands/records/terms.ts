@@ -29,7 +29,7 @@ export function fieldsOfTerms (terms: readonly string[]): Fields {
     const [, name, text] = /^([^=]+)=(.*)$/s.exec(term) ?? []
     if (name !== undefined && text !== undefined) return [[name, valueOfTerm(text)]]
     throw new ConfigError(
-      `field ${describe(term)}: give name=value, such as price=2.5, or an object of JSON`
+      `field ${describe(term)}: give name=value, such as price=2.5, or a JSON object`
     )
   })
   return fieldsOfJson(Object.fromEntries(entries), limits.maxValueDepth)
@@ -63,14 +63,15 @@ function comparisons (terms: readonly string[]): Fields {
     if (field === undefined || operator === undefined) {
       throw new ConfigError(
         `condition ${describe(term)}: give a field, one of = < <= > >=, and a value, such as ` +
-          `'price<2'; or 'tags contains new'; or one object of JSON for all conditions`
+          "'price<2'; or 'tags contains new'; or one JSON object for all conditions"
       )
     }
     const others = byField.get(field) ?? {}
     if (operator in others) {
       throw new ConfigError(
-        `condition ${describe(term)}: the field has ${sign} already, and all conditions must ` +
-          `hold; for one of several values give '{"country":{"in":["FR","DE"]}}'`
+        `condition ${describe(term)}: the field already has a ${sign} condition, and all ` +
+          'conditions must hold; for one of several values give ' +
+          '\'{"country":{"in":["FR","DE"]}}\''
       )
     }
     byField.set(field, { ...others, [operator]: valueOfTerm(text) })

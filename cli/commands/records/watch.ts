@@ -50,8 +50,10 @@ export async function runWatch (key: string | undefined, flags: WatchFlags): Pro
 function tellOutage (event: MillpondEvent): void {
   const tell = (line: string): void => void process.stderr.write(`millpond: ${line}\n`)
   if (event.type === 'connection-problem') tell(messageOf(event.error))
-  if (event.type === 'connection') tell(`NATS is ${event.connected ? 'back' : 'away'}`)
-  if (event.type === 'consumer-unheld') tell('no node holds a part of the cache')
-  if (event.type === 'consumer-held') tell('nodes hold all of the cache again')
-  if (event.type === 'consumer-behind') tell('some shards wait for a node that is ready')
+  if (event.type === 'connection') {
+    tell(event.connected ? 'reconnected to NATS' : 'lost the connection to NATS')
+  }
+  if (event.type === 'consumer-unheld') tell('part of the cache has no reachable replica')
+  if (event.type === 'consumer-held') tell('all of the cache is reachable again')
+  if (event.type === 'consumer-behind') tell('some shards are waiting for an in-sync replica')
 }

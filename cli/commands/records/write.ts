@@ -116,7 +116,7 @@ async function reportLost (
     const [found, isSet] = [current.get(name), Object.hasOwn(fields, name)]
     if (found === undefined) {
       if (!isSet) continue
-      report(`field ${name} is not set: a newer delete wins, or its time to live is over`)
+      report(`field ${name} is not set: a newer delete wins, or its time to live has passed`)
     } else {
       const isAsMeant = isSet && isDeepStrictEqual(found.value, fields[name])
       if (isAsMeant || found.version < Math.round(atMs * VERSION_UNITS_PER_MS)) continue
@@ -142,5 +142,5 @@ async function standardInput (): Promise<string> {
   }
   const all = Buffer.concat(chunks)
   if (isUtf8(all) && /^\s*\{/.test(all.toString())) return all.toString()
-  throw new ConfigError('standard input: give one object of JSON in UTF-8, such as {"price":2.5}')
+  throw new ConfigError('standard input: give one JSON object in UTF-8, such as {"price":2.5}')
 }

@@ -1,6 +1,6 @@
 /**
  * `millpond completion SHELL`: a script that completes commands, flags and their choices, made of
- * the program itself (SPEC I13). A press of Tab starts no process (ADR 72).
+ * the program itself (SPEC I13). A press of Tab starts no process.
  *
  * All three scripts work alike. They follow the words that were typed down to a command. After a
  * flag with a value they offer its choices, or else files. After a dash they offer flags. Otherwise

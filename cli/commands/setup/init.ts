@@ -25,19 +25,18 @@ export async function runInit (
     }
   } catch (error) {
     throw new ConfigError(
-      `directory ${describe(directory)}: ${
-        messageOf(error)
-      }; give one that has room and may be written`,
+      `directory ${describe(directory)}: ${messageOf(error)}; give a writable directory with ` +
+        'free space',
       error
     )
   }
   const lines = [
     ...written.map(name => `wrote ${join(directory, name)}`),
-    ...kept.map(name => `kept ${join(directory, name)}: it was there`),
+    ...kept.map(name => `kept ${join(directory, name)}, which already exists`),
     '',
     `Next${directory === '.' ? '' : `, in ${directory}`}:`,
-    '  npm install <the tarball of millpond>   unless it is installed there',
-    '  node start.mjs                          needs no server; README.md says how to go on'
+    '  npm install <the tarball of millpond>   if it is not installed yet',
+    '  node start.mjs                          needs no server; README.md has the next steps'
   ]
   await (json ? writeNdjson([{ directory, written, kept }]) : writeText(`${lines.join('\n')}\n`))
   return EXIT.ok

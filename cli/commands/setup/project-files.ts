@@ -27,14 +27,14 @@ export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'package.json': `${JSON.stringify(PACKAGE, null, 2)}\n`,
   '.gitignore': 'node_modules/\ndata*/\n',
 
-  'README.md': `# A project on Millpond
+  'README.md': `# A Millpond project
 
-The settings are in millpond.config.json, and the work is in offers.mjs.
-All in one process, without a server:
+The settings are in millpond.config.json, and the code is in offers.mjs.
+To run everything in one process, without a server:
 
     node start.mjs
 
-As a cluster, each in a terminal of its own, in this directory:
+To run a cluster, start each of these in its own terminal, in this directory:
 
     nats-server
     npx millpond node --expect-nodes 1
@@ -42,13 +42,13 @@ As a cluster, each in a terminal of its own, in this directory:
     node produce.mjs
     npx millpond top
 
-A new cache waits for two nodes, one for each replica; --expect-nodes 1 begins it with one.
-Each further node needs a name and a directory of its own:
+A new cache waits for two nodes, one for each replica; --expect-nodes 1 starts it with one.
+Each further node needs its own name and directory:
 
     npx millpond node --name node-2 --data data-2
 `,
 
-  'offers.mjs': `// The settings, the producer and the consumer. Put your own work here.
+  'offers.mjs': `// The settings, the producer and the consumer. Put your own code here.
 import { readFileSync } from 'node:fs'
 
 export const config = JSON.parse(
@@ -56,7 +56,7 @@ export const config = JSON.parse(
 )
 export const [cacheName] = Object.keys(config.caches)
 
-// A thousand events about three records. Fields merge, and the last price stays.
+// A thousand events about three records. Fields merge, and the latest price wins.
 export async function produce (offers) {
   for (const [i, country] of ['France', 'Germany', 'Spain'].entries()) {
     await offers.put(\`sku-\${i}\`, { country })
@@ -67,7 +67,7 @@ export async function produce (offers) {
   await offers.flush() // waits for the writes, and throws if one failed
 }
 
-// A consumer gets each record as it is now, and goes on from where its group has committed.
+// A consumer gets the current state of each record, from its group's committed position on.
 export async function consume (offers, options) {
   for await (const batch of offers.consume({ group: 'printer', ...options })) {
     for (const { key, deleted, fields } of batch.changes) {

@@ -8,12 +8,12 @@ import { runInit } from './init.js'
 import { runSize, type SizeFlags } from './size.js'
 
 export function withSetupVerbs (program: Command, end: (status: number) => void): void {
-  program.command('init').description('write a starting project; no file is overwritten')
-    .argument('[dir]', 'its directory, made if missing', '.')
+  program.command('init').description('create a starter project; no file is overwritten')
+    .argument('[dir]', "the project's directory, created if missing", '.')
     .option('--json', 'print the files that were written and kept as one JSON object')
     .action(async (dir: string, flags: { json?: boolean }) => end(await runInit(dir, flags)))
 
-  withSizeFlags(program.command('size').description('how many nodes a cache takes, by a model'))
+  withSizeFlags(program.command('size').description('estimate how many nodes a cache needs'))
     .action(async (flags: SizeFlags) => end(await runSize(flags)))
 
   program.command('completion').description('print a script that completes commands and flags')
@@ -33,29 +33,45 @@ function withSizeFlags (command: Command): Command {
   const positive = (flag: string, text: string, usual: number, most = MOST_OF_MACHINE) =>
     command.option(`${flag} <n>`, text, positiveNumber(flag, 0.001, most), usual)
   command.requiredOption('--records <n>', 'live records, such as 100M', roundCount('--records', 1))
-  whole('--record-bytes', 'of the key and the values of a record', 1, limits.maxRecordBytes, 200)
-  whole('--indexes', 'fields with an index', 0, limits.maxIndexes, 0)
-  whole('--replicas', 'of each record', 1, limits.maxReplicas, usualSettings.replicas)
+  whole(
+    '--record-bytes',
+    'bytes of the key and values of one record',
+    1,
+    limits.maxRecordBytes,
+    200
+  )
+  whole('--indexes', 'number of indexed fields', 0, limits.maxIndexes, 0)
+  whole('--replicas', 'replicas of each record', 1, limits.maxReplicas, usualSettings.replicas)
   whole('--regions', 'clusters that share the cache', 1, limits.maxRegions + 1, 1)
   command.option(
     '--writes <n>',
-    'each second in all regions, such as 20k',
+    'writes per second in all regions together, such as 20k',
     roundCount('--writes', 0),
     0
   )
-  command.option('--gets <n>', 'each second in each region', roundCount('--gets', 0), 0)
+  command.option('--gets <n>', 'gets per second in each region', roundCount('--gets', 0), 0)
   whole(
     '--consumer-groups',
-    'in each region, that read every write',
+    'consumer groups in each region that read every write',
     0,
     limits.maxConsumerGroups,
     1
   )
-  positive('--resident-percent', 'of the records are in memory, the rest on disk', 100, 100)
+  positive(
+    '--resident-percent',
+    'percent of the records kept in memory; the rest is only on disk',
+    100,
+    100
+  )
   positive('--ram-gib', 'memory for each node', 8)
   positive('--disk-gib', 'disk for each node', 100)
-  positive('--network-mbit', 'Mbit/s for each node, both ways together', 1000)
-  whole('--shards', 'that a cache has now (default: suggested)', 1, limits.maxShards)
-  whole('--groups', 'placement groups that a cache has (default: suggested)', 1, limits.maxGroups)
+  positive('--network-mbit', 'Mbit/s for each node, in and out together', 1000)
+  whole('--shards', 'shards of an existing cache (default: suggest a number)', 1, limits.maxShards)
+  whole(
+    '--groups',
+    'placement groups of an existing cache (default: suggest a number)',
+    1,
+    limits.maxGroups
+  )
   return command.option('--json', 'print the answer as one JSON object')
 }

@@ -100,8 +100,8 @@ export function sizeText (answer: SizeAnswer): string {
     network: `${(fullest.networkBytes / BYTES_PER_MBIT).toFixed(1)} Mbit/s`
   }
   const reason = decidedBy === 'replicas'
-    ? 'the replicas, and one to spare'
-    : `${decidedBy} decides`
+    ? 'one for each replica, and one spare'
+    : `${decidedBy} is the limiting resource`
   const shape = answer.isNew ? `--shards ${shards} --groups ${groups} --replicas ${replicas} ` : ''
   const ofRecords = (held: number): string => `${(held / groups * 100).toFixed(1)} %`
   const size = regions === 1
@@ -112,21 +112,21 @@ export function sizeText (answer: SizeAnswer): string {
   return [
     fits ? `${size}: ${reason}.` : `No number of nodes is enough. With ${size}, ${reason}.`,
     ...list(
-      'Start each with:',
+      'Start each node with:',
       !fits ? [] : [
         `${shape}--memory-mib ${memoryMib}`,
         `NODE_OPTIONS=--max-old-space-size=${answer.maxOldSpaceMib}`
       ]
     ),
     '',
-    `With one of ${nodes} nodes down, the fullest has ${ofRecords(fullest.groups)} of the ` +
-    `records; an even share is ${ofRecords(fullest.evenGroups)}.`,
+    `With one of ${nodes} nodes down, the fullest node has ${ofRecords(fullest.groups)} of ` +
+    `the records; an even share would be ${ofRecords(fullest.evenGroups)}.`,
     table(
       ['resource', 'needs', '% used'],
       SIZED_RESOURCES.map(name => [name, needs[name], inFigures(fullest.used[name] * 100)])
     ).trimEnd(),
-    ...list('Beyond a limit of Millpond:', answer.beyondLimits),
-    ...list('Beyond what was measured:', answer.beyondMeasured),
+    ...list('Exceeds a limit of Millpond:', answer.beyondLimits),
+    ...list('Outside the measured range, so less certain:', answer.beyondMeasured),
     ''
   ].join('\n')
 }

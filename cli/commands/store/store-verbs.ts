@@ -14,10 +14,17 @@ export function withStoreVerbs (store: Command, end: (status: number) => void): 
         const { runStore } = await import('./store.js')
         end(await runStore(name, dir, flags))
       })
-  verb('inspect', 'print where the bytes of each store are, and its longest tails')
-  verb('verify', 'check pages, checksums and tails, and change nothing; exit status 1 on damage')
-  verb('compact', 'give dead rows and free pages back to the file system; stop the node first')
-  verb('backup', 'make a consistent copy that a node can start from, also while the node runs')
+  verb(
+    'inspect',
+    'print what takes the space in each store, and the shards with the most uncompacted ' +
+      'writes'
+  )
+  verb(
+    'verify',
+    'check pages, checksums and logs without changing anything; exit status 1 on damage'
+  )
+  verb('compact', 'return unused space to the file system; stop the node first')
+  verb('backup', 'make a consistent copy that a node can start from; the node may keep running')
     .requiredOption('--to <target>', 'a directory that does not exist yet')
   // Without this, commander answers a missing command with its whole help.
   store.description('inspect, verify, compact or back up the files of a node')

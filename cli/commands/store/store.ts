@@ -1,4 +1,4 @@
-/** `millpond store`: the files in a data directory, without a cluster (docs/store.md). */
+/** `millpond store`: the files in a data directory, without a cluster (docs/backup.md). */
 import { readdirSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { messageOf } from '../../../engine/base/thrown.js'
@@ -51,15 +51,15 @@ export async function runStore (verb: StoreVerb, dir: string, flags: StoreFlags)
   if (damaged.length === 0) return EXIT.ok
   throw new CommandError(
     EXIT.no,
-    `the store of ${damaged.map(({ cache }) => cache).join(', ')} is damaged. A node sets damage ` +
-      'aside and fetches from other replicas once it reads it, which for cold shards is not at ' +
-      'its start: see docs/store.md'
+    `the store of ${damaged.map(({ cache }) => cache).join(', ')} is damaged. A node ` +
+      'quarantines damaged data and fetches it from other replicas when it first reads it, ' +
+      'which for cold shards may be long after it starts. See docs/backup.md'
   )
 }
 
 /** A log without its file counts: that store is damaged. */
 function storesIn (dir: string, { cache }: StoreFlags): string[] {
-  const advice = 'give the directory that the node has as --data'
+  const advice = "give the node's --data directory"
   let files: string[]
   try {
     files = readdirSync(dir)
@@ -106,7 +106,7 @@ const figure = (n: number): string => n.toLocaleString('en-US')
 function damageReport (path: string, facts: StoreDamage, done: string): StoreReport {
   const { damaged, findings } = facts
   const more = damaged > findings.length ? [`and ${figure(damaged - findings.length)} more`] : []
-  const lines = [`${damaged === 0 ? 'sound' : 'damaged'}${done}`, ...findings, ...more]
+  const lines = [`${damaged === 0 ? 'intact' : 'damaged'}${done}`, ...findings, ...more]
   return { cache: basename(path, '.sqlite'), facts, text: `${lines.join('\n  ')}\n` }
 }
 
@@ -118,7 +118,7 @@ function sizesReport (path: string, facts: StoreSizes): StoreReport {
     ['', 'count', 'bytes'],
     [['  file', '', figure(facts.fileBytes)], ['  wal', '', figure(facts.walBytes)],
       ...STORE_PARTS.map(part => row(part, facts[part])),
-      ...facts.longestTails.map(tail => row(`tail of shard ${tail.shard}`, tail))]
+      ...facts.longestTails.map(tail => row(`log of shard ${tail.shard}`, tail))]
   )
   const text = `schema version ${facts.schemaVersion}\n${parts}`
   return { cache: basename(path, '.sqlite'), facts, text }

@@ -72,14 +72,17 @@ export function describeColdReport (report: Awaited<ReturnType<typeof coldDemo>>
   ) => [name, String(count), p50Ms.toFixed(1), p99Ms.toFixed(1)])
   return [
     '',
-    `${records} records in ${shards} shards, with a budget of ${mb(budgetBytes)}: about a tenth`,
+    `${records} records in ${shards} shards, with a memory budget of ${mb(budgetBytes)}, ` +
+    'about a tenth of their size',
     '',
     table([`${CALLS_PER_SECOND} calls/s`, 'calls', 'p50 ms', 'p99 ms'], calls),
-    `memory    ${residency.resident} shards resident and ${residency.cold} cold, in ` +
-    `${mb(residency.bytes)}; the whole process had ${mb(traffic.mostRssBytes)} at most`,
-    `restart   first read after ${seconds(restart.readMs)}, in a process of ` +
-    `${mb(restart.rssBytes)}; ${restart.resident} hot shards back after ${seconds(restart.warmMs)}`,
-    `scan      pushed out ${check.pushedOut} of ${check.hot} hot shards`,
+    `memory    ${residency.resident} shards in memory (${mb(residency.bytes)}) and ` +
+    `${residency.cold} only on disk; the whole process used at most ` +
+    mb(traffic.mostRssBytes),
+    `restart   first read after ${seconds(restart.readMs)}, with the process at ` +
+    `${mb(restart.rssBytes)}; ${restart.resident} hot shards reloaded after ` +
+    seconds(restart.warmMs),
+    `scan      evicted ${check.pushedOut} of ${check.hot} hot shards`,
     `records   ${check.wrong === 0 ? 'all as they were written' : `${check.wrong} WRONG`}`,
     ''
   ].join('\n')

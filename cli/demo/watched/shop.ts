@@ -40,7 +40,7 @@ export async function runShop (market: Cache, letters: Cache, options: ShopOptio
     ({ key, fields }) => {
       if (fields['stock'] !== 0 || failed.has(key) || failed.size === MOST_LETTERS) return
       failed.add(key)
-      throw new Error('the mail server refused the notice that it is sold out')
+      throw new Error('the mail server refused the sold-out notice')
     }
   )
   await Promise.all([

@@ -58,8 +58,8 @@ export async function runWatched ({ port, json, ...shop }: WatchedFlags): Promis
     open.unshift(() => ending.abort(), () => client.close())
     const url = new URL('/', server.url).href
     await (json === true ? writeNdjson([{ dashboard: url, adminToken }]) : writeText(
-      `The demo runs behind ${url} until Ctrl-C.\n` +
-        `To pause, reset and replay there, unlock it with this run's token: ${adminToken}\n`
+      `The demo's dashboard is at ${url} until Ctrl-C.\nTo pause, reset and replay there, ` +
+        `unlock it with this run's token: ${adminToken}\n`
     ))
     await runShop(client.cache('market'), client.cache('dead-letters'), {
       ...shop,

@@ -57,18 +57,20 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Reads what changes, from the consumer group's committed position on, as batches:
+   * Yields batches of changed records, starting at the consumer group's committed position:
    *
-   *   for await (const batch of cache.consume({ group: 'repricer', ratePerSecond: 1000 })) {
-   *     ...
-   *     await batch.commit()
-   *   }
+   * ```ts
+   * for await (const batch of cache.consume({ group: 'repricer', ratePerSecond: 1000 })) {
+   *   ...
+   *   await batch.commit()
+   * }
+   * ```
    *
-   * Delivers at least once, and per key never older than before. Leaving the loop ends the
-   * consumer, and so does closing the node or client.
-   * @throws TypeError, ConfigError at once, on options that cannot work, and FutureVersionError on
-   *   a `from` in the future; while reading CursorError on a `from` that is damaged or of another
-   *   cache, and other errors that trying again does not mend
+   * Delivery is at least once, and a key is never delivered in an older state than before. Leaving
+   * the loop ends the consumer, and so does closing the node or client.
+   * @throws at once: TypeError or ConfigError for invalid options, and FutureVersionError for a
+   *   `from` in the future. While reading: CursorError for a `from` that is damaged or belongs to
+   *   another cache, and other errors that a retry cannot fix
    */
   consume (options: ConsumeOptions): AsyncGenerator<BatchOf<S>, void, undefined> {
     const batches = consumeChecked(this.#readers, this.#checked(options), this.closing.signal)
@@ -76,13 +78,15 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Consumes with a function for each change, and commits what is done. Changes of one key keep
-   * their order, also where the function throws: that key is tried again while the others go on.
+   * Calls a function for each change, and commits the changes that are done. The changes of one key
+   * stay in order. If the function throws, that key is retried while the others continue.
    *
-   *   const handling = cache.handle({ group: 'repricer', concurrency: 16 }, reprice)
-   *   await handling.ended
+   * ```ts
+   * const handling = cache.handle({ group: 'repricer', concurrency: 16 }, reprice)
+   * await handling.ended
+   * ```
    *
-   * @throws as `consume` at once
+   * @throws the errors that `consume` throws at once
    */
   handle (options: HandleOptions, given: HandlerOf<S>): Handling {
     this.assertOpen()
@@ -91,20 +95,25 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     const [own, rest] = checkHandling(options, handler, context.limits)
     const consuming = this.#checked(rest)
     if (consuming.from.kind === 'own') {
-      throw new ConfigError('handle gives no cursors to keep: use consume, or resetGroup before')
+      throw new ConfigError(
+        'handle does not accept cursors in `from`. Use consume, or call resetGroup first'
+      )
     }
     if (own.deadLetters === this) {
-      throw new ConfigError('deadLetters must be another cache: they would replace the records')
+      throw new ConfigError(
+        'deadLetters is the cache being consumed, so dead letters would overwrite its ' +
+          'records. Use another cache'
+      )
     }
     const traced = { handler: tracedHandler(context, consuming.group, handler) }
     return new HandlerLoop({ ...own, context, consuming, closing: this.closing.signal, ...traced })
   }
 
   /**
-   * The members of a consumer group, and how much waits for it. Holders walk through all that
-   * waits, so ask now and then. `timeoutMs` is for each question.
-   * @returns undefined where there is no such group
-   * @throws as `forgetGroup`
+   * Returns the members and the lag of a consumer group. The nodes go through all unread records to
+   * count the lag, so do not call it often. `timeoutMs` applies to each request.
+   * @returns undefined if there is no such group
+   * @throws the errors of `forgetGroup`
    */
   describeGroup (group: string, options: CallOptions = NONE): Promise<DescribedGroup | undefined> {
     this.assertOpen()
@@ -114,11 +123,12 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Moves a consumer group, or makes one there. End its consumers first.
-   * @param to as `from` of a consumer
-   * @returns what waits for the group there
-   * @throws as `forgetGroup`, CursorError, and GroupInUseError while members run. After an error
-   *   whose `changed` is not `no`, some shards may have been moved: repeat the call
+   * Moves a consumer group to a position, and creates the group if needed. Stop its consumers
+   * first.
+   * @param to a position, as in `from` of `consume`
+   * @returns the lag of the group at that position
+   * @throws the errors of `forgetGroup`; CursorError; GroupInUseError while members run. If the
+   *   error's `changed` is not 'no', some shards may have been moved, so repeat the call
    */
   resetGroup (group: string, to: From, options: ResetOptions = NONE): Promise<GroupLag> {
     this.assertOpen()
@@ -134,16 +144,18 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Holders give the consumers of the group nothing more, until `resumeGroup`. Batches that were
-   * read go on, and so do commits. The pause is stored and replicated; `forgetGroup` ends it.
-   * @returns whether it has committed cursors; else nothing is paused. `resetGroup` gives it some
-   * @throws as `forgetGroup`
+   * Stops deliveries to a consumer group until `resumeGroup`. Batches that were already read can
+   * still be processed and committed. The pause is stored and replicated, and `forgetGroup` ends
+   * it.
+   * @returns whether the group has committed cursors. If not, nothing is paused; `resetGroup`
+   *   creates cursors
+   * @throws the errors of `forgetGroup`
    */
   pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
     return this.#switch(group, true, options)
   }
 
-  /** @returns and throws as `pauseGroup` */
+  /** Ends the pause of a consumer group. Returns and throws as `pauseGroup` does. */
   resumeGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
     return this.#switch(group, false, options)
   }
@@ -157,9 +169,9 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Describes consumer groups now and then again and again, with the trend of their lag. The
-   * signal and a close end the loop.
-   * @throws TypeError, ConfigError at once; while reading as `describeGroup`
+   * Yields a description of the consumer groups at once and then repeatedly, with the trend of
+   * their lag. Aborting the signal or closing the node or client ends the loop.
+   * @throws TypeError, ConfigError at once; while reading, the errors of `describeGroup`
    */
   monitorGroups (options: MonitorOptions = {}): AsyncGenerator<MonitoredGroup[], void, undefined> {
     this.assertOpen()

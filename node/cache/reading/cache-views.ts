@@ -1,4 +1,4 @@
-/** The reads that a service without replicas needs beyond `get` and `query` (docs/reading.md). */
+/** The reads that a service without replicas needs beyond `get` and `query`. */
 import { checkKey } from '../../../engine/base/values.js'
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../../engine/calls/call.js'
@@ -36,10 +36,10 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * The changes of a key, or of the keys with a prefix, from this call until the loop is left,
-   * its `return()`, the signal or a close. It has no group: nothing is remembered of it. Records
-   * come as they are now, as to a consumer.
-   * @throws as `consume`
+   * Yields the changes of one key, or of the keys with a prefix, from this call on. It ends when
+   * you leave the loop, call `return()`, abort the signal, or close the node or client. A watch has
+   * no consumer group, so its position is not stored. Records are delivered in their current state.
+   * @throws the errors of `consume`
    */
   watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatchOf<S>, void, undefined> {
     this.assertOpen()
@@ -49,8 +49,10 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * Keeps the records that are asked for in this process, until they change. Close it after use.
-   * @throws TypeError, ConfigError; FutureVersionError where this clock is a minute or so ahead
+   * Creates a near cache, which keeps the records that you read in this process until they change.
+   * Close it after use.
+   * @throws TypeError, ConfigError; FutureVersionError if the clock of this process is about a
+   *   minute or more ahead
    */
   near (options: NearOptions = {}): NearCache<RecordOf<S>> {
     this.assertOpen()
@@ -58,10 +60,11 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * The fields of a record as `{ value, kind, version, expires? }`, or undefined where there is no
-   * record. Times are microseconds since 1970; the clock of this process says what has expired. It
-   * is for finding out why a write lost: the holder flushes the shard for it, and loads a cold one.
-   * @throws as `get`
+   * Returns each field of a record as `{ value, kind, version, expires? }`, or undefined if there
+   * is no record. Times are microseconds since 1970, and the clock of this process decides what has
+   * expired. Use it to find out why a write lost, not for regular reads: the replica flushes the
+   * shard for it, and loads the shard if it is only on disk.
+   * @throws the errors of `get`
    */
   versionsOf (key: string, options: CallOptions = NONE): Promise<FieldVersions | undefined> {
     this.assertOpen()
@@ -72,8 +75,9 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * A cursor for `getAfter`, behind all that a get of these keys would show in this process now.
-   * @throws as `getMany`
+   * Returns a cursor for `getAfter` that covers everything a `get` of these keys would show in this
+   * process now.
+   * @throws the errors of `getMany`
    */
   cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {
     this.assertOpen()
@@ -84,9 +88,9 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * As `getMany`, from holders that have seen all that a cursor has. It waits for one.
-   * @param cursor of `cursorOf` or of a batch, in any process; or a list of such
-   * @throws as `getMany`, and CursorError; UnavailableError where no holder has seen as much
+   * Like `getMany`, but reads from replicas that have reached a cursor, and waits until one has.
+   * @param cursor a cursor from `cursorOf` or from a batch, made in any process, or a list of them
+   * @throws the errors of `getMany`; CursorError; UnavailableError if no replica reaches the cursor
    */
   getAfter (
     cursor: string | readonly string[],
@@ -102,9 +106,9 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * As `query`, but it asks all holders at once, and `timeoutMs` is for the whole. Shards that are
-   * not searched by then are named in the result, and are no error.
-   * @throws as `query` at once; rejects with NotIndexedError, AbortedError
+   * Like `query`, but searches all shards in parallel, and `timeoutMs` applies to the whole call.
+   * Shards that are not searched in time are listed in the result, and cause no error.
+   * @throws the errors that `query` throws at once; rejects with NotIndexedError, AbortedError
    */
   queryWithin (
     where: WhereOf<S>,

@@ -11,16 +11,17 @@ import type { RecordOf, Schema } from '../cache-schema.js'
 /** A record that has changed. Without a schema its fields may have any name and value. */
 export interface ChangeOf<out S extends Schema = Schema> extends Omit<Change, 'fields'> {
   /**
-   * The record as it is now, as `get` gives it; empty when deleted. A filter may leave fields out.
-   * Nothing checks what a process with another schema has written.
+   * The current fields of the record, as `get` returns them, or empty if it was deleted. A filter
+   * may leave fields out. Fields written by a process with another schema are not checked against
+   * yours.
    */
   readonly fields: RecordOf<S>
 }
 
-/** The changes that `consume` gives at a time, and their commit. */
+/** One batch of `consume`: its changes, and a function to commit them. */
 export type BatchOf<S extends Schema = Schema> = ConsumedBatch<ChangeOf<S>>
 
-/** The changes that `watch` gives at a time. */
+/** One batch of `watch`. */
 export type WatchedBatchOf<S extends Schema = Schema> = WatchedBatch<ChangeOf<S>>
 
 /** The function of `handle`. A change is done when it returns, or its promise resolves. */

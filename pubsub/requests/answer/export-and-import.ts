@@ -126,7 +126,7 @@ export async function importUpdates (
   ) {
     throw new EnvelopeError(
       'shape',
-      'an imported update is larger than a delta, or of another form'
+      'an imported update is too large, or has an unknown format'
     )
   }
   for (const [shard, update] of updates) {

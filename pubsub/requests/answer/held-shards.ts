@@ -16,8 +16,8 @@ export function assertShape (
   if (shape.history === theirs.history || outlastsSplits(op)) return
   if ((shape.history ?? '') > (theirs.history ?? '')) throw splitMeanwhile(cache)
   throw new UnavailableError(
-    `this node has not made a split or merge of ${cache} that the reader goes by: ask again, or ` +
-      'connect again where the cache has begun anew'
+    `this node has not applied a split or merge of ${cache} that the client has seen. Try ` +
+      'again. If the cache was recreated, open a new connection'
   )
 }
 
@@ -33,7 +33,7 @@ export function replicaGroups ({ held }: Replicator): number[] {
 export function assertHeld (replicator: Replicator, shard: number): void {
   const { topology, held } = replicator
   if (!topology.includes(shard) || !held.has(topology.groupOf(shard))) {
-    throw new UnavailableError(`this node does not hold shard ${shard} of ${replicator.cache}`)
+    throw new UnavailableError(`this node has no replica of shard ${shard} of ${replicator.cache}`)
   }
 }
 

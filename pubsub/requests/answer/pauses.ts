@@ -1,6 +1,6 @@
 /**
  * The pause of a consumer group, at a holder (SPEC C30). It is a switch on the group's cursor in
- * the first shard of each placement group, so it replicates and rests as that does (ADR 63).
+ * the first shard of each placement group, so it replicates and rests as that does.
  */
 import { decodeCursor, startOf } from '../../../engine/cursor.js'
 import { GroupPausedError } from '../../../engine/errors.js'

@@ -67,7 +67,7 @@ export class RequestServer {
     const { replicatorOf, status } = this.#options
     const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {
-      throw new EnvelopeError('shape', 'the request is not shaped as it should be')
+      throw new EnvelopeError('shape', 'the request is malformed')
     }
     const request = parsed.output
     if (request.op === 'place') return this.#options.place(request.change)

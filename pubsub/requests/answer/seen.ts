@@ -35,6 +35,6 @@ export function assertSeen (
     const { witness } = decodeCursor(bytes, shard, limits)
     const vectors = vectorsOf(replicator, shard)
     if (vectors === undefined ? witness.size === 0 : hasSeen(vectors, witness)) continue
-    throw new UnavailableError(`this node has seen less of shard ${shard} than the cursor`)
+    throw new UnavailableError(`this node's replica of shard ${shard} is behind the cursor`)
   }
 }

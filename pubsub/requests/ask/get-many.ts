@@ -56,7 +56,7 @@ export async function getMany (
   const asked = keys.length === 0 ? [[]] : piecesOf(distinct, limits.maxKeysPerGet)
   for (const some of asked) {
     const readHere = (): WantedKey[] => missing(readers, local, some, found)
-    elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
+    elsewhere.push(...await requests.inTurn('getMany on this node', call, readHere))
   }
   const pieces = cut(readers, elsewhere)
   let lanes = Math.min(limits.maxGetsInFlight, pieces.length)

@@ -27,7 +27,8 @@ export class NamedReplica {
     const { cache, topology: { shape } } = router
     if (!router.knows(node)) {
       throw new UnavailableError(
-        `${node} is not a node that runs cache ${cache}, as far as was heard`
+        `no node named ${node} is known to run cache ${cache}. Check the name with millpond ` +
+          'status'
       )
     }
     this.#groups ??= new Set(await requests.ask(node, 'held', { cache, shape }, call))

@@ -188,7 +188,7 @@ function checkProgress (
   const ahead = at > 0 ||
     (at === 0 && next.after !== null && (above === null || next.after > above))
   if (!ahead) {
-    throw new EnvelopeError('shape', 'a query was answered with a position that leads back')
+    throw new EnvelopeError('shape', 'the reply to a query has a position before the requested one')
   }
   return next
 }

@@ -104,7 +104,7 @@ export class RequestClient {
   ): Promise<ReadReply<Op>> {
     const { ports: { clock }, timeoutMs, self } = this.#options
     this.assertOpen()
-    const what = `${op} at ${node}`
+    const what = `${op} request to node ${node}`
     if (node === self?.id) {
       return await this.inTurn(what, call, () => {
         const answer = self.answer({
@@ -151,7 +151,7 @@ export class RequestClient {
     }
     const parsed = v.safeParse(ReadReplies[op], reply)
     if (!parsed.success) {
-      throw new EnvelopeError('shape', `${node} answered ${op} with something else`)
+      throw new EnvelopeError('shape', `node ${node} sent an invalid reply to the ${op} request`)
     }
     return parsed.output
   }
@@ -294,7 +294,9 @@ export class RequestClient {
         const refusal = (holders.length > 0 ? holders : [...refusals.keys()])
           .flatMap(node => refusals.get(node) ?? []).at(-1)
         last ??= noHolder(router, [group])
-        throw told(refusal ?? overAll(last, `${op} at ${[...asked.keys()].join(', ')}`, call))
+        throw told(
+          refusal ?? overAll(last, `${op} request to ${[...asked.keys()].join(', ')}`, call)
+        )
       }
       const paused = pause(timers, Math.min(readRetryMs(round), leftMs()))
       await unlessAborted(paused, call.signal, mayStand ? 'maybe' : 'no')

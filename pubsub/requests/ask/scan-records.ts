@@ -69,7 +69,7 @@ async function* scanPages (
       const { followed, more, next } = reply
       const isAhead = next !== null && (followed > 0 || after === null || next > after)
       if (followed > following.length || (more && !isAhead)) {
-        throw new EnvelopeError('shape', 'a scan was answered with no position to go on from')
+        throw new EnvelopeError('shape', 'the reply to a scan has no position to continue from')
       }
       if (records.length > 0) limit = limits.maxScanPage
       const from = position

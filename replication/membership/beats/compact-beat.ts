@@ -1,6 +1,6 @@
 /**
  * A heartbeat without the names of its fields, and with only what changed after an earlier one
- * (SPEC R35, ADR 77). It is one CBOR array:
+ * (SPEC R35). It is one CBOR array:
  *
  *   [incarnation, count, since, wallMs, timeMs, fields, caches]
  *

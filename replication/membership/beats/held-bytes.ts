@@ -62,11 +62,11 @@ export function decodeHeld (bytes: Uint8Array, maxGroups: number): ToldGroup[] {
   const reader = new ByteReader(buffer)
   const groups: ToldGroup[] = []
   while (reader.left > 0) {
-    if (groups.length === maxGroups) throw new RangeError(`more than ${maxGroups} groups`)
+    if (groups.length === maxGroups) throw new RangeError(`more than ${maxGroups} placement groups`)
     const group = reader.count()
     const marks = reader.byte()
     const phase = PHASES[marks & PHASE_MASK]
-    if (phase === undefined) throw new RangeError(`group ${group} has no phase`)
+    if (phase === undefined) throw new RangeError(`placement group ${group} has no phase`)
     const sequence = reader.count()
     const root = readRoot(reader, buffer, marks >> ROOT_BIT & 3)
     const cursorRoot = readRoot(reader, buffer, marks >> CURSOR_ROOT_BIT)
@@ -78,7 +78,7 @@ export function decodeHeld (bytes: Uint8Array, maxGroups: number): ToldGroup[] {
 function readRoot (reader: ByteReader, buffer: Buffer, form: number): string | undefined {
   if (form === UNTOLD) return undefined
   if (form === TEXT) return reader.text()
-  if (form !== BINARY) throw new RangeError(`a root has form ${form}`)
+  if (form !== BINARY) throw new RangeError(`a digest has the unknown format ${form}`)
   const from = buffer.length - reader.left
   for (let at = 0; at < ROOT_BYTES; at++) reader.byte()
   return buffer.toString('hex', from, from + ROOT_BYTES)

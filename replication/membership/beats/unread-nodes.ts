@@ -1,7 +1,7 @@
 /**
  * The nodes whose partial heartbeats arrive here without their base. Such a node is there, and what
  * it holds is not known (SPEC R35). It is asked for a whole heartbeat. Until that comes it is not
- * taken for gone, and the time counts as nobody's absence (D11).
+ * taken for gone, and the time counts as nobody's absence.
  *
  *   heard --a partial heartbeat without its base--> unread --any heartbeat that is read--> heard
  *                                                     '--the failure timeout without one--> silent

@@ -83,7 +83,9 @@ export class RatedQuestions {
     })
     this.figures.waitedMs += clock.monotonicMs() - fromMs
     if (turn === 'ended') {
-      throw new UnavailableError(this.#closed ? 'the node closes' : `${peer.id} has left`)
+      throw new UnavailableError(
+        this.#closed ? 'this node is closing' : `${peer.id} has left the cluster`
+      )
     }
     const answer = await send(turn === 'urgent' ? Infinity : bytes).catch((error: unknown) => {
       // An answer that is late may still take the link.

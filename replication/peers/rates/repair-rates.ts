@@ -1,6 +1,6 @@
 /**
- * How many bytes per second a node fetches from each peer, and from each other zone (SPEC R42,
- * ADR 80). A question waits here before it is sent, so its timeout has not begun.
+ * How many bytes per second a node fetches from each peer, and from each other zone (SPEC R42). A
+ * question waits here before it is sent, so its timeout has not begun.
  *
  *   waits --its peer and its zone are out of debt--> sent: the size that it asks for is booked
  *     |                                                '--> answered: the true size replaces that
@@ -102,7 +102,9 @@ export class RepairRates {
   /** Resolves when the question may be sent, or is wanted no longer. @throws BusyError */
   async turn (question: RatedQuestion): Promise<RatedTurn> {
     if (this.#waiters >= this.#context.limits.maxRepairWaiters) {
-      throw new BusyError(`${this.#waiters} questions wait for the limits of repair already`)
+      throw new BusyError(
+        `${this.#waiters} requests are already waiting for the rate limit of repair`
+      )
     }
     return await new Promise(go => {
       const { id } = question.peer

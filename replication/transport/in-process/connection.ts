@@ -159,7 +159,7 @@ export class InProcessConnection implements Transport {
           if (this.losses === losses) resolve()
           else {
             reject(
-              new ConnectionError(`${this.name} lost its connection before its messages left`)
+              new ConnectionError(`${this.name} lost its connection before its messages were sent`)
             )
           }
         })

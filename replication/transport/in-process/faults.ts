@@ -9,7 +9,7 @@ import { describe } from '../../../engine/checks/plain.js'
 import type { Random } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
 
-/** In force for every link; each is decided anew for each message and receiving connection. */
+/** Faults to inject on every link. Each is drawn separately for every message and receiver. */
 export interface Faults {
   /** Probability in [0, 1] that a message does not arrive. */
   readonly loss: number
@@ -18,13 +18,13 @@ export interface Faults {
   /** Probability in [0, 1] that a message is held back so that later ones overtake it. */
   readonly reorder: number
   /**
-   * Every message is under way for a time between these two, in milliseconds. Unequal bounds
-   * reorder messages by themselves.
+   * Every message is delayed by a time in this range, in milliseconds. If `min` and `max` differ,
+   * the delay also reorders messages.
    */
   readonly delayMs: readonly [min: number, max: number]
 }
 
-/** A network without faults, as it is at first. */
+/** No faults, which is the initial state of a network. */
 export const NO_FAULTS: Faults = { loss: 0, duplicate: 0, reorder: 0, delayMs: [0, 0] }
 
 const KNOWN: ReadonlySet<string> = new Set(Object.keys(NO_FAULTS))

@@ -25,8 +25,7 @@ import type { Transport } from '../transport.js'
 
 export interface InProcessNetworkOptions {
   /**
-   * Of these the network keeps maxPartBytes, maxUnflushedBytes, maxSubjectBytes and
-   * maxRememberedSubjects.
+   * The network uses maxPartBytes, maxUnflushedBytes, maxSubjectBytes and maxRememberedSubjects.
    */
   readonly limits: Limits
   readonly timers: Timers
@@ -34,26 +33,28 @@ export interface InProcessNetworkOptions {
   /** Default: none. */
   readonly faults?: Partial<Faults>
   /**
-   * Most bytes of one message, from 1 up, and for a node from limits.minMessageBytes (64 KiB) up:
-   * less makes more parts. Default: limits.maxPartBytes.
+   * The largest message in bytes, from 1 up. A node needs at least `limits.minMessageBytes` (64
+   * KiB), and cuts larger messages into parts. Default: `limits.maxPartBytes`.
    */
   readonly maxMessageBytes?: number
   /**
-   * Most bytes of one sender that may be under way. Messages beyond are dropped, as by a server
-   * with a slow connection. Default: limits.maxUnflushedBytes.
+   * The most bytes that one sender may have in flight. Further messages are dropped, as a server
+   * does on a slow connection. Default: `limits.maxUnflushedBytes`.
    */
   readonly maxQueuedBytes?: number
 }
 
 export interface InProcessConnectOptions {
   /**
-   * Hears of exceptions in handlers. Default: they are thrown from a timer, where no message gets
-   * lost by them.
+   * Receives exceptions thrown by handlers. Default: they are rethrown from a timer, so that no
+   * message is lost.
    */
   readonly onProblem?: (error: unknown) => void
 }
 
-/** Messages, counted per receiving connection, however many of its subscriptions match. */
+/**
+ * Message counts. A message counts once per receiving connection, however many subscriptions match.
+ */
 export interface NetworkCounters {
   delivered: number
   lost: number
@@ -72,7 +73,7 @@ export class InProcessNetwork implements Wire {
   readonly #connections = new Map<string, InProcessConnection>()
   #inboxes = 0
 
-  /** @throws TypeError naming the option that cannot be */
+  /** @throws TypeError that names the invalid option */
   constructor (options: InProcessNetworkOptions) {
     checkOptions(options)
     this.limits = options.limits
@@ -85,8 +86,8 @@ export class InProcessNetwork implements Wire {
   }
 
   /**
-   * A new connection. Partitions and disconnect() know it by its name.
-   * @throws ConfigConflictError when another open connection has the name
+   * Opens a connection. `partition` and `disconnect` refer to it by its name.
+   * @throws ConfigConflictError if another open connection has that name
    */
   connect (name: string, options: InProcessConnectOptions = {}): Transport {
     if (typeof name !== 'string') {
@@ -94,10 +95,8 @@ export class InProcessNetwork implements Wire {
     }
     if (this.#connections.has(name)) {
       throw new ConfigConflictError(
-        `node name ${
-          shortened(name)
-        } is taken on this network: choose another name or close what runs ` +
-          'under it'
+        `node name ${shortened(name)} is already in use on this network. Choose another ` +
+          'name, or close the node that has it'
       )
     }
     const onProblem = options.onProblem ?? (error => {
@@ -120,8 +119,9 @@ export class InProcessNetwork implements Wire {
   }
 
   /**
-   * Changes the faults named, from the next message on; the others stay. NO_FAULTS switches all of
-   * them off. @throws TypeError when a fault is not in its range
+   * Changes the given faults from the next message on, and leaves the others. Pass NO_FAULTS to
+   * turn all of them off.
+   * @throws TypeError if a value is out of range
    */
   setFaults (faults: Partial<Faults>): void {
     this.#plan.set(faults)
@@ -150,8 +150,8 @@ export class InProcessNetwork implements Wire {
   }
 
   /**
-   * Takes a connection away: what it publishes is dropped, and messages under way to it are lost.
-   * @throws TypeError when no connection has the name; so do reconnect and kill
+   * Interrupts a connection. What it publishes is dropped, and messages in flight to it are lost.
+   * @throws TypeError if no connection has that name, as do `reconnect` and `kill`
    */
   disconnect (name: string): void {
     this.#connection(name).setConnected(false)
@@ -161,7 +161,7 @@ export class InProcessNetwork implements Wire {
     this.#connection(name).setConnected(true)
   }
 
-  /** Ends a connection as when its process dies. Its name is free again. */
+  /** Ends a connection as if its process had died. Its name can be used again. */
   kill (name: string): void {
     this.#connection(name).abandon()
   }
@@ -259,7 +259,9 @@ export class InProcessNetwork implements Wire {
 
   #connection (name: string): InProcessConnection {
     const connection = this.#connections.get(name)
-    if (connection === undefined) throw new TypeError(`no connection is called ${describe(name)}`)
+    if (connection === undefined) {
+      throw new TypeError(`there is no connection named ${describe(name)}`)
+    }
     return connection
   }
 }

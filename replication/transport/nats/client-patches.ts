@@ -213,7 +213,7 @@ class PatchedDial implements Dial {
     transport.loadClientCerts = async () => {
       const certificates = await loadClientCerts.call(transport)
       if (transport.options.tls?.handshakeFirst === true && this.#cleartext.startsWith('INFO')) {
-        throw new Error('it greeted before TLS')
+        throw new Error('the server sent its greeting before the TLS handshake')
       }
       const [, refusal] = /^-ERR '(maximum connections exceeded)'/m.exec(this.#cleartext) ?? []
       if (refusal === undefined && transport.socket?.readable === true) return certificates

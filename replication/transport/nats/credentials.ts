@@ -11,7 +11,10 @@ import { messageOf } from '../../../engine/base/thrown.js'
 import { isPlainObject } from '../../../engine/checks/plain.js'
 import { ConfigError } from '../../../engine/errors.js'
 
-/** The files are in PEM. Default: the authorities that Node trusts, and no certificate. */
+/**
+ * TLS settings. All files are in PEM format. Default: the certificate authorities that Node trusts,
+ * and no client certificate.
+ */
 export interface NatsTls {
   readonly caFile?: string | undefined
   readonly certFile?: string | undefined
@@ -26,14 +29,18 @@ export type NatsProof = Partial<
 >
 
 /**
- * Is called at each dial, and must return at once: a promise is refused. The type allows one so
- * that the authenticators of `@nats-io/transport-node` fit, which are declared that way.
+ * Returns the login for each connection attempt. It must return synchronously, and a promise is
+ * refused. The type allows a promise only so that the authenticators of `@nats-io/transport-node`
+ * fit.
  */
 export type NatsAuthenticator = (nonce?: string) => NatsProof | void | Promise<NatsProof | void>
 
-/** One way to log in at most, except that creds can go with a token. Default: none. */
+/**
+ * Use at most one login method. The exception is `credsFile`, which can be combined with a token.
+ * Default: no login.
+ */
 export interface NatsCredentials {
-  /** With `pass` or `passFile`. */
+  /** Needs `pass` or `passFile`. */
   readonly user?: string | undefined
   readonly pass?: string | undefined
   readonly passFile?: string | undefined
@@ -44,7 +51,7 @@ export interface NatsCredentials {
   /** A file with a user's JWT and seed, as `nsc` writes it. */
   readonly credsFile?: string | undefined
   readonly authenticator?: NatsAuthenticator | undefined
-  /** Set, even to {}, to insist on TLS. Default: TLS where the server demands it. */
+  /** Set this, even to `{}`, to require TLS. Default: TLS only if the server requires it. */
   readonly tls?: NatsTls | undefined
 }
 
@@ -67,12 +74,12 @@ export function assertCredentials (given: NatsCredentials, signerOf: SignerOf): 
   const [first, ...others] = LOGIN_SECRETS.filter(name => given[name] !== undefined)
   const second = others.find(name => !canCombine(first ?? '', name))
   if (second !== undefined) {
-    throw new ConfigError(`nats.${first} and nats.${second} are both given: leave one of them out`)
+    throw new ConfigError(`nats.${first} and nats.${second} are both set. Remove one of them`)
   }
   const hasPass = first === 'pass' || first === 'passFile'
   if (given.user === undefined && hasPass) throw new ConfigError(`nats.${first} needs nats.user`)
   if (given.user !== undefined && first !== undefined && !hasPass) {
-    throw new ConfigError(`nats.user and nats.${first} are both given: leave one of them out`)
+    throw new ConfigError(`nats.user and nats.${first} are both set. Remove one of them`)
   }
   if (given.authenticator === undefined) proofOf(given, signerOf)
   assertTls(given.tls ?? {})
@@ -86,7 +93,7 @@ export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: str
     try {
       return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) as NatsProof
     } catch {
-      throw faultOf(name, file, 'has no seed of a user: that is a line which begins with SU')
+      throw faultOf(name, file, 'has no user seed (a line that starts with SU)')
     }
   }
   if (nkeyFile !== undefined) return signed('nkeyFile', nkeyFile, read('nkeyFile', nkeyFile))
@@ -107,18 +114,20 @@ function ownProof (authenticator: NatsAuthenticator, nonce?: string): NatsProof 
   try {
     proof = authenticator(nonce) ?? {}
   } catch (error) {
-    throw new ConfigError(`nats.authenticator has thrown: ${messageOf(error)}`, error)
+    throw new ConfigError(`nats.authenticator threw an error: ${messageOf(error)}`, error)
   }
   if (isPlainObject(proof)) return proof
   if (proof instanceof Promise) proof.catch(() => {})
-  throw new ConfigError('nats.authenticator must return the fields of a login, and no promise')
+  throw new ConfigError(
+    'nats.authenticator must return the login fields synchronously, not as a promise'
+  )
 }
 
 function assertTls ({ caFile, certFile, keyFile }: NatsTls): void {
   if (caFile !== undefined) certificateIn('tls.caFile', caFile)
   if (certFile === undefined && keyFile === undefined) return
   if (certFile === undefined || keyFile === undefined) {
-    throw new ConfigError('nats.tls.certFile and nats.tls.keyFile need each other')
+    throw new ConfigError('nats.tls.certFile and nats.tls.keyFile must be set together')
   }
   certificateIn('tls.certFile', certFile)
   const [cert, key] = [read('tls.certFile', certFile), read('tls.keyFile', keyFile)]
@@ -156,7 +165,7 @@ function certificateIn (name: string, file: string): X509Certificate {
   try {
     return new X509Certificate(text)
   } catch {
-    throw faultOf(name, file, 'has no certificate in PEM')
+    throw faultOf(name, file, 'has no certificate in PEM format')
   }
 }
 

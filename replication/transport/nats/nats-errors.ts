@@ -16,7 +16,7 @@ export function loginRefused (
 ): ConnectionError {
   const used = (['user', ...LOGIN_SECRETS] as const).filter(name => given[name] !== undefined)
   const advice = used.length === 0
-    ? 'it asks for one, so give nats.user and nats.pass, nats.token, nats.nkeyFile or ' +
+    ? 'it requires a login, so set nats.user and nats.pass, nats.token, nats.nkeyFile or ' +
       'nats.credsFile'
     : `check ${used.map(name => `nats.${name}`).join(' and ')}`
   return new ConnectionError(
@@ -38,7 +38,8 @@ export function cannotConnect (
   const advice = isTlsRefusal(cause)
     ? adviceOnTls(reason, tls, expired)
     : isServerFull(cause)
-    ? 'it is full, so raise max_connections of the server or the account, or close other clients'
+    ? 'it has reached its connection limit, so raise max_connections of the server or the ' +
+      'account, or close other clients'
     : adviceAt(stage, tls?.handshakeFirst === true)
   return new ConnectionError(
     `cannot connect to NATS at ${listed(servers)} (${reason}): ${advice}`,
@@ -46,7 +47,7 @@ export function cannotConnect (
   )
 }
 
-export const HUNG_UP = 'it hung up on the certificate of this side'
+export const HUNG_UP = 'it closed the connection after it saw the client certificate'
 
 export const SOCKET_CLOSED = 'the socket was closed'
 
@@ -91,8 +92,10 @@ function adviceAt (stage: DialStage, isTlsFirst: boolean): string {
           'otherwise check that it is a NATS server and is not overloaded')
     case 'handshake':
       return 'it did not complete the TLS handshake; ' +
-        (isTlsFirst ? 'if it has no handshake_first, leave out nats.tls.handshakeFirst; ' : '') +
-        'if it is full, raise max_connections'
+        `${
+          isTlsFirst ? 'if it has no handshake_first, leave out nats.tls.handshakeFirst; ' : ''
+        }if ` +
+        'it has reached its connection limit, raise max_connections'
     case 'login':
       return 'it did not complete the login; if logins are slow, raise connectTimeoutMs and ' +
         'the authorization timeout of the server'
@@ -104,14 +107,17 @@ function adviceAt (stage: DialStage, isTlsFirst: boolean): string {
 function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string): string {
   if (isOfOwnCertificate(reason)) {
     return tls?.certFile === undefined
-      ? 'it demands a client certificate, so give nats.tls.certFile and nats.tls.keyFile'
-      : expired ?? 'it does not trust the authority of nats.tls.certFile'
+      ? 'it requires a client certificate, so set nats.tls.certFile and nats.tls.keyFile'
+      : expired ?? 'it does not trust the certificate authority of nats.tls.certFile'
   }
-  if (reason.includes("'tls'")) return 'it does not offer TLS, and this side insists on it'
-  if (/has expired|not yet valid/.test(reason)) return 'renew its certificate, or set the clocks'
-  if (/altnames|does not match/.test(reason)) return 'its certificate is of another host name'
+  if (reason.includes("'tls'")) return 'it does not offer TLS, but the settings here require it'
+  if (/has expired|not yet valid/.test(reason)) {
+    return 'renew its certificate, or correct the clocks'
+  }
+  if (/altnames|does not match/.test(reason)) return 'its certificate is for another host name'
   if (/self.signed|unable to (?:verify|get)|signature failure/.test(reason)) {
-    return 'its certificate is of an unknown authority, so give that one as nats.tls.caFile'
+    return 'its certificate is from an unknown authority, so set nats.tls.caFile to the ' +
+      'certificate of that authority'
   }
   return 'check that both sides use TLS, and that each can read and trusts the certificates'
 }
@@ -122,8 +128,8 @@ export function messagesTooSmall (
   neededBytes: number
 ): ConnectionError {
   return new ConnectionError(
-    `NATS at ${listed(servers)} takes messages of at most ${maxBytes} bytes: set max_payload to ` +
-      `${neededBytes} or more there`
+    `NATS at ${listed(servers)} accepts messages of at most ${maxBytes} bytes. Set ` +
+      `max_payload to ${neededBytes} or more on the server`
   )
 }
 

@@ -18,56 +18,54 @@ import type { NatsAuthenticator, NatsCredentials } from './credentials.js'
 
 export interface NatsOptions extends NatsCredentials {
   /**
-   * `nats://host:port`, one or several servers of one cluster. `tls://` for one of them insists on
-   * TLS at all of them, as `tls` does.
+   * One or more servers of one NATS cluster, as `nats://host:port`. If any of them uses `tls://`,
+   * TLS is required for all, as with the option `tls`.
    */
   readonly servers: string | readonly string[]
   /** Shown by the server's monitoring, and part of the default inbox prefix. */
   readonly name: string
-  /**
-   * Of these the connection keeps maxPartBytes, minMessageBytes, maxUnflushedBytes and
-   * maxSubjectBytes.
-   */
+  /** The connection uses maxPartBytes, minMessageBytes, maxUnflushedBytes and maxSubjectBytes. */
   readonly limits: Limits
   readonly timers: Timers
   /** Spreads reconnects over time and picks the first server. */
   readonly random: Random
   /**
-   * Inboxes lie below this subject; every user needs one of its own, or replies leak. Default:
-   * `_INBOX_<name>`.
+   * The subject prefix for replies. Each user needs its own, or it can read the replies to others.
+   * Default: `_INBOX_<name>`.
    */
   readonly inboxPrefix?: string
   /**
-   * The total time for the first connection, in milliseconds from 1 up. Servers that are down, full
-   * or slow are dialled again until it is over. Also the longest that the login of a reconnect may
-   * take. Default: 3000.
+   * The total time allowed for the first connection, in milliseconds from 1 up. Servers that are
+   * down, at their connection limit or slow are retried until it has passed. It also limits the
+   * login of a reconnect. Default: 3000.
    */
   readonly connectTimeoutMs?: number
   /**
-   * If given, the first connection has no time limit. It is called with the reason whenever every
-   * server has failed once more. A refused login or certificate still fails at once.
+   * If set, the first connection has no time limit. The function is called with the reason each
+   * time all servers have failed. A refused login or certificate still fails at once.
    */
   readonly onWaiting?: ((error: Error) => void) | undefined
   /** Ends the wait for the first connection with an AbortedError. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Bytes under way before publish drops, from 1 up. More rides over longer pauses of the server,
-   * and is held in memory. Default: limits.maxUnflushedBytes (32 MiB).
+   * The most bytes in flight before `publish` drops messages, from 1 up. A higher value rides out
+   * longer pauses of the server, but uses more memory. Default: `limits.maxUnflushedBytes` (32
+   * MiB).
    */
   readonly maxUnflushedBytes?: number
   /**
-   * Hears of troubles that no call reports: refused permissions, failed logins, exceptions in
+   * Receives problems that no call reports: denied permissions, failed logins and exceptions in
    * handlers. Default: a process warning.
    */
   readonly onProblem?: (error: unknown) => void
   /**
-   * Hears the subject of a subscription that the server had refused, and takes now. Default: nobody
-   * is told.
+   * Called with the subject when the server accepts a subscription that it had refused. Default:
+   * none.
    */
   readonly onAllowed?: (subject: string) => void
   /**
-   * Hears of each server that greets, and with a reason of each socket that ends. It is called
-   * before the listeners of `onConnection`, and must not throw. Default: nobody is told.
+   * Called when a server sends its greeting, and again with a reason when its socket closes. It
+   * runs before the listeners of `onConnection`, and must not throw. Default: none.
    */
   readonly onSocket?: (server: string, reason?: string) => void
 }
@@ -163,14 +161,13 @@ export function serverList (servers: unknown): string[] {
     )
   }).filter(server => server !== '')
   if (list.length === 0) {
-    throw new ConfigError('no NATS server given: pass at least one, such as ' + EXAMPLE)
+    throw new ConfigError(`no NATS server is set. Pass at least one, such as ${EXAMPLE}`)
   }
   for (const server of list) {
     if (/[@?]/.test(server)) {
       throw new ConfigError(
-        `credentials in a NATS server URL are not used (${
-          shortened(withoutLogin(server), 200)
-        }): pass them as user and pass, or token`
+        'credentials in a NATS server URL are not supported ' +
+          `(${shortened(withoutLogin(server), 200)}); pass them as user and pass, or token`
       )
     }
     // The client takes any scheme, and would send the login to wss:// in the clear.

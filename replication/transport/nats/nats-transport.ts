@@ -51,10 +51,10 @@ const LARGE_BYTES = 16_384
 const TRACE_HEADER_BYTES = 128
 
 /**
- * Connects, or fails within connectTimeoutMs (default: 3000) unless `onWaiting` is given. A
- * connection once made looks after itself until it is closed: it dials again as long as it takes.
- * @throws ConfigError naming the option that cannot be used; ConnectionError when no server
- *   answers, the login is refused, or the server takes too small messages only; AbortedError
+ * Connects to NATS. It fails after `connectTimeoutMs` (default: 3000) unless `onWaiting` is set.
+ * Once connected, it reconnects by itself for as long as needed, until it is closed.
+ * @throws ConfigError that names the invalid option; ConnectionError if no server answers, the
+ *   login is refused, or the server's `max_payload` is too small; AbortedError
  */
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
@@ -404,7 +404,10 @@ class NatsTransport implements Transport {
   #ended (error: Error | void): void {
     if (this.#leaving === undefined) {
       this.#report(
-        new ConnectionError(`the NATS connection of ${this.#options.name} ended for good`, error)
+        new ConnectionError(
+          `the NATS connection of ${this.#options.name} was closed permanently`,
+          error
+        )
       )
     }
     this.#setUp(false)

@@ -1,7 +1,7 @@
 /**
- * The short way of plain puts (ADR 47). Nearly every put is taken by the first holder asked,
- * in the order of the calls. Such a put needs none of the books that order, date and repeat a
- * write. It travels as a part of its batch, which has one deadline and one answer.
+ * The short way of plain puts. Nearly every put is taken by the first holder asked, in the order of
+ * the calls. Such a put needs none of the books that order, date and repeat a write. It travels as
+ * a part of its batch, which has one deadline and one answer.
  *
  *   put --> open batch of its holder --> sent --all taken--> callers are told
  *                  |                       |

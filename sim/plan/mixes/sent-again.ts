@@ -2,7 +2,7 @@
  * Holders that stand still for longer than an attempt at a write may take, and not for so long that
  * they are missed. Adds to sets are sent again to another holder meanwhile, and taken back there;
  * then the first holder goes on, with the adds that were sent to it (SPEC E9). A holder that is cut
- * off for longer than a removal is remembered is not covered (docs/reliability.md): so this is for
+ * off for longer than a removal is remembered is not covered (docs/failures.md): so this is for
  * worlds in which removals are remembered to the end.
  */
 import type { ClusterPlan, Fault, Plan } from '../plan.js'

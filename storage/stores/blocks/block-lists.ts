@@ -6,7 +6,7 @@
  *     +--its index is given again, a drop, the store is closed------------^
  *
  * A small block shares its page with others, and to delete it writes that page and
- * often its neighbours. So such a block waits for a sweep, in the order of the table (ADR 39).
+ * often its neighbours. So such a block waits for a sweep, in the order of the table.
  *
  *   invariants   1. nothing changes here before the transaction is in the file
  *                2. fewer blocks wait for a sweep than there are shards with blocks

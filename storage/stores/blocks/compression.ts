@@ -1,7 +1,7 @@
 /**
- * A block lies compressed in its row (ADR 34), as Brotli (RFC 7932). Folds write about as many
- * bytes as deltas do, the write-ahead log doubles both, and the records of a block have much in
- * common. Bytes in which nothing repeats grow by a few.
+ * A block lies compressed in its row, as Brotli (RFC 7932). Folds write about as many bytes as
+ * deltas do, the write-ahead log doubles both, and the records of a block have much in common.
+ * Bytes in which nothing repeats grow by a few.
  */
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
 import { errorCodeOf } from '../../../engine/base/thrown.js'

@@ -1,5 +1,5 @@
 /**
- * Chooses the driver of SQLite: better-sqlite3 where it loads, else node:sqlite (SPEC U1, ADR 71).
+ * Chooses the driver of SQLite: better-sqlite3 where it loads, else node:sqlite (SPEC U1).
  *
  * No option of a store chooses, so that one file never meets both drivers in one process: two
  * copies of SQLite in one process do not see each other's locks.
@@ -14,7 +14,7 @@ export function sqliteDriver (): SqliteDriver {
   return chosen ??= chooseDriver()
 }
 
-/** The driver that the stores of this process use. */
+/** The name of the SQLite driver that this process uses. */
 export function sqliteDriverName (): SqliteDriver['name'] {
   return sqliteDriver().name
 }

@@ -2,7 +2,7 @@
  * The files of a store are for their owner alone (SPEC S21). Each has its mode from its first
  * moment: a later chmod takes no descriptor away. SQLite gives a log the mode of its database.
  *
- * No file that exists is opened here: to close it would give its lock up (ADR 46).
+ * No file that exists is opened here: to close it would give its lock up.
  */
 import { chmodSync, closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'

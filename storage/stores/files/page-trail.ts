@@ -1,7 +1,7 @@
 /**
- * The trail tells a process that copies an open store which pages to copy again (ADR 58). That
- * process makes the file `-trail`. While the file is there, the store adds a line after each whole
- * checkpoint: `[lap, page, page, ...]`. The store never waits, and no failure here concerns it.
+ * The trail tells a process that copies an open store which pages to copy again. That process makes
+ * the file `-trail`. While the file is there, the store adds a line after each whole checkpoint:
+ * `[lap, page, page, ...]`. The store never waits, and no failure here concerns it.
  *
  *   invariants   1. a whole line has all pages of its lap, for the next write begins another lap
  *                2. only a writer that opens the log anew may prolong such a lap, and it removes

@@ -60,7 +60,7 @@ export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
     rebuild(file, options)
   } catch (cause) {
     file.db.close()
-    throw openingError('mend the store', file.path, cause)
+    throw openingError('repair the store', file.path, cause)
   }
   file.db.close()
   return openSqliteFile(options)

@@ -237,8 +237,8 @@ function migrationError (path: string, error: unknown): StoreError {
   const failed = `cannot migrate the store ${path} from schema version 1`
   if (/^(?:SQLITE_FULL|SQLITE_IOERR_WRITE|ENOSPC|EDQUOT)$/.test(code)) {
     return new StoreError(
-      `${failed}: there is no space for its copy (${messageOf(cause)}). Nothing is lost. Free ` +
-        'twice the size of the file, and start again',
+      `${failed}: there is no space for its copy (${messageOf(cause)}). Nothing is lost. ` +
+        "Free disk space of twice the file's size, and start the node again",
       cause,
       { changed: 'no', retryable: true }
     )

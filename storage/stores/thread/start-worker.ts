@@ -13,8 +13,12 @@ const YOUNG_HEAP_MIB = 4
 export function startWorker (workerData: ThreadData, here = import.meta.url): Worker {
   const extension = /\/stores\/thread\/start-worker\.([jt]s)(?:\?|$)/.exec(here)?.[1]
   // A main.js beside a bundle is the program's own.
-  if (extension === undefined) throw new Error('millpond is in a bundle: keep it external')
-  if (Object.hasOwn(process, 'permission')) throw new Error('it would escape the permission model')
+  if (extension === undefined) {
+    throw new Error('millpond was bundled; mark it as external in the bundler')
+  }
+  if (Object.hasOwn(process, 'permission')) {
+    throw new Error("a worker thread would bypass Node's permission model")
+  }
   return new Worker(new URL(`main.${extension}`, here), {
     workerData,
     transferList: [workerData.port],

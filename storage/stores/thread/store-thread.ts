@@ -1,6 +1,6 @@
 /**
- * The thread on which the SQLite stores of a process wait for the disk (ADR 28, SPEC S8). All
- * stores share one, since each thread costs a start and a heap.
+ * The thread on which the SQLite stores of a process wait for the disk (SPEC S8). All stores share
+ * one, since each thread costs a start and a heap.
  *
  *   starting --hello--> serving --error, exit--> ended: the next store starts a new thread
  *
@@ -159,8 +159,9 @@ export class StoreThread {
   waitFor (call: ThreadCall, waitMs: number): boolean {
     this.#sleep(call, waitMs)
     if (call.waitedMs >= this.#patience.storeAnswerWaitMs) {
-      const text = `the thread of the stores has not answered for ${call.waitedMs} ms. Check the ` +
-        'disk and the system log'
+      const text =
+        `the storage thread has not responded for ${call.waitedMs} ms. Check the disk and ` +
+        'the system log'
       this.#settle(call.id, { failure: failureOfError(new StoreError(text)) })
     }
     return call.reply !== undefined
@@ -195,8 +196,8 @@ export class StoreThread {
   #ended (cause: unknown): void {
     if (this.#end !== undefined) return
     this.#receive()
-    const text = `the thread of the stores has ended (${messageOf(cause)}). Restart the node; ` +
-      'what was stored before is intact'
+    const text = `the storage thread has exited (${messageOf(cause)}). What was stored before is ` +
+      'intact. Restart the node'
     const end = { failure: failureOfError(new StoreError(text, cause, { retryable: false })) }
     this.#end = end
     for (const id of this.#unanswered.keys()) this.#settle(id, end)

@@ -10,7 +10,7 @@
  *   getMeta, setMeta      keep the event loop, as the port asks, behind the commits before them.
  *
  * A commit that is overdue keeps the event loop too, on purpose: a node whose disk hangs must fall
- * silent, so that others take its place. Else it stays a holder that confirms nothing (ADR 28).
+ * silent, so that others take its place. Else it stays a holder that confirms nothing.
  */
 import { resolve } from 'node:path'
 import { intervals } from '../../../engine/timing.js'

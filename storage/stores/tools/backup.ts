@@ -33,8 +33,8 @@ export function backUpStores (
   begin?: BeginStep
 ): Map<string, BackedUpStore> {
   const target = resolve(to)
-  return advising(`make the backup ${target}`, () => {
-    if (existsSync(target)) throw new Error('it exists already. Name a new directory with --to')
+  return advising(`create the backup ${target}`, () => {
+    if (existsSync(target)) throw new Error('it already exists. Name a new directory with --to')
     makePrivateFolder(dirname(target))
     return withScratchFolder(`${target}.partial-`, folder => {
       const copies = new Map(paths.map(path => [path, backUp(path, folder, limits, begin)]))

@@ -47,9 +47,9 @@ function compactIfSound (file: ToolFile, limits: Limits, begin?: BeginStep): Sto
   tightenModes(path)
   db.pragma('synchronous = NORMAL') // each checkpoint has its fsyncs
   db.pragma('temp_store = FILE')
-  begin?.('dropping dead blocks')
+  begin?.('removing unused blocks')
   dropDeadBlocks(file)
-  dropDeadDeltas(file, countingRows(file, 'commits', 'thinning commits', begin))
+  dropDeadDeltas(file, countingRows(file, 'commits', 'removing obsolete writes', begin))
   begin?.('rewriting the file')
   db.pragma('wal_checkpoint(TRUNCATE)')
   db.exec('VACUUM')

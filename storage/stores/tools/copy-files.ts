@@ -1,6 +1,6 @@
 /**
- * Copies the files of a store while its node may write them (ADR 58). The copy is as a kill at one
- * moment would have left them. Never call this in the process of that node (ADR 46).
+ * Copies the files of a store while its node may write them. The copy is as a kill at one moment
+ * would have left them. Never call this in the process of that node.
  *
  *   all pages --> the log --> still the same lap? --yes--> done
  *                    ^               | no
@@ -75,9 +75,9 @@ export function copyStoreFiles (
     trail?.end()
   }
   throw new StoreError(
-    `cannot copy the store ${from}: its node changes it faster than the copy follows. Run one ` +
-      'store command at a time, as the user and with the build of the node; copy to a faster ' +
-      'disk; or stop the node',
+    `cannot copy the store ${from}: its node changes it faster than it can be copied. Run ` +
+      'only one store command at a time, as the same user and with the same release as the ' +
+      'node. Otherwise copy to a faster disk, or stop the node',
     undefined,
     { changed: 'no' }
   )

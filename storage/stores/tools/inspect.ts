@@ -15,7 +15,7 @@ export interface StoredAmount {
 export const STORE_PARTS = ['snapshots', 'blocks', 'tails', 'cursors', 'quarantine', 'deadBlocks',
   'deadDeltas', 'freePages'] as const
 
-/** docs/store.md explains each figure. */
+/** docs/backup.md explains each figure. */
 export interface StoreSizes extends Record<typeof STORE_PARTS[number], StoredAmount> {
   readonly schemaVersion: number
   readonly fileBytes: number

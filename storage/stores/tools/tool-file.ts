@@ -111,10 +111,11 @@ export function advising<T> (doing: string, work: () => T): T {
 
 function adviceOn (cause: unknown): string {
   const code = errorCodeOf(cause)
-  if (isDamageError(cause)) return '. It is damaged: see millpond store verify'
-  if (code === 'SQLITE_BUSY') return '. Another process has it open: stop its node first'
+  if (isDamageError(cause)) return '. It is damaged. Run millpond store verify for details'
+  if (code === 'SQLITE_BUSY') return '. Another process has it open. Stop its node first'
   if (/^(?:SQLITE_FULL|SQLITE_IOERR_WRITE|ENOSPC|EDQUOT)$/.test(code)) {
-    return '. Nothing is lost. Free or add space; temporary files go where TMPDIR says'
+    return '. Nothing is lost. Free or add disk space, also in TMPDIR, which holds the temporary ' +
+      'files'
   }
   return code === '' ? '' : '. Check the paths, and that this user may read and write there'
 }

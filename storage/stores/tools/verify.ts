@@ -86,7 +86,9 @@ export function findDamage (
 function* checkPages (file: ToolFile, begin?: BeginStep): Iterable<string> {
   begin?.('checking pages')
   const rest = statSync(file.path).size % pragmaNumber(file.db, 'page_size')
-  if (rest !== 0 && bytesOfLog(file.path) === 0) yield 'the file ends within a page'
+  if (rest !== 0 && bytesOfLog(file.path) === 0) {
+    yield 'the file is truncated in the middle of a page'
+  }
   for (const [lines] of rowsOfQuery<[string]>(file, 'PRAGMA integrity_check')) {
     yield* lines.split('\n').filter(line => line !== 'ok' && !line.startsWith('***'))
   }
@@ -99,7 +101,7 @@ function* checkTables ({ db }: ToolFile): Iterable<string> {
   for (const name of ['meta', 'snapshots', 'blocks', 'commits', 'cursors', 'quarantine']) {
     const sql = made.get(name)
     if (typeof sql === 'string' && bare(SCHEMA).includes(bare(sql))) continue
-    yield `${name} is not as Millpond made it`
+    yield `${name} has an unexpected definition`
   }
 }
 
@@ -108,10 +110,14 @@ function* checkSettings (file: ToolFile): Iterable<string> {
   for (const [name, value, checksum] of rows) {
     if (checksum !== settingChecksum(name, value)) yield `${describe(name)} is damaged`
     // Blocks that lost their snapshot look dead until a node has moved them into the quarantine.
-    else if (name === REBUILT) yield 'the file was made anew, and no node has read all of it since'
+    else if (name === REBUILT) {
+      yield 'the file was rebuilt after damage, and no node has loaded all of it since'
+    }
   }
   const spare = `${file.path}-roster`
-  if (existsSync(spare) && spareRosterIn(readFileSync(spare)) === '') yield 'the roster is lost'
+  if (existsSync(spare) && spareRosterIn(readFileSync(spare)) === '') {
+    yield 'the -roster file (the list of known stores) is damaged'
+  }
 }
 
 function* checkLog ({ db, path }: ToolFile): Iterable<string> {
@@ -127,7 +133,7 @@ function* checkSnapshots (file: ToolFile, begin?: BeginStep): Iterable<string> {
   const count = countingRows(file, 'blocks', 'checking blocks', begin)
   const block = file.db.prepare<[number], BlobRow>('SELECT data, checksum FROM blocks WHERE id = ?')
   for (const [shard, ids] of namedBlocks(file)) {
-    if (ids === undefined) yield `that of shard ${shard} is damaged`
+    if (ids === undefined) yield `the snapshot of shard ${shard} is damaged`
     for (const [index, id] of ids?.entries() ?? []) {
       count()
       const { data, checksum } = block.get(id) ?? {}
@@ -161,7 +167,7 @@ function* checkTails (file: ToolFile, begin?: BeginStep): Iterable<string> {
   }
   for (const [shard, { count, last, sum }] of tails) {
     if (last === count && sum === count * (count + 1) / 2) continue
-    yield `that of shard ${shard} has a hole, or a delta twice`
+    yield `the log of shard ${shard} has a missing or duplicate delta`
   }
 }
 
@@ -174,6 +180,6 @@ function* checkCursors (file: ToolFile, begin?: BeginStep): Iterable<string> {
   for (const [shard, consumerGroup, data, checksum] of rows) {
     count()
     if (checksum === cursorChecksum(bytesOrNone(data), shard, consumerGroup)) continue
-    yield `that of ${describe(consumerGroup)} in shard ${shard} is damaged`
+    yield `the cursor of ${describe(consumerGroup)} in shard ${shard} is damaged`
   }
 }

@@ -33,5 +33,5 @@ test('some member has to be shown each final value, and each delete (SPEC C1)', 
 
 test('a member is shown no value and no key that nobody wrote (SPEC C1)', t => {
   t.regex(judge(['7', '1'], '1'), /a value that was never written/)
-  t.regex(judge(['1'], undefined, 'crew0-1.c.r.1'), /which nobody wrote/)
+  t.regex(judge(['1'], undefined, 'crew0-1.c.r.1'), /which was never written/)
 })

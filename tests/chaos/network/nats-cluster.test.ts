@@ -14,7 +14,7 @@ test('a server that ends unasked is told of, also after it was started again', a
   await waitFor(() => !nats.at(0).isRunning, 'the server to end')
   await nats.at(0).kill()
   await nats.restart(0)
-  t.throws(() => nats.assertAsOrdered(), { message: /nats-server 0 has ended, and no fault/ })
+  t.throws(() => nats.assertAsOrdered(), { message: /nats-server 0 exited, although no fault/ })
 })
 
 test('a server whose port was taken meanwhile is told of', async t => {

@@ -21,7 +21,7 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
   t.deepEqual(await readdir(kept), ['events.log'])
   for (const file of [join(kept, 'evidence'), join(kept, 'events.log')]) {
     await writeFile(file, 'of the user')
-    await t.throwsAsync(evidence.keep(kept, false), { message: /is not of an earlier run/ })
+    await t.throwsAsync(evidence.keep(kept, false), { message: /is not from an earlier run/ })
     t.is(await readFile(file, 'utf8'), 'of the user')
     await rm(file)
   }

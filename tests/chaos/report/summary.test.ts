@@ -115,12 +115,12 @@ test('a page shows the run and asks for nothing else, whatever names it has', t 
 test('a report tells what its figures leave out', t => {
   const samples = [sample(500), sample(1000, { failed: { TIMEOUT: 3 } })]
   const text = reportText(summaryOf({ ...verdict(samples, [span('a', 0, 9)]), lateHandOvers: 6 }))
-  t.regex(text, /in the 1 s .*recoveries: TIMEOUT 3\n +6 nodes ended before .* 2 of 3 pairs/s)
+  t.regex(text, /in the 1 s .*recoveries: TIMEOUT 3\n +6 nodes stopped before .* 2 of 3 pairs/s)
 })
 
 test('a run that shows too little has neither held nor broken a promise', t => {
   const thin = { ...verdict([sample(500)], []), doubts: ['only 3 calls were done'] }
-  t.regex(reportText(summaryOf(thin)), /^NO VERDICT: .*\n {2}in doubt: only 3 calls/)
+  t.regex(reportText(summaryOf(thin)), /^NO VERDICT: .*\n {2}uncertain: only 3 calls/)
   const problems = [{ check: 'always', what: 'not found: k' }] as const
   t.regex(reportText(summaryOf({ ...thin, problems })), /^BROKEN: /)
 })
@@ -130,8 +130,11 @@ test('a broken run says which kind of check failed, and names a high load', t =>
   const lost = { check: 'at the end', what: 'k is gone' } as const
   const textOf = (problems: Verdict['problems'], loadPerProcessor: number): string =>
     reportText(summaryOf({ ...verdict([sample(500, { loadPerProcessor })], []), problems }))
-  t.regex(textOf([late], 1), /^BROKEN: something came late or never; no check found a wrong/)
-  t.regex(textOf([late, lost], 1), /^BROKEN: final records are wrong; something came [^;]*\(/)
+  t.regex(
+    textOf([late], 1),
+    /^BROKEN: something happened too late, or never; no check found a wrong/
+  )
+  t.regex(textOf([late, lost], 1), /^BROKEN: final records are wrong; something happened [^;]*\(/)
   t.regex(textOf([late], 9), /possible cause.*load average reached 9.0 per processor/)
   for (const text of [textOf([late], 1), textOf([lost], 9), textOf([], 9)]) {
     t.notRegex(text, /load average/)

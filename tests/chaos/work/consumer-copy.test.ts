@@ -13,7 +13,7 @@ test('a record that was lost is right in the copy only after a reset (SPEC C2, C
   const copy = new ConsumerCopy(new CallLog(() => 0))
   copy.take({ resets: [], changes: [put('r1', 1, 0)] })
   copy.take({ resets: [2], changes: [] })
-  t.deepEqual(copy.wrong(['r1'], new Map()), ['r1 (shown 0, is absent)'])
+  t.deepEqual(copy.wrong(['r1'], new Map()), ['r1 (delivered 0, is absent)'])
   copy.take({ resets: [1], changes: [] })
   t.deepEqual(copy.wrong(['r1'], new Map()), [])
 })
@@ -23,7 +23,7 @@ test('a record that is still there has to come again after a reset (SPEC C1)', t
   const records = new Map([['r1', { state: 3 }], ['r2', { state: 3 }]])
   copy.take({ resets: [], changes: [put('r1', 1, 3), put('r2', 1, 3)] })
   copy.take({ resets: [1], changes: [put('r2', 1, 3)] })
-  t.deepEqual(copy.wrong(records.keys(), records), ['r1 (shown absent, is 3)'])
+  t.deepEqual(copy.wrong(records.keys(), records), ['r1 (delivered absent, is 3)'])
 })
 
 test('a record may go back only with its own shard, or for another consumer (SPEC C2)', t => {
@@ -48,9 +48,9 @@ test('a deleted state does not come back, and a delete is not an empty record', 
   }, gone('r3'), put('r4', 1, 4)]
   t.deepEqual(copy.take({ resets: [], changes }), [
     'r0 went back from 4 to 2\n    7 r0 shown 1\n    7 r0 shown 4, deleted\n    7 r0 shown 2',
-    'r2 was shown as {}',
-    'r3 was shown as deleted',
-    'r4 was shown as {"state":4}'
+    'r2 was delivered as {}',
+    'r3 was delivered as deleted',
+    'r4 was delivered as {"state":4}'
   ])
 })
 
@@ -61,8 +61,8 @@ test('counters, sets and records that are written once have to be shown too (SPE
     .map(([key, n]) => ({ key, shard: 1, deleted: false, fields: { n } }))
   t.deepEqual(copy.take({ resets: [], changes }), [])
   t.deepEqual(copy.wrong([...records.keys(), 'd1', 'd2'], records), [
-    'c2 (shown {"n":2}, is {"n":3})',
-    'kept1 (shown absent, is {"n":1})',
-    'd1 (shown {"n":7}, is absent)'
+    'c2 (delivered {"n":2}, is {"n":3})',
+    'kept1 (delivered absent, is {"n":1})',
+    'd1 (delivered {"n":7}, is absent)'
   ])
 })

@@ -28,8 +28,8 @@ test.serial('a cluster that takes each kind of call makes no mistake', async t =
 
 test.serial('a call that is refused, or does nothing, is a mistake', async t => {
   const refused = () => Promise.reject(new UnavailableError('no holder'))
-  t.regex(await mistakesWith({ raiseTo: refused }), /has settled does not take raiseTo/)
-  t.regex(await mistakesWith({ get: refused }), /has settled does not give last0/)
+  t.regex(await mistakesWith({ raiseTo: refused }), /recovered cluster refuses raiseTo/)
+  t.regex(await mistakesWith({ get: refused }), /recovered cluster does not return last0/)
   t.regex(
     await mistakesWith({ removeFromSet: () => Promise.resolve() }),
     /is .* after removeFromSet/

@@ -18,7 +18,7 @@ async function mistakesOf (
 
 test('in the end a query gives all records that a scan finds for it, once (SPEC C9)', async t => {
   t.is(await mistakesOf(['a']), '')
-  t.regex(await mistakesOf(['a'], {}), /gives a as {}$/)
+  t.regex(await mistakesOf(['a'], {}), /returns a as {}$/)
   t.regex(await mistakesOf([]), /"France"} at n misses 1, such as a$/)
   t.regex(await mistakesOf(['a', 'a', 'b']), /gives a, once too often.*gives b,/)
 })
@@ -28,7 +28,7 @@ test('a replica that differs is told with both reads, around the difference', t 
   t.deepEqual(otherReadings('a', recordsOf(1), recordsOf(1)), [])
   t.regex(
     otherReadings('a', recordsOf(1), recordsOf(2)).join(),
-    /^a reads k in another way\n.* of a: x{74}","n":1}\n.* of the cache: x{74}","n":2}$/
+    /^a returns a different value for k\n.* of a: x{74}","n":1}\n.* of the cache: x{74}","n":2}$/
   )
 })
 
@@ -36,7 +36,7 @@ test('a scan gives no record twice', async t => {
   const problems: string[] = []
   const scan = () => ['a', 'b', 'a'].map(key => ({ key, fields: {} }))
   await scanned({ scan } as unknown as Cache, problems, 'n')
-  t.deepEqual(problems, ['a scan of n gives a twice'])
+  t.deepEqual(problems, ['a scan of n returns a twice'])
 })
 
 test('replicas that cannot be compared do not pass for the same (SPEC E2)', async t => {

@@ -20,7 +20,7 @@ async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void =>
 
 test('a record that ends before its time is a mistake (SPEC E23)', async t => {
   t.is(await mistakesOf(LASTING_MS), '')
-  t.regex(await mistakesOf(LASTING_MS * 0.8), /^t has ended early/)
+  t.regex(await mistakesOf(LASTING_MS * 0.8), /^t expired early/)
 })
 
 test('a record may end early that was put while the time of the nodes was behind', async t => {

@@ -33,9 +33,9 @@ test('an export whose disk fills ends with 1, and its file is kept (SPEC I6)', a
     millpond(t, ['import', file, ...flags])
   ])
   t.is(again.status, 2)
-  t.regex(again.stderr, /exists already.*remove it, or name another file/)
+  t.regex(again.stderr, /already exists.*Remove it, or name another file/)
   t.is(imported.status, 1)
-  t.regex(imported.stderr, /Go on with --after='k\d+'/)
+  t.regex(imported.stderr, /resume the import with --after='k\d+'/)
 })
 
 test('an export whose reader leaves ends with 1 (SPEC I6)', async t => {
@@ -43,5 +43,5 @@ test('an export whose reader leaves ends with 1 (SPEC I6)', async t => {
   child.stdout.once('data', () => child.stdout.destroy())
   const { status, stderr } = await ended
   t.is(status, 1)
-  t.regex(stderr, /^millpond: the export is cut off: its reader has left/)
+  t.regex(stderr, /^millpond: the export is incomplete, because the reader .* has exited/)
 })

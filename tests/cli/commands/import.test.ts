@@ -9,13 +9,19 @@ const fewStores = new RemoteError(own.code, own.message, { changed: 'yes', retry
 test('an import that finds too few stores does not say that it stands (SPEC I6)', t => {
   const line = lineOfBreak(fewStores, undefined)
   t.notRegex(line, /stands|1617/)
-  t.regex(line, /^the import broke off: .* 30 s \(1 of 2 confirmed\); .*--stores.*import all again/)
+  t.regex(
+    line,
+    /^the import stopped, .* 30 s \(1 of 2 confirmed\)\. .*--stores.*whole import again/
+  )
   t.regex(lineOfBreak(fewStores, 'k'), /1 of 2 confirmed.*--after='k'/)
-  t.notRegex(lineOfBreak(fewStores, 'k'), /stands|all again/)
+  t.notRegex(lineOfBreak(fewStores, 'k'), /was applied|whole import again/)
 })
 
 test('any other break keeps its words (SPEC I6)', t => {
   t.is(lineOfBreak(new Error('the export is cut off'), undefined), 'the export is cut off')
-  t.regex(lineOfBreak('interrupted', 'k'), /^interrupted; a part is stored\. .*--after='k'/)
-  t.regex(lineOfBreak('interrupted', undefined), /^interrupted before .*; import again$/)
+  t.regex(
+    lineOfBreak('interrupted', 'k'),
+    /^interrupted; part of the export is stored\. .*--after='k'/
+  )
+  t.regex(lineOfBreak('interrupted', undefined), /^interrupted before .*\. Run the import again$/)
 })

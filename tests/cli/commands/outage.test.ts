@@ -41,7 +41,7 @@ test('a link that is always slow takes two rounds, and leaves a doubt (SPEC I4)'
 test('a link that is lost in each round is given up (SPEC I4)', async t => {
   const { rounds, unread } = await roundsOf('cut')
   t.is(rounds, limits.maxUntilIdleRounds)
-  t.regex(String(unread), /lost or stalled in each of 5 rounds/)
+  t.regex(String(unread), /lost or stalled in each of 5 attempts/)
   const allButLast = Array<Round>(limits.maxUntilIdleRounds - 1).fill('cut')
   t.like(await roundsOf(...allButLast, 'well'), { rounds, unread: undefined })
 })

@@ -18,7 +18,10 @@ test('a node is given a place, is drained, and is not missed (SPEC R44, R45)', a
   const placed = await run(['place', 'b', '--to-weight', '1000', '--to-zone', 'east'])
   t.is(placed.stdout, '{"node":"b","weight":1000,"zone":"east","isDrained":false}\n', placed.stderr)
   t.is((await run(['put', 'k', 'n=1'])).status, 0)
-  t.regex((await run(['drain', 'x'])).stderr, /no node "x" is heard; there are a, b\n/)
+  t.regex(
+    (await run(['drain', 'x'])).stderr,
+    /no node named "x" is reachable; the nodes are a, b\n/
+  )
 
   const drained = await run(['drain', 'b'])
   t.is(drained.status, 0, drained.stderr)
@@ -35,7 +38,7 @@ test('the only node stays drained, keeps its data, and says so (SPEC R45)', asyn
   await startNode(t, [...where, '--shards', '8', '--name', 'a'])
   const { status, stderr } = await millpond(t, ['drain', 'a', ...where])
   t.is(status, 1)
-  t.regex(stderr, /a keeps 8 placement groups of default: it hears too few other nodes/)
+  t.regex(stderr, /a keeps 8 placement groups of default, because it reaches too few other nodes/)
   t.regex((await millpond(t, ['drain', 'a', '--undo', ...where])).stdout, /"isDrained":false/)
 })
 
@@ -77,7 +80,7 @@ test('no drain ends with 0 that has filled a drained node again (SPEC R45)', asy
   t.is((await run('drain', winner)).status, 0)
   const { status, stderr } = await run('drain', winner === 'a' ? 'b' : 'a')
   t.is(status, 1)
-  t.regex(stderr, new RegExp(`${winner} is drained and has to keep placement groups of default`))
+  t.regex(stderr, new RegExp(`${winner} is drained but must keep placement groups of default`))
 })
 
 test('a drain that stands still tells what the new owners wait for (SPEC R45)', async t => {
@@ -89,20 +92,22 @@ test('a drain that stands still tells what the new owners wait for (SPEC R45)', 
   await a.end('SIGKILL')
   // Only then has b taken placement groups of the lost node.
   await waitFor(
-    async () => (await run('status')).stdout.includes('b waits for a'),
+    async () => (await run('status')).stdout.includes('b is waiting for a'),
     'the wait',
     90_000
   )
   const drain = startMillpond(t, ['drain', 'b', ...where])
-  while (!drain.stderr.includes('c waits for a') && drain.child.exitCode === null) await sleep(50)
-  t.regex(drain.stderr, /c waits for a, .* millpond forget\n/)
+  while (!drain.stderr.includes('c is waiting for a') && drain.child.exitCode === null) {
+    await sleep(50)
+  }
+  t.regex(drain.stderr, /c is waiting for a, .* millpond forget\n/)
 })
 
 test('place refuses the zone and host of the command itself (SPEC R44)', async t => {
   for (const flag of ['zone', 'host']) {
     const { status, stderr } = await millpond(t, ['place', 'a', `--${flag}`, 'west'])
     t.is(status, 2)
-    t.regex(stderr, new RegExp(`for the node give --to-${flag}`))
+    t.regex(stderr, new RegExp(`To change the node, give --to-${flag}`))
   }
 })
 
@@ -136,7 +141,7 @@ test('split and merge change the shards once, and show how far they are (SPEC R6
   for (const how of ['split', 'merge']) {
     const { status, stderr } = await run([how, 'default'])
     t.is(status, 2)
-    t.regex(stderr, /give --to .* has 8,/)
+    t.regex(stderr, /--to is missing.* has 8,/)
   }
   for (let repeat = 0; repeat < 2; repeat++) {
     const { status, stdout, stderr } = await run(['split', 'default', '--to', '16'])
@@ -145,12 +150,12 @@ test('split and merge change the shards once, and show how far they are (SPEC R6
   }
   const refused = await run(['split', 'default', '--to', '64'])
   t.is(refused.status, 2)
-  t.regex(refused.stderr, /default has 16 shards: a split makes twice as many/)
+  t.regex(refused.stderr, /default has 16 shards, and a split must double that number/)
   t.regex(
     (await run(['merge', 'default', '--to', '8'])).stdout,
     /"shards":8,"nodesLeft":0,"parentsLeft":0\}\n$/
   )
-  t.regex((await run(['merge', 'default', '--to', '4'])).stderr, /a merge only undoes a split/)
+  t.regex((await run(['merge', 'default', '--to', '4'])).stderr, /a merge can only undo a split/)
   t.regex((await run(['get', 'k'])).stdout, /"n":1/)
 })
 
@@ -162,11 +167,11 @@ test('split names a node that is away (SPEC R69)', async t => {
   await sleep(HEARD_MS)
   await a.end('SIGKILL')
   await waitFor(
-    async () => (await run('status')).stdout.includes('b waits for a'),
+    async () => (await run('status')).stdout.includes('b is waiting for a'),
     'the wait',
     90_000
   )
   const { status, stderr } = await run('split', 'default', '--to', '64')
   t.is(status, 0, stderr)
-  t.regex(stderr, /a is away, and follows when it is back/)
+  t.regex(stderr, /a is down, and will apply the change when it is back/)
 })

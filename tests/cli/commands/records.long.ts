@@ -145,7 +145,7 @@ test.serial('top tells of writes, and live views outlast the nodes (SPEC I10)', 
   t.like(rows()[0], { cache: 'offers', node: 'n1', records: 0, batchesPerSecond: null })
   await node.close()
   for (const view of [top, status]) {
-    await waitFor(() => view.stdout.includes('no node is heard'), 'the silence', 60_000)
+    await waitFor(() => view.stdout.includes('no node is reachable'), 'the silence', 60_000)
     t.is((await view.end()).status, 0)
   }
 })
@@ -157,10 +157,10 @@ test.serial('top draws in place, scrolls, and gives the terminal back (SPEC I10)
   await terminal.shows(/^offers +n1 +yes +0 /m)
   await cache.put('k', { n: 1 })
   await terminal.shows(
-    /^\S+ +cluster c: .*\ncache offers: 1 .*\n\ncache .*\noffers +n1 +yes +1 .*\nq ends\s*$/
+    /^\S+ +cluster c: .*\ncache offers: 1 .*\n\ncache .*\noffers +n1 +yes +1 .*\nq quits\s*$/
   )
   terminal.tmux('resize-window', '-x', '60', '-y', '3')
-  await terminal.shows(/there is more/)
+  await terminal.shows(/arrow keys scroll/)
   terminal.press('Down', 'Down', 'Down')
   await terminal.shows(/^cache .*\noffers/)
   terminal.tmux('resize-window', '-x', '100', '-y', '30')
@@ -176,7 +176,7 @@ for (const [signal, status] of [['SIGHUP', 129], ['SIGQUIT', 131]] as const) {
     const terminal = openTerminal(t, ['sh', '-c', `ulimit -c 0; echo before; ${AND_THE_MODES}`,
       'sh', 'sh', '-c', 'echo $$ > "$0"; exec "$@"', pidFile, process.execPath,
       ...scriptOf('cli/main.js'), 'status', '--watch', ...flags])
-    await terminal.shows(/q ends/)
+    await terminal.shows(/q quits/)
     process.kill(Number(readFileSync(pidFile, 'utf8')), signal)
     await terminal.shows(/status \d+\n(?:same|other)/)
     t.regex(terminal.screen(), new RegExp(`^before\\s.*status ${status}\\nsame\\s*$`, 's'))
@@ -206,5 +206,5 @@ test.serial('long commands show percentage and rate on a terminal (SPEC I11)', a
   await shown(['store', 'verify', folder], 'checking cursors', '100 %  2')
   const to = join(folder, 'to')
   await shown(['store', 'backup', folder, '--to', to], 'copying bytes', String.raw`100 %  [\d,]+`)
-  await shown(['store', 'compact', folder], 'thinning commits', '100 %  5')
+  await shown(['store', 'compact', folder], 'removing obsolete writes', '100 %  5')
 })

@@ -55,7 +55,7 @@ test.serial('a batch is committed only if the command of --exec succeeds (SPEC I
   ) {
     const { status, stderr } = await consume(['--exec', command])
     t.is(status, 1)
-    t.true(stderr.includes(`ended with ${cause}; its batch is not committed`), stderr)
+    t.true(stderr.includes(`ended with ${cause}. Its batch is not committed`), stderr)
   }
   t.like(await consume(['--exec', 'kill $PPID; exec sleep 600']), { status: 0 }, 'it is ended')
   t.like(await consume(['--exec', ' ']), { status: 2 })

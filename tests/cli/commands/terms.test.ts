@@ -31,6 +31,6 @@ test('conditions on one field are joined (SPEC I9)', t => {
     s: { contains: ['a=b', 7] },
     c: { eq: 'a contains b' }
   })
-  t.throws(() => whereOfTerms(['p>2', 'p<1']), { message: /nothing can match/ })
+  t.throws(() => whereOfTerms(['p>2', 'p<1']), { message: /no value can meet/ })
   t.throws(() => whereOfTerms(['a==1']), { code: 'CONFIG_INVALID' })
 })

@@ -22,7 +22,7 @@ test('a node logs that it waits for a killed holder, and the end of that (SPEC H
   // Until a heartbeat says that b holds its groups, a would wait for just any second node.
   await setTimeout(2000)
   await b.end('SIGKILL')
-  const waits = /"level":"warn".*"reason":"a waits for b.*"msg":"not ready any more"/
+  const waits = /"level":"warn".*"reason":"a is waiting for b.*"msg":"no longer ready"/
   await waitFor(() => waits.test(a.stderr), 'the line of the wait', 30_000)
   t.notRegex(a.stderr, /ready again/)
   await start('b')

@@ -199,12 +199,12 @@ test.serial('no user speaks for another, hears it, or asks past its role (SPEC N
   const request = { op: 'forget', cache: 'default', store: 'b' }
   const kind = { what: 'it', changes: true }
   await t.throwsAsync(messenger.request(subjects.requests('a'), request, 30_000, kind), {
-    message: /asked on mp\.millpond\.adm\.a/
+    message: /sent on the subject mp\.millpond\.adm\.a/
   })
   const commit = { op: 'commit', cache: 'default', consumerGroup: 'other', cursors: [] }
   for (const subject of [subjects.requests('a'), subjects.groupRequests('a', 'g')]) {
     await t.throwsAsync(messenger.request(subject, commit, 30_000, kind), {
-      message: /asked on mp\.millpond\.q\.a\.group\.other/
+      message: /sent on the subject mp\.millpond\.q\.a\.group\.other/
     })
   }
   await ofB.flush()

@@ -56,7 +56,7 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     'nats.user': undefined
   })
   t.notRegex(checked.stdout, /hush/)
-  t.is(checked.stderr, 'millpond: MILLPOND_CLUSTR is no setting, and is not used\n')
+  t.is(checked.stderr, 'millpond: MILLPOND_CLUSTR is not a setting, and is ignored\n')
 })
 
 test('nodes and clients are told their zone and host alike (SPEC N1, R41)', async t => {
@@ -104,24 +104,25 @@ test('a configuration in JSON may have comments and trailing commas (SPEC N1)', 
 
 const WRONG: ReadonlyArray<readonly [file: string | object, told: RegExp, ...variables: string[]]> =
   [
-    [{ dataDri: 'x' }, /json: dataDri is not a setting; known are dataDir/],
-    [{ timing: { heartbeat: 1 } }, /timing.heartbeat is not a setting; known are heartbeatMs/],
+    [{ dataDri: 'x' }, /json: dataDri is not a setting; valid names are dataDir/],
+    [{ timing: { heartbeat: 1 } },
+      /timing.heartbeat is not a setting; valid names are heartbeatMs/],
     [{ weight: 0 }, /weight must be a number .* \(from millpond.config.json\)/],
     [{ caches: { a: { shard: 1 } } }, /caches.a.shard is not a setting.*\(from millpond.config/],
     [{ limits: { maxKeyBytes: -1 } }, /maxKeyBytes/],
     [{ logLevel: 'loud' }, /logLevel of millpond.config.json "loud": give one of/],
-    [{ durability: 'sync' }, /durability of millpond.config.json "sync": without a directory/],
+    [{ durability: 'sync' }, /durability of millpond.config.json "sync" needs a disk/],
     [{ nats: { credsFile: 'none' } }, /none" does not exist \(from millpond.config.json\)/],
     ['{ "nats": { "pass": hush } }', /json cannot be read: .* line 1, column 21: invalid symbol$/m],
     ['{\n  "dataDir": "C:\\data"\n}', /line 2, column 14: invalid escape character/],
     [{ weight: '3' }, /weight must be a number/],
-    ['[]', /must have an object of settings/],
+    ['[]', /must contain an object of settings/],
     [{}, /MILLPOND_WEIGHT "x": give a number/, 'MILLPOND_WEIGHT=x'],
     [{}, /expectNodes must be .*\(from MILLPOND_EXPECT_NODES\)/, 'MILLPOND_EXPECT_NODES=0'],
     [{}, /MILLPOND_CACHES: .* give JSON/, 'MILLPOND_CACHES=a'],
     [{}, /write MILLPOND_NATS_TLS_CA_FILE/, 'MILLPOND_NATS_TLS_CAFILE=x'],
     [{ nats: { servers: 'wss://a' } }, /not a NATS server URL/],
-    [{ nats: { servers: 'u:hush,x/y@a' } }, /URL are not used \(\*\*\*@a\)/],
+    [{ nats: { servers: 'u:hush,x/y@a' } }, /URL are not supported \(\*\*\*@a\)/],
     [{ nats: 'nats://u:hush@a' }, /nats must be an object .* got a string/],
     [{}, /there is no context "none"/, 'MILLPOND_CONTEXT=none']
   ]
@@ -167,7 +168,7 @@ test.serial('a node runs all caches of its file, with its bounds (SPEC N1)', asy
   await client.cache('offers').put('k', { price: 1 })
   t.like(await client.cache('offers').query({ price: { lt: 2 } }).next(), { value: { key: 'k' } })
   await t.throwsAsync(client.cache('stock').put('k'.repeat(65), { n: 1 }), { message: /64/ })
-  t.regex((await place.run(['get', 'k'])).stderr, /give --cache.*: one of offers, stock/)
+  t.regex((await place.run(['get', 'k'])).stderr, /Give --cache.* one of offers, stock/)
   t.like(await place.run(['get', 'k'], 'MILLPOND_CACHE=offers'), { stdout: '{"price":1}\n' })
 })
 
@@ -177,7 +178,7 @@ test.serial('a context has all that a command needs, for its user alone (SPEC N2
   await nodeWithRecord(t, { servers: url, token: 'hush' })
   const add = ['context', 'add', 'prod', '--nats', url, '--nats-token', 'hush']
   t.regex((await place.run([...add, '--select'])).stdout, /^prod \* +nats:/m)
-  t.regex((await place.run(add)).stderr, /there is a context prod already/)
+  t.regex((await place.run(add)).stderr, /context prod already exists/)
   t.is(statSync(join(place.folder, 'millpond/contexts/prod.json')).mode & 0o777, 0o600)
   t.like(await place.run(['get', 'k']), { stdout: '{"n":1}\n' })
   t.like(await place.run(['get', 'k', '--context', '']), { status: 2 }, 'not the selected one')

@@ -64,7 +64,7 @@ test('each region has all records, and the others cost it work and bytes (SPEC I
   const given = { records: 50_000_000, writesPerSecond: 1000 }
   const [one, three] = [plan(given), plan({ ...given, regions: 3 })]
   t.like(three, { fits: true, nodes: one.nodes, figures: { diskBytes: one.figures.diskBytes } })
-  t.regex(beyondMeasured(three).join('\n'), /^regions: /m)
+  t.regex(beyondMeasured(three).join('\n'), /^regions were measured /m)
   t.true(three.figures.cpuUs > one.figures.cpuUs)
   t.true(three.figures.networkBytes > one.figures.networkBytes)
 })
@@ -88,7 +88,7 @@ test('a shard of large records has fewer of them (SPEC I15)', t => {
 
 test('a plan says where a node that is down, or the disk, would fail its gets (SPEC I15)', t => {
   const textOf = (given: Partial<SizeQuestion>) => beyondLimits(plan(given), limits).join('\n')
-  t.regex(textOf({ replicas: 1 }), /^one replica: /)
+  t.regex(textOf({ replicas: 1 }), /^with one replica, /)
   t.regex(textOf({ residentShare: 0.5, getsPerSecond: 6000 }), /^1,500 gets a second from the disk/)
   t.is(textOf({ getsPerSecond: 6000 }), '')
 })
@@ -96,7 +96,13 @@ test('a plan says where a node that is down, or the disk, would fail its gets (S
 test('a plan names each limit and each measurement that it lies beyond (SPEC I15)', t => {
   const huge = plan({ records: 1e11, residentShare: 0.5 }, limitsWith({ maxMembers: 300 }))
   t.like(huge, { fits: false, shards: limits.maxShards, groups: limits.maxGroups })
-  t.regex(beyondLimits(huge, limits).join('\n'), /^of up to .* nodes.*\n.*as large\n.*fault test$/)
+  t.regex(
+    beyondLimits(huge, limits).join('\n'),
+    /^even with .* nodes.*\n.*too large\n.*fault test$/
+  )
   const text = beyondMeasured(huge).join('\n')
-  t.regex(text, /^\d+ nodes in a region; measured: 67\n.* records on a node; .*\nshards on disk/)
+  t.regex(
+    text,
+    /^\d+ nodes in a region; measured up to 67\n.* records on a node; .*\nsome shards are only on/
+  )
 })

@@ -13,7 +13,10 @@ test('status tells how each link is, and why a region is refused (SPEC R56)', as
   }
   await world.fill('us1', 'k', 10)
   await world.untilSame()
-  t.regex(await text(), /node +region +link +groups followed +shards waiting +failing +entries/)
+  t.regex(
+    await text(),
+    /node +region +link +placement groups followed +shards waiting +failing +entries/
+  )
   t.regex(await text(), /eu1 +us +linked +2 of 2 +0 +0 +10 +[1-9]\d* +0\n/)
   await world.close('us1')
   world.disks.delete('us1')
@@ -32,5 +35,8 @@ test('status names a node that has yet to get the setting of the others (SPEC R5
   t.notRegex(await text(), /no link/)
   await world.close('eu2')
   await world.startNode('eu2', { cluster: 'eu' })
-  t.regex(await text(), /\neu2 has no link to region us, so not all placement groups cross/)
+  t.regex(
+    await text(),
+    /\neu2 has no link to region us, so some placement groups are not replicated/
+  )
 })

@@ -3,7 +3,7 @@ import test from 'ava'
 import { describeStatus } from '../../../cli/commands/status.js'
 import { keysOf, startZones } from '../../node/zones/zoned-cluster.js'
 
-test('status tells what a node has fetched, beside the bound, and why (SPEC R34)', async t => {
+test('finished repairs are in the JSON of status, and not in its text (SPEC R34)', async t => {
   const cluster = await startZones(t, ['a1'], { groups: 2, shards: 4, replicas: 2 })
   await cluster.write(cluster.cache('a1'), keysOf(100))
   await cluster.start('b1')
@@ -11,11 +11,17 @@ test('status tells what a node has fetched, beside the bound, and why (SPEC R34)
   const client = await cluster.connect('client')
   const nodes = await cluster.time.wait(Promise.all(['a1', 'b1'].map(it => client.statusOf(it))))
   const text = describeStatus({ cluster: 'test', nodes, unanswered: [] })
-  t.regex(text, /node +rounds +bytes +bound +backlog +shards repaired +last/)
-  const row = /b1 +[1-9]\d* +(\d+) +(\d+) +0 groups, 0 shards asked for +4 syncing +\S+Z from a1/
-    .exec(text)
-  const [bytes, boundBytes] = [Number(row?.[1]), Number(row?.[2])]
-  t.true(boundBytes > 0 && bytes > boundBytes && bytes < 1.5 * boundBytes, text)
+  t.notRegex(text, /repair|sync/)
+  const { bytes = {}, boundBytes = 0, repairedShards, recent } =
+    nodes[1]?.caches['prices']?.repair ??
+      {}
+  t.like(repairedShards, { syncing: 4 })
+  t.is(recent?.[0]?.peer, 'a1')
+  const total = Object.values(bytes).reduce((sum, part) => sum + part, 0)
+  t.true(
+    boundBytes > 0 && total > boundBytes && total < 1.5 * boundBytes,
+    `${total}, ${boundBytes}`
+  )
 })
 
 test('the backlog of a node that joins has all groups that it lacks (SPEC R34)', async t => {
@@ -27,4 +33,6 @@ test('the backlog of a node that joins has all groups that it lacks (SPEC R34)',
   const lacking = held.filter(({ phase }) => phase !== 'ready').length
   t.true(lacking > 1)
   t.is(repair?.waitingGroups, lacking)
+  const text = describeStatus({ cluster: 'test', nodes: [node.status()], unanswered: [] })
+  t.regex(text, RegExp(`placement groups to sync +shards being fetched .*\\nb1 +${lacking} `))
 })

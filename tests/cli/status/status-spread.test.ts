@@ -10,6 +10,6 @@ test('status counts zones and hosts, and warns where all share one (SPEC R40)', 
   const nodes = await cluster.time.wait(Promise.all(names.map(name => client.statusOf(name))))
   t.regex(
     describeStatus({ cluster: 'test', nodes, unanswered: [] }),
-    /\nits nodes are in 1 zone, 2 hosts\nall nodes have the same zone: [^\n]+\nnode /
+    /\nits nodes are in 1 zone, 2 hosts\nall nodes have the same zone, [^\n]+\nnode /
   )
 })

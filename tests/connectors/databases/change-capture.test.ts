@@ -132,7 +132,8 @@ test('other tables, heartbeats and values that an update left out are passed ove
   t.deepEqual(events, [{ key: '1', fields: { a: null }, sequence: (2 * 2 ** 32 + 4) * 2 + 2 }])
   t.like(capture.counts, { captured: 1, ignored: 8 })
   t.deepEqual(warnings, [
-    'ChangeCapture: the table shop.other is ignored: name it in tables, partitions or ignore'
+    'ChangeCapture: the table shop.other has no mapping, and is ignored. List it in `tables`, ' +
+    '`partitions` or `ignore`'
   ])
 })
 

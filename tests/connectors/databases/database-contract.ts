@@ -61,6 +61,6 @@ export function databaseContract<Tx> (
     await t.throwsAsync(pipeline([1], sinkOf(db)), { message: /restore\(sink.claim\)/ })
     const sink = sinkOf(db)
     await sink.claim([0])
-    await t.throwsAsync(pipeline([1], sink), { message: /no mark behind them/ })
+    await t.throwsAsync(pipeline([1], sink), { message: /not followed by a mark/ })
   })
 }

@@ -172,7 +172,10 @@ test('a new snapshot wins over what was streamed before it', async t => {
   t.is(await totalAfter(t, [postgres('r', 0, 100), old], [snapshot]), 2)
   t.is(await totalAfter(t, [old, snapshot, old]), 2)
   t.is(await totalAfter(t, [postgres('u', 3, 400, 350), snapshot]), 3)
-  t.regex((await captured([old, snapshot])).warnings.join(), /new snapshot.*no deleted rows/)
+  t.regex(
+    (await captured([old, snapshot])).warnings.join(),
+    /new snapshot.*does not list deleted rows/
+  )
   const mysql = (op: string, total: number, pos: number) => change(op, total, { file: 'b.1', pos })
   t.is(await totalAfter(t, [mysql('u', 1, 200)], [mysql('r', 2, 300)]), 2)
 })

@@ -77,7 +77,7 @@ test('a date in digits is not taken for a count, and is read with its format (SP
       t.regex(String(timeReader({})(value)), /give --at-format/)
       t.is(timeReader({ atFormat })(value), ms, text)
     }
-    t.regex(String(timeReader({ atFormat })('soon')), /"soon" is no time/)
+    t.regex(String(timeReader({ atFormat })('soon')), /"soon" does not match/)
   }
   t.is(parseEventTime(874_724_710), Date.UTC(1997, 8, 20, 3, 5, 10))
 })

@@ -62,7 +62,7 @@ test('gzip data that is cut off is an error that says so, after the rows before 
         t.true('value' in row)
         rows++
       }
-    }, { instanceOf: InputError, message: /cut off after \d+ uncompressed bytes/ })
+    }, { instanceOf: InputError, message: /truncated after \d+ uncompressed bytes/ })
     t.like(error, { code: 'INPUT_UNREADABLE', changed: 'maybe', retryable: false })
     t.is(rows > 1000, bytes > 2)
   }

@@ -131,7 +131,7 @@ test('a load that hangs is ended by its signal, and tried again', async t => {
   const { run } = await open(t, {
     load: (_, { signal }) => new Promise(() => signals.push(signal))
   })
-  await t.throwsAsync(run([500]), { code: 'TIMEOUT', message: /load of k500/ })
+  await t.throwsAsync(run([500]), { code: 'TIMEOUT', message: /loading k500/ })
   t.deepEqual(signals.map(({ aborted }) => aborted), [true, true, true])
 })
 

@@ -81,5 +81,5 @@ test('a function that has to return at once is refused where it gives a promise'
       new ChangeCapture({ tables: { t: { key: 'id', fields: ['id'] } }, position: late }),
       new ChangeCapture({ tables: { t: { key: late, fields: ['id'] } } })
     ]
-  ) await t.throwsAsync(through([event], step), { message: /returns at once/ })
+  ) await t.throwsAsync(through([event], step), { message: /a synchronous function/ })
 })

@@ -68,7 +68,7 @@ const REFUSED: readonly (readonly [what: string, value: unknown, message: RegExp
   ['a class instance', new URL('http://localhost'), /field x is a URL/],
   ['another typed array', new Float64Array(1), /field x is a Float64Array/],
   ['an ArrayBuffer', new ArrayBuffer(1), /field x is a ArrayBuffer/],
-  ['a lone surrogate', LONE, /field x holds a lone surrogate/],
+  ['a lone surrogate', LONE, /field x contains a lone surrogate/],
   ['undefined in an array', [1, undefined], /field x\[1\] is a undefined/],
   ['a hole in an array', Object.assign([1], { 2: 3 }), /field x\[1\] is a undefined/],
   ['NaN deep inside', { a: [{ b: NaN }] }, /field x\.a\[0\]\.b is NaN/],
@@ -149,7 +149,7 @@ test('depth, the number of fields and the size of a record are bounded (SPEC B2)
   })
   t.throws(() => checkFields({ x: 'x'.repeat(limits.maxEntryBytes) }, limits), {
     instanceOf: LimitError,
-    message: /larger than/
+    message: /exceeds the limit/
   })
 })
 

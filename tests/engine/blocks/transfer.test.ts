@@ -75,7 +75,7 @@ for (const isReset of [false, true]) {
     const [from, to] = [shardWith(1, 'abc'), openShard(2)]
     if (isReset) from.write(del('old', 1))
     tidy(from)
-    t.regex(transfer(from, to, () => from.write(del('a', 2)) && tidy(from)), /dropped tombstones/)
+    t.regex(transfer(from, to, () => from.write(del('a', 2)) && tidy(from)), /purged tombstones/)
     t.is(transfer(from, to), 'merged')
     t.deepEqual(Object.keys(dump(to)), ['b', 'c'])
   })
@@ -112,10 +112,12 @@ test('blocks of another replica, and a block that comes twice, are not kept', t 
   t.is(incoming.hear(sent), null)
   t.is(
     incoming.hear(sendBlocks(shardWith(2, 'ab'), incoming, TINY)),
-    'cannot continue the blocks of another'
+    'cannot continue a transfer from another node'
   )
   incoming.keep(blocks[0] as Uint8Array)
-  t.throws(() => incoming.keep(blocks[0] as Uint8Array), { message: /goes on at clock 0/ })
+  t.throws(() => incoming.keep(blocks[0] as Uint8Array), {
+    message: /continues at the wrong position: 0/
+  })
 })
 
 test('another sender continues a reset only with the same graves (SPEC R31)', t => {
@@ -129,7 +131,7 @@ test('another sender continues a reset only with the same graves (SPEC R31)', t 
     incoming.hear(sendBlocks(from, incoming, TINY))
     return incoming.hear(sendBlocks(other, incoming, TINY))
   })
-  t.deepEqual(setbacks, ['cannot continue the blocks of another', null])
+  t.deepEqual(setbacks, ['cannot continue a transfer from another node', null])
 })
 
 test('a sender that never ends its pass meets the bound of a transfer (SPEC R28)', t => {
@@ -138,7 +140,7 @@ test('a sender that never ends its pass meets the bound of a transfer (SPEC R28)
   const keepNext = (): void =>
     incoming.keep(sendBlocks(from, incoming, TINY).blocks[0] as Uint8Array)
   for (let kept = 0; kept < 3; kept++) keepNext()
-  t.throws(keepNext, { code: 'LIMIT_EXCEEDED', message: /use more shards/ })
+  t.throws(keepNext, { code: 'LIMIT_EXCEEDED', message: /Use more shards/ })
 })
 
 test('the size of a diff is estimated from all of it (SPEC R31)', t => {

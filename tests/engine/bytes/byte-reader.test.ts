@@ -45,6 +45,6 @@ test('a text reads back as it was written, and bytes that are none are refused',
   }
   for (const bytes of [[0xff], [0xe2, 0x82], [0xf0, 0x9f, 0x98], [0x61, 0xc0, 0x80]]) {
     const reader = new ByteReader(written(writer => writer.bytes(Uint8Array.from(bytes))))
-    t.throws(() => reader.text(), { message: 'a text is no UTF-8' })
+    t.throws(() => reader.text(), { message: 'a string is not valid UTF-8' })
   }
 })

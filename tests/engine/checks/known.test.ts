@@ -9,10 +9,11 @@ test('an unknown option is refused by name, with the likeliest first (SPEC B3)',
   t.notThrows(() => assertKnown({ group: 'g', batchSize: 1 }, known, 'consume'))
   t.throws(() => assertKnown({ group: 'g', rate: 5 }, known, 'consume'), {
     instanceOf: TypeError,
-    message: 'rate is no option of consume; known are group, ratePerSecond, batchSize'
+    message: 'rate is not an option of consume; valid names are group, ratePerSecond, batchSize'
   })
   t.throws(() => assertKnown({ batchsize: 5 }, known, 'consume'), {
-    message: 'batchsize is no option of consume; known are batchSize, group, ratePerSecond'
+    message:
+      'batchsize is not an option of consume; valid names are batchSize, group, ratePerSecond'
   })
 })
 
@@ -52,7 +53,7 @@ test('an object that keeps its contents elsewhere is refused (SPEC B3)', t => {
   ]
   for (const [options, name] of odd) {
     const error = t.throws(() => assertKnown(options, known, 'consume'), { instanceOf: TypeError })
-    t.regex(error.message, /^the options of consume must be an object with their names, got /)
+    t.regex(error.message, /^the options of consume must be an object with named options, got /)
     t.true(error.message.includes(name))
   }
   const right = [{}, Object.create(null), Object.freeze({}), new Named(), runInNewContext('({})'),
@@ -61,6 +62,6 @@ test('an object that keeps its contents elsewhere is refused (SPEC B3)', t => {
 })
 
 test('a name that is like none changes no order', t => {
-  t.is(knownNames('x'.repeat(10_000), known), 'known are group, ratePerSecond, batchSize')
-  t.is(knownNames('x', []), 'there are none')
+  t.is(knownNames('x'.repeat(10_000), known), 'valid names are group, ratePerSecond, batchSize')
+  t.is(knownNames('x', []), 'it has none')
 })

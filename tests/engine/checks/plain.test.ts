@@ -16,15 +16,15 @@ test('a value in words says what it is', t => {
     [null, undefined, [1], new Map(), Object.create(null), 'x', 5, Symbol('s')].map(
       value => describe(value)
     ),
-    ['null', 'undefined', 'an array', 'a Map', 'a foreign object', '"x"', 'number 5',
+    ['null', 'undefined', 'an array', 'a Map', 'an object of an unknown class', '"x"', 'number 5',
       'symbol Symbol(s)']
   )
 })
 
 test('a value that throws however it is looked at has words all the same (SPEC B4)', t => {
   for (const value of [revoked, throwing]) {
-    t.is(describe(value), 'something without a form as text')
-    t.is(messageOf(value), 'something without a form as text')
+    t.is(describe(value), 'a value that cannot be printed')
+    t.is(messageOf(value), 'a value that cannot be printed')
     t.is(asError(value).cause, value)
   }
 })

@@ -82,7 +82,10 @@ test('a counter that remembers too many ids takes no more until they are old (SP
   for (const id of ['1', '2', '3']) count(a, 1, id)
   a.flush()
   const before = a.encode()
-  t.throws(() => count(a, 1, '4'), { instanceOf: CounterFullError, message: /counter n remembers/ })
+  t.throws(() => count(a, 1, '4'), {
+    instanceOf: CounterFullError,
+    message: /counter n already remembers/
+  })
   t.deepEqual(a.encode(), before)
   count(a, 1, '3')
   t.deepEqual(a.get('k'), { n: 3 }, 'one that it knows needs no room')

@@ -214,7 +214,7 @@ test('while the log takes nothing, a write beyond its buffer changes nothing (SP
   }
   t.throws(() => shard.write(put('beyond', 1e6, { n: 1 })), {
     instanceOf: LogError,
-    message: /takes no entries/
+    message: /refused new entries/
   })
   t.is(shard.get('beyond'), undefined)
   t.is(shard.pendingEntries, limits.maxPendingEntries)

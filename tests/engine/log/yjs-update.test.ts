@@ -230,7 +230,7 @@ test('incarnations out of order, or twice, are refused', t => {
   })
   t.throws(() => fromYjs(update), {
     instanceOf: UpdateRefusedError,
-    message: /incarnation 5 behind 5/
+    message: /incarnation 5 is out of order after 5/
   })
 })
 

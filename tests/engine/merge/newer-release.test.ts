@@ -37,7 +37,7 @@ function sequenced (shard: TestShard, key: string, version: number, sequence = v
 test('a claim of an unknown kind is told from bytes no writer makes, by name (SPEC E26)', t => {
   const error = t.throws(() => decode(claimed([UNKNOWN_CODE, 'price', 5, { any: ['thing'] }])), {
     instanceOf: NewerReleaseError,
-    message: /record "k": field "price" is of kind 4711.*newer release wrote it: upgrade this node/
+    message: /record "k": field "price" is of kind 4711.*newer release wrote it\. Upgrade this node/
   })
   t.deepEqual(error.form, {
     incarnation: 3,
@@ -58,7 +58,7 @@ test('an entry of more parts than this release knows is of a newer one (SPEC E26
   for (const [extra, marks] of [[[0, 0, [], 'more'], MARKS.extra], [[0, 0, []], 32]] as const) {
     t.throws(() => decode(extra, marks), {
       instanceOf: NewerReleaseError,
-      message: /record "k": an entry (of 4 parts|with the marks 32), .*upgrade this node/
+      message: /record "k": an entry (of 4 parts|with the flags 32), .*Upgrade this node/
     })
   }
 })

@@ -100,16 +100,16 @@ const wrong: ReadonlyArray<
   }],
   ['bounds of two types', { price: { gt: 1, lt: '2' } }, {
     code: 'QUERY_REFUSED',
-    message: /price\.lt is a string and the other bound a number/
+    message: /price\.lt is a string, but the other bound is a number/
   }],
   ['an infinite bound', { price: { lt: Infinity } }, {
     code: 'QUERY_REFUSED',
-    message: /price\.lt is Infinity.*leave the bound out/
+    message: /price\.lt is Infinity.*leave that bound out/
   }],
   ['a number that is none', { price: NaN }, { code: 'QUERY_REFUSED', message: /price is NaN/ }],
   ['half a character', { name: '\ud800' }, {
     code: 'QUERY_REFUSED',
-    message: /name holds a lone surrogate/
+    message: /name contains a lone surrogate/
   }],
   ['in without a list', { price: { in: 5 } }, {
     instanceOf: TypeError,
@@ -117,7 +117,7 @@ const wrong: ReadonlyArray<
   }],
   ['in with an empty list', { price: { in: [] } }, {
     code: 'QUERY_REFUSED',
-    message: /price\.in lists nothing/
+    message: /price\.in is empty/
   }],
   ['in with an object', { price: { in: [1, {}] } }, {
     instanceOf: TypeError,
@@ -152,11 +152,11 @@ test('a condition without an index is left to the records, or refused if alone (
   )
   t.throws(() => usable({ stock: 0 }), {
     code: 'NOT_INDEXED',
-    message: /stock; indexed are country \(equality\), price \(range\)/
+    message: /stock\. The indexed fields are country \(equality\), price \(range\)/
   })
   t.throws(() => usable({ country: { gt: 'A' } }), {
     code: 'NOT_INDEXED',
-    message: /equality index answers eq, in and contains/
+    message: /equality index covers eq, in and contains/
   })
   t.throws(() => usable({ price: { in: [1, null] } }), { code: 'NOT_INDEXED' })
   t.throws(
@@ -166,6 +166,6 @@ test('a condition without an index is left to the records, or refused if alone (
   )
   t.throws(() => indexed(parseWhere({ stock: 0 }, limits), {}), {
     code: 'NOT_INDEXED',
-    message: /no field is indexed.*indexes: \{ "stock": 'equality' \}/
+    message: /the cache has no index.*indexes: \{ "stock": 'equality' \}/
   })
 })

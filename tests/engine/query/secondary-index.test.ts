@@ -113,7 +113,7 @@ test('a hammered key costs the index one update', t => {
   t.is(index.reads, 2, 'once for the index, once for the answer')
 })
 
-test('keys waiting to be indexed are bounded (SPEC B1)', t => {
+test('keys waiting to be indexed fields are bounded (SPEC B1)', t => {
   const index = open()
   for (let i = 0; i < limits.maxUnindexedKeys; i++) index.put(`k${i}`, { price: i })
   t.is(index.reads, limits.maxUnindexedKeys)

@@ -22,7 +22,7 @@ test('one element of a large set is found without the others (SPEC B9)', async t
   await time.wait(Promise.all([cache.removeFromSet('k', 's', 7), cache.put('k', { n: 1 })]))
   const asked = [0, 7, '8', 100].map(element => cache.hasElement('k', 's', element))
   t.deepEqual(await time.wait(Promise.all(asked)), [true, false, false, false])
-  await t.throwsAsync(time.wait(cache.hasElement('k', 'n', 1)), { message: /is no set/ })
+  await t.throwsAsync(time.wait(cache.hasElement('k', 'n', 1)), { message: /is not a set/ })
 })
 
 test('a loop of reads of a large set gives way once the turn is over (SPEC B6)', async t => {

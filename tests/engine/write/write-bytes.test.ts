@@ -92,6 +92,6 @@ test('a writer that is no process life is refused before its writes are (SPEC E6
       operations: [{ kind: 'add', field: 's', element: 'x' }],
       entered: { writer, sequence: 1 }
     }], SENDER)
-    t.throws(() => decodeWrites(bytes, SENDER, limits), { message: /no process life/ })
+    t.throws(() => decodeWrites(bytes, SENDER, limits), { message: /invalid incarnation id/ })
   }
 })

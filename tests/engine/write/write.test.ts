@@ -52,7 +52,7 @@ test('names to unset that do not fit into one entry are refused', t => {
   const few = { ...limits, maxEntryBytes: 8 * limits.maxKeyBytes }
   t.throws(() => checkBody({ unset: NAMES }, few), {
     instanceOf: LimitError,
-    message: /larger than the 4096 allowed in one write/
+    message: /exceeds the limit of 4096 bytes for one write/
   })
 })
 

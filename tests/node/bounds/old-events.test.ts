@@ -88,7 +88,7 @@ test('a holder that lacks the floor takes no old event (SPEC E28)', async t => {
   const cache = (await cluster.startNode('b', { expectNodes: 2 })).cache(CACHE)
   const put = (key: string, options: WriteOptions) =>
     time.wait(cache.put(key, { i: 0 }, { ack: 'buffered', timeoutMs: 500, ...options }))
-  await t.throwsAsync(put('k0', { at: 1000 }), { message: /as old as this/ })
+  await t.throwsAsync(put('k0', { at: 1000 }), { message: /an event this old/ })
   await put('recent', { at: time.wallMs() })
   await put('backfill', { at: 1000, ifForgotten: 'take' })
   await cluster.startNode('a')

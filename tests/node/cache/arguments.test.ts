@@ -15,7 +15,7 @@ const LIMITED: readonly Call[] = [
   ['a name of a consumer group that is too long',
     cache => cache.consume({ group: 'g'.repeat(257) }), /^group .*257 bytes, at most 256/],
   ['an event time that no Date has', cache => cache.put('k', { n: 1 }, { at: 1e300 }),
-    /event time 1e\+300 ms lies .* s in the future/]
+    /event time 1e\+300 ms is .* s ahead/]
 ]
 const VALUES: readonly Call[] = [
   ['a lone surrogate in a consumer group', cache => cache.consume({ group: '\ud800' }),
@@ -79,9 +79,9 @@ const TYPES: readonly Call[] = [
 ]
 const CONFIG: readonly Call[] = [
   ['a rate of next to nothing', cache => cache.consume({ group: 'g', ratePerSecond: 1e-9 }),
-    /^ratePerSecond must be .*from 0\.001 up, got 1e-9/],
+    /^ratePerSecond must be .*at least 0\.001, got 1e-9/],
   ['a group without a form as text', cache => cache.consume({ group: odd(Object.create(null)) }),
-    /^group must be the name of the consumer group, got a foreign object/],
+    /^group must be the name of the consumer group, got an object of an unknown class/],
   ['an update with a write concern there is not',
     cache => cache.update('k', () => undefined, { ack: odd('nope') }),
     /^write concern "nope" cannot be reached/],

@@ -30,7 +30,7 @@ test('a later declaration adds to an earlier one, and may not contradict it', t 
   kinds.declare({ views: 'counter', tags: 'set' })
   t.throws(() => kinds.declare({ price: 'register', tags: 'counter' }), {
     instanceOf: ConfigError,
-    message: /field tags was declared a set in this process and cannot be a counter as well/
+    message: /field tags is already declared as a set in this process, and cannot also be a counter/
   })
   t.notThrows(() => kinds.assert('price', 'max'))
   t.throws(() => kinds.assert('tags', 'max'), { instanceOf: KindError })
@@ -71,7 +71,7 @@ test('wrong arguments and misused fields throw at once and send nothing (SPEC B3
     () => offers.lowerTo('k', 'top', 1)
   ]
   for (const write of wrongKind) {
-    t.throws(write, { instanceOf: KindError, message: /of cache offers is declared a/ })
+    t.throws(write, { instanceOf: KindError, message: /of cache offers is declared as a/ })
   }
   const dated: object = { at: 5 }
   const mortal: object = { ttlMs: 5 }

@@ -43,7 +43,7 @@ test('every call ends within its time, whatever the nodes do (SPEC K1, K5)', asy
     t.is((error as { changed?: string }).changed, WRITES.has(title) ? 'maybe' : 'no', title)
     t.regex(
       error.message,
-      WRITES.has(title) ? /write of/ : /at (a|b|a, b|b, a): no answer within 250 ms/
+      WRITES.has(title) ? /write of/ : /request to (a|b|a, b|b, a): no answer within 250 ms/
     )
     t.is(cluster.time.nowMs - begunMs, 250, title)
   }
@@ -203,7 +203,7 @@ test('forget says what it could not do, and whether anything changed (SPEC R22)'
   if (far === undefined) return t.fail()
   const late = await time.wait(t.throwsAsync(far.forget('gone', { timeoutMs: 200 })))
   t.like(late, { code: 'TIMEOUT', changed: 'maybe' })
-  t.regex(late.message, /forget at (a|b): no answer within 200 ms/)
+  t.regex(late.message, /forget request to node (a|b): no answer within 200 ms/)
   const controller = new AbortController()
   const aborted = t.throwsAsync(far.forget('gone', { signal: controller.signal }))
   await time.advance(10)

@@ -49,7 +49,7 @@ test('contains finds the elements of sets and arrays (SPEC E20)', async t => {
   t.deepEqual(await filtered({ tags: { contains: 'red' } }), ['lamp', 'mug'])
   await t.throwsAsync(keys({ sizes: { contains: 1 } }), {
     code: 'NOT_INDEXED',
-    message: /equality index answers eq, in and contains/
+    message: /equality index covers eq, in and contains/
   })
 
   await cache.removeFromSet('lamp', 'tags', 'red')

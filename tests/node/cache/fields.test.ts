@@ -75,7 +75,7 @@ test('an unanswered increment is reported as uncertain, and not sent again (SPEC
       t.like(error, { code: 'OUTCOME_UNKNOWN', changed: 'maybe', retryable: false })
       t.true(
         error instanceof MillpondError &&
-          /increment of "k".*it may have taken effect/.test(error.message)
+          /increment of "k".*it may have been applied/.test(error.message)
       )
     }
   }

@@ -57,6 +57,6 @@ test('a node indexes what its settings declare, and answers a client holding not
   t.deepEqual(keys.sort(), ['k0', 'k20', 'k30', 'k40'])
   await t.throwsAsync(queryRecords(source, { stock: 1 }).next(), {
     code: 'NOT_INDEXED',
-    message: /indexed are country \(equality\), price \(range\)/
+    message: /indexed fields are country \(equality\), price \(range\)/
   })
 })

@@ -86,7 +86,7 @@ test('writes that are not awaited count in the order of their calls (SPEC T2)', 
 
 type Call = (cache: Cache, key: string, i: number, at: number) => Promise<unknown>
 
-/** Removals of elements are left out: docs/reliability.md says where they do not keep the order. */
+/** Removals of elements are left out: docs/failures.md says where they do not keep the order. */
 const CALLS: readonly Call[] = [
   (cache, key, i) => cache.put(key, { a: i }),
   (cache, key, i) => cache.put(key, { b: i }),

@@ -74,7 +74,7 @@ test('a patch that is none is refused by name', t => {
   })
   t.throws(() => cut({ price: { value: 1, at: 3, sequence: 4 } }), {
     instanceOf: TypeError,
-    message: /both a time and a sequence number/
+    message: /both `at` and `sequence`/
   })
   for (const sequence of [-1, 0.5, '3', NaN]) {
     t.throws(() => cut({ price: { value: 1, sequence } }), {
@@ -98,11 +98,11 @@ test('a field declared as sequenced wants a number, and no other takes one (SPEC
   t.throws(() => cut({ position: { value: 1 } }, kinds), {
     instanceOf: KindError,
     message:
-      /position of cache prices is declared a sequenced .* give it a sequence number with patch/
+      /position of cache prices is declared as a sequenced .* with patch and a sequence number/
   })
   t.throws(() => cut({ price: { value: 1, sequence: 1 } }, kinds), {
     instanceOf: KindError,
-    message: /price of cache prices is declared a register and cannot be used as a sequenced/
+    message: /price of cache prices is declared as a register and cannot be used as a sequenced/
   })
   t.throws(() => cut({ views: { value: 1 } }, kinds), { instanceOf: KindError })
   t.is(

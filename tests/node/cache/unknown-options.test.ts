@@ -34,12 +34,12 @@ test('a call with an option it does not read is refused at once (SPEC B3)', asyn
     for (const [title, call] of CALLS) {
       t.throws(() => call(cache), {
         instanceOf: TypeError,
-        message: /^akc is no option of .*; known are /
+        message: /^akc is not an option of .*; valid names are /
       }, title)
     }
     t.throws(() => cache.update('k', () => t.fail('nothing is read'), odd), {
       instanceOf: TypeError,
-      message: /^akc is no option of update; known are ack/
+      message: /^akc is not an option of update; valid names are ack/
     })
     t.is(await cluster.time.wait(cache.get('k')), undefined)
   }
@@ -74,7 +74,7 @@ const config = { cluster: 'unknown', name: 'a', caches: { offers: { shards: 4 } 
 
 test('a wiring with a part that there is not is refused', async t => {
   const wiring = { opneStore: () => openMemoryStore() } as Wiring
-  const message = /^opneStore is no option of \w+; known are openStore, network/
+  const message = /^opneStore is not an option of \w+; valid names are openStore, network/
   await t.throwsAsync(openNode(config, wiring), { instanceOf: TypeError, message })
   await t.throwsAsync(connect({ cluster: 'unknown' }, { ...wiring, network: createNetwork() }), {
     instanceOf: TypeError,
@@ -90,7 +90,7 @@ test('a store of one’s own and settings of another one are refused together', 
   for (const setting of [{ dataDir: '/nowhere' }, { durability: 'sync' as const }]) {
     await t.throwsAsync(openNode({ ...config, ...setting }, { openStore }), {
       code: 'CONFIG_INVALID',
-      message: new RegExp(`^${Object.keys(setting)[0]} and Wiring\\.openStore are both given`)
+      message: new RegExp(`^${Object.keys(setting)[0]} and Wiring\\.openStore are both set`)
     })
   }
 })

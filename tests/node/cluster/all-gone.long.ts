@@ -32,7 +32,7 @@ test('of nodes that were all killed the first one back waits for the rest (SPEC 
   t.deepEqual(found.filter(({ status }) => status === 'fulfilled'), [], 'none can be sure')
   await t.throwsAsync(cluster.scan(cluster.cache('a'), 'a'), {
     code: 'UNAVAILABLE',
-    message: /a waits for (b|c|b, c|c, b), which held placement group/
+    message: /a is waiting for (b|c|b, c|c, b), which may have data of placement group/
   })
   const increments = keys.map(key => cluster.cache('a').increment(key, 'count'))
   await cluster.start('b', 'c')
@@ -115,7 +115,7 @@ test('a new node does not begin anew without the nodes it expects (SPEC R22)', a
   t.deepEqual(phases(cluster, 'new'), ['syncing'])
   await t.throwsAsync(cluster.scan(cluster.cache('new'), 'new'), {
     code: 'UNAVAILABLE',
-    message: /new waits for 1 more node before it begins the new cache .*\(expectNodes 2\)/
+    message: /new is waiting for 1 more node before it creates the cache .*\(expectNodes 2\)/
   })
   await cluster.start('a', 'b')
   await cluster.untilSettled()
@@ -162,7 +162,10 @@ test('a store that was given up by mistake counts again when it is back (SPEC R2
   for (const name of ['a', 'b']) cluster.kill(name)
   await cluster.start('a', 'c')
   await time.advance(30_000)
-  t.regex(cluster.node('a').waitsFor ?? '', /a waits for b, which held placement group/)
+  t.regex(
+    cluster.node('a').waitsFor ?? '',
+    /a is waiting for b, which may have data of placement group/
+  )
   await cluster.startNode('b')
   await cluster.untilSettled()
   t.is((await cluster.scan(cluster.cache('a'))).size, 2 * RECORDS, 'and nothing is lost')

@@ -57,7 +57,7 @@ test('a cache that was removed and is put back has all its data (SPEC R22, R24)'
     t.deepEqual(await reads(cluster, cluster.cache(name)), REFUSED, 'c had the last writes')
     t.regex(
       cluster.node(name).status().caches[CACHE]?.waitsFor ?? '',
-      /waits for (b, )?c, .* on disk.* start each with it/
+      /is waiting for (b, )?c, .* on disk.* Restart each such node with the cache/
     )
     t.is(cluster.node(name).waitsFor, undefined, 'the next one may be restarted')
   }
@@ -82,10 +82,10 @@ test('a node that waits for one that is down is not ready (SPEC R24)', async t =
   await cluster.startNode('b', WITHOUT)
   await cluster.startNode('a', WITH)
   await cluster.time.advance(10_000)
-  t.regex(cluster.node('a').waitsFor ?? '', /a waits for c, .* start it again/)
+  t.regex(cluster.node('a').waitsFor ?? '', /a is waiting for c, .* Start each missing node again/)
   await cluster.startNode('c', WITHOUT)
   await cluster.time.wait(cluster.node('a').whenReady())
-  t.regex(cluster.node('a').status().caches[CACHE]?.waitsFor ?? '', /a waits for b, c/)
+  t.regex(cluster.node('a').status().caches[CACHE]?.waitsFor ?? '', /a is waiting for b, c/)
 })
 
 test('a cache that is added begins with expectNodes nodes, one by one (SPEC R22, R24)', async t => {
@@ -104,7 +104,7 @@ test('a cache that is added begins with expectNodes nodes, one by one (SPEC R22,
     t.is((await reads(cluster, cache)).missing, 0)
     t.regex(
       cluster.node(name).status().caches[CACHE]?.waitsFor ?? '',
-      /waits for [12] more nodes? before it begins the new cache prices \(expectNodes 3\)/
+      /is waiting for [12] more nodes? before it creates the cache prices \(expectNodes 3\)/
     )
   }
   t.is((await cluster.scan(cluster.cache('a'))).size, 3)

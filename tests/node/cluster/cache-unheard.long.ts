@@ -77,7 +77,7 @@ test('a call says that no node runs its cache when its time is up (SPEC K7)', as
   await cluster.startNode('a', OTHER)
   const cache = (await cluster.connect('far')).cache('price')
   const options = { timeoutMs: 700 }
-  const none = /no node that runs cache "price" was heard of; those in view run orders/
+  const none = /found no node that runs cache "price"; the reachable nodes run orders/
   const reads: ReadonlyArray<() => Promise<unknown>> = [() => cache.get('k', options),
     () => cache.getMany(['k'], options), () => cache.scan(options).next(),
     () => cache.query({ n: 1 }, options).next()]
@@ -109,7 +109,7 @@ test('a client and its consumer go on with a cache that was removed and put back
   const calls = Promise.all([cache.get('k', patient), cache.put('k', { n: 2 }, patient)])
   await t.throwsAsync(time.wait(cache.get('k')), {
     code: 'UNAVAILABLE',
-    message: /no node that holds placement group \d of prices is reachable/
+    message: /no replica of placement group \d of prices is reachable/
   })
   await restart(cluster, BOTH)
   await time.wait(calls)
@@ -145,12 +145,12 @@ test('a client hears that a cache has begun anew with other settings', async t =
   await cluster.startNode('a', { caches: { [CACHE]: { ...SHAPE, shards: 16 } } })
   await t.throwsAsync(cluster.time.wait(cache.get('k')), {
     code: 'UNAVAILABLE',
-    message: /prices has begun anew with 16 shards in 4 placement groups .*: connect again/
+    message: /prices was recreated with 16 shards in 4 placement groups .*Open a new connection/
   })
   // A scan at that node finds no placement group of the old settings, and must not seem empty.
   await t.throwsAsync(cluster.time.wait(cache.scan({ node: 'a' }).next()), { code: 'UNAVAILABLE' })
-  await t.throwsAsync(cluster.time.wait(consumer.ended), { message: /connect again/ })
+  await t.throwsAsync(cluster.time.wait(consumer.ended), { message: /[Oo]pen a new connection/ })
   const late = consumed(cache, 'late', new AbortController().signal)
-  await t.throwsAsync(cluster.time.wait(late.ended), { message: /connect again/ })
+  await t.throwsAsync(cluster.time.wait(late.ended), { message: /[Oo]pen a new connection/ })
   t.is(await cluster.time.wait((await cluster.client('anew')).get('k')), undefined)
 })

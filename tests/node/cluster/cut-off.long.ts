@@ -55,7 +55,10 @@ test('a replica that met another again refuses by its name until it has exchange
   cluster.network.heal()
   await time.until(() => members(cluster, 'b') === 2, 'b to see a')
   const error = await t.throwsAsync(cluster.scan(cluster.cache('b'), 'b'), { code: 'UNAVAILABLE' })
-  t.regex(error?.message ?? '', /b has yet to learn what a took .* out of touch/)
+  t.regex(
+    error?.message ?? '',
+    /b is still fetching the writes .* that a accepted .* could not reach each other/
+  )
   const phases = cluster.node('b').status().caches[CACHE]?.held.map(({ phase }) => phase)
   t.deepEqual([...new Set(phases)], ['stale'])
   // When a leaves for good, b is what it was before.
@@ -84,7 +87,7 @@ test('a node whose network is back is unproven before it hears the others (SPEC 
   network.reconnect('b')
   t.deepEqual([...phases()], ['stale'])
   await time.until(() => phases().has('syncing'), 'b to wait for the store of a', 2000)
-  t.regex(cluster.node('b').waitsFor ?? '', /^b waits for a, /)
+  t.regex(cluster.node('b').waitsFor ?? '', /^b is waiting for a, /)
 })
 
 test('a node is not ready while one that left leaves it more groups (SPEC R24)', async t => {
@@ -126,7 +129,7 @@ test('a node that is cut off answers nothing of what it never held (SPEC R20)', 
     for (const call of await time.wait(Promise.allSettled(calls))) {
       t.regex(
         call.status === 'rejected' ? String(call.reason) : 'answered',
-        /waits for [ab], which/
+        /is waiting for [ab], which/
       )
     }
   }

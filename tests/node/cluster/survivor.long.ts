@@ -152,7 +152,7 @@ for (const late of ['b', 'new']) {
       t.is(await put(late, 'unseen', { ack }), 'WRITE_CONCERN')
     }
     for (const cache of [cluster.cache(late), await cluster.client('client')]) {
-      await t.throwsAsync(time.wait(cache.put('k', { n: 1 })), { message: /waits for/ })
+      await t.throwsAsync(time.wait(cache.put('k', { n: 1 })), { message: /is waiting for/ })
     }
     const waiting = put(late, 'waiting')
     await cluster.start('a')

@@ -77,9 +77,9 @@ test('an error without a code becomes the cause of one that has one', async t =>
 
 test('an adapter that is none is a TypeError that says what is missing', async t => {
   const networks: Array<[transport: unknown, message: RegExp]> = [
-    [{}, /^network\.connect must give a Transport: it has no publish, subscribe, .*close$/],
-    [undefined, /^network\.connect must give a Transport: it has no publish/],
-    [{ ...createNetwork().connect('x') }, /must give a Transport/],
+    [{}, /^network\.connect must return a Transport: it has no publish, subscribe, .*close$/],
+    [undefined, /^network\.connect must return a Transport: it has no publish/],
+    [{ ...createNetwork().connect('x') }, /must return a Transport/],
     [Object.defineProperty(createNetwork().connect('x'), 'inbox', { value: 7 }), /inbox must be/]
   ]
   for (const [transport, message] of networks) {
@@ -93,7 +93,7 @@ test('an adapter that is none is a TypeError that says what is missing', async t
       '^openStore must return a Store: it has no ' +
         'getMeta, setMeta, shards, readBlock, commit, close$'
     )],
-    [Promise.resolve(openMemoryStore()), /^openStore must return a Store, not a promise of one$/]
+    [Promise.resolve(openMemoryStore()), /^openStore must return a Store, not a promise$/]
   ]
   for (const [store, message] of stores) {
     await t.throwsAsync(openNode(config, { openStore: () => store as Store }), {
@@ -129,7 +129,7 @@ test('a start that fails says why, also when one of its stores cannot be closed'
 test('a client that is given nothing to connect to is told of both ways', async t => {
   await t.throwsAsync(connect({ cluster: 'own-network' }), {
     code: 'CONFIG_INVALID',
-    message: /give nats\.servers .* or the network of the nodes as Wiring\.network/
+    message: /Set nats\.servers .* or pass the nodes' network as Wiring\.network/
   })
 })
 
@@ -144,8 +144,8 @@ test('a cluster of other shards is told that groups follow from them', async t =
     openNode({ cluster: 'shapes', name: 'b', caches: { offers: shape } }, { network })
   await t.throwsAsync(other({ shards: 9 }), {
     code: 'CONFIG_CONFLICT',
-    message: /shards 9 here, 8 there, groups 9 here, 8 there \(groups follow from shards where /
+    message: /shards 9 here, 8 there, groups 9 here, 8 there \(by default, groups is derived/
   })
   const given = await t.throwsAsync(other({ shards: 9, groups: 4 }), { code: 'CONFIG_CONFLICT' })
-  t.regex(given.message, /shards 9 here, 8 there, groups 4 here, 8 there \(a\)/)
+  t.regex(given.message, /node a: shards 9 here, 8 there, groups 4 here, 8 there\. /)
 })

@@ -44,9 +44,9 @@ async function openListening () {
 test('a message that cannot be is dropped and told by its part (SPEC B4)', async t => {
   const { time, node, handlers, problems } = await openListening()
   const cases: Array<[message: unknown, text: RegExp]> = [
-    [undefined, /deliver messages, and gave undefined/],
-    [null, /deliver messages, and gave null/],
-    ['text', /deliver messages, and gave "text"/],
+    [undefined, /deliver messages, but it delivered undefined/],
+    [null, /deliver messages, but it delivered null/],
+    ['text', /deliver messages, but it delivered "text"/],
     [Promise.reject(new Error('late')), /whose subject is undefined/],
     [{}, /whose subject is undefined; it must be a subject/],
     [{ subject: 5, bytes }, /whose subject is number 5/],

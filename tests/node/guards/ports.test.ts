@@ -42,31 +42,33 @@ test.serial('a port that cannot be is refused by name (SPEC B3)', async t => {
   const rejections = unhandledRejections(t)
   const odd = throwing(new Error('no clock'))
   const cases: Array<[parts: Parts, message: RegExp]> = [
-    [{ clock: { wallMs: () => NaN } }, /^ports\.clock\.wallMs must give .* since 1970, got number/],
+    [{ clock: { wallMs: () => NaN } },
+      /^ports\.clock\.wallMs must return .* since 1970, got number/],
     [{ clock: { wallMs: () => -1 } }, /clock\.wallMs .*got number -1$/],
     [{ clock: { wallMs: () => 1e15 } }, /clock\.wallMs .*got number 1000000000000000$/],
     [{ clock: { wallMs: () => new Date() } }, /clock\.wallMs .*got a Date \(/],
     [{ clock: { wallMs: () => 5n } }, /clock\.wallMs .*got bigint 5$/],
     [{ clock: { wallMs: later } }, /clock\.wallMs .*got a Promise$/],
     [{ clock: { wallMs: odd } }, /^ports\.clock\.wallMs failed: no clock$/],
-    [{ clock: { monotonicMs: () => undefined } }, /clock\.monotonicMs must give .*got undefined$/],
+    [{ clock: { monotonicMs: () => undefined } },
+      /clock\.monotonicMs must return .*got undefined$/],
     [{ clock: { monotonicMs: odd } }, /clock\.monotonicMs failed: no clock$/],
-    [{ clock: { suspendedMs: () => NaN } }, /clock\.suspendedMs must give .*got number NaN$/],
+    [{ clock: { suspendedMs: () => NaN } }, /clock\.suspendedMs must return .*got number NaN$/],
     [{ timers: { after: () => undefined } }, /timers\.after failed: it must return a Timer/],
     [{ timers: { after: () => 5 } }, /timers\.after failed: it must return a Timer/],
     [{ timers: { after: later } }, /timers\.after failed: it must return a Timer, not a promise/],
     [{ timers: { after: odd } }, /timers\.after failed: no clock$/],
     [
       { timers: { after: (_: number, fn: () => void) => (fn(), { cancel: () => {} }) } },
-      /timers\.after failed: it must not call before it returns$/
+      /timers\.after failed: it must not call the function before it returns$/
     ],
     [{ timers: { after: () => ({ cancel: odd }) } }, /timers\.after failed: no clock$/],
     [{ random: { uint32: () => 0.5 } },
-      /random\.uint32 must give a whole number .*got number 0\.5$/],
+      /random\.uint32 must return a whole number .*got number 0\.5$/],
     [{ random: { uint32: () => 2 ** 32 } }, /random\.uint32 .*got number 4294967296$/],
     [{ random: { uint32: () => -1 } }, /random\.uint32 .*got number -1$/],
     [{ random: { uint32: () => '5' } }, /random\.uint32 .*got "5"$/],
-    [{ random: { uint32: revoked } }, /random\.uint32 .*got something without a form/],
+    [{ random: { uint32: revoked } }, /random\.uint32 .*got a value that cannot be printed/],
     [{ random: { uint32: odd } }, /random\.uint32 failed: no clock$/]
   ]
   const network = createNetwork()
@@ -84,10 +86,10 @@ test.serial('a port that fails later is told once, and the node goes on (SPEC B4
   const warnings = portWarnings(t)
   const cases: Array<[broken: Parts, message: RegExp]> = [
     [{ clock: { wallMs: throwing(new Error('gone')) } }, /^ports\.clock\.wallMs failed: gone; /],
-    [{ clock: { wallMs: () => NaN } }, /^ports\.clock\.wallMs gave number NaN; /],
-    [{ clock: { wallMs: later } }, /^ports\.clock\.wallMs gave a Promise; /],
+    [{ clock: { wallMs: () => NaN } }, /^ports\.clock\.wallMs returned number NaN; /],
+    [{ clock: { wallMs: later } }, /^ports\.clock\.wallMs returned a Promise; /],
     [{ clock: { monotonicMs: throwing(revoked()) } }, /^ports\.clock\.monotonicMs failed: /],
-    [{ clock: { monotonicMs: () => null } }, /^ports\.clock\.monotonicMs gave null; /],
+    [{ clock: { monotonicMs: () => null } }, /^ports\.clock\.monotonicMs returned null; /],
     [{ clock: { monotonicMs: () => -1e9 } }, /^ports\.clock\.monotonicMs went back from /],
     [{ timers: { after: throwing(new Error('gone')) } }, /^ports\.timers\.after failed: gone; /],
     [{ timers: { after: () => undefined } }, /^ports\.timers\.after failed: it must return/]
@@ -134,7 +136,7 @@ test.serial('chance that fails later is told, and the system’s stands in (SPEC
   for (let i = 0; i < 4; i++) t.true(Number.isInteger(random.uint32()))
   await new Promise(resolve => setImmediate(resolve))
   t.is(warnings.length, 1)
-  t.regex(String(warnings[0]), /^ports\.random\.uint32 gave number 4294967296; /)
+  t.regex(String(warnings[0]), /^ports\.random\.uint32 returned number 4294967296; /)
 })
 
 test.serial('a node whose clock stands still goes on with its timers (SPEC B4)', async t => {
@@ -148,7 +150,7 @@ test.serial('a node whose clock stands still goes on with its timers (SPEC B4)',
   await t.throwsAsync(time.wait(node.cache('offers').update('k', untyped(later))))
   await time.wait(node.close())
   t.is(warnings.length, 1)
-  t.regex(String(warnings[0]), /^ports\.clock\.monotonicMs stood still at 5 while \d+ ms went by; /)
+  t.regex(String(warnings[0]), /^ports\.clock\.monotonicMs stayed at 5 although \d+ ms passed; /)
 })
 
 test('a guarded clock shows the time of the given one', t => {

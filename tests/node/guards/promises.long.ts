@@ -21,12 +21,13 @@ test.serial('a store that answers with promises is refused (SPEC B4)', async t =
   const rejections = unhandledRejections(t)
   const cases: Array<[parts: object, message: RegExp]> = [
     [{ getMeta: rejecting }, /getMeta.*must return a string.*got a Promise/],
-    [{ setMeta: rejecting }, /setMeta.*gave a promise/],
+    [{ setMeta: rejecting }, /setMeta.*returned a promise/],
     [{ shards: rejecting }, /shards.*must return an iterable, got a Promise/],
-    [{ shards: () => ({ [Symbol.iterator]: rejecting }) }, /shards.*not a promise of one/],
-    [{ shards: () => iterable(rejecting) }, /shards.*at once, and gave a promise/],
+    [{ shards: () => ({ [Symbol.iterator]: rejecting }) }, /shards.*not a promise/],
+    [{ shards: () => iterable(rejecting) }, /shards.*synchronously, but it yielded a promise/],
     [{ shards: () => iterable(() => ({ done: rejecting() })) }, /shard is undefined/],
-    [{ shards: () => [rejecting(), rejecting()] }, /shards.*at once, and gave a promise/],
+    [{ shards: () => [rejecting(), rejecting()] },
+      /shards.*synchronously, but it yielded a promise/],
     [{ shards: () => [{ ...row, shard: rejecting() }] }, /shard is a Promise/],
     [{ shards: () => [{ ...row, snapshot: rejecting(), damaged: rejecting() }] }, /snapshot is/],
     [{ shards: () => [{ ...row, deltas: rejecting() }] }, /deltas is a Promise/],

@@ -8,7 +8,8 @@ import { CONFIG as RELEASED, unpack } from '../../storage/released/directories.j
 
 const SUBJECT = 'mp.released.hb.earlier'
 const CONFIG = { cluster: 'released', caches: { c: { shards: 1, replicas: 1 } } }
-const message = /^a node of another release .*earlier.* format 1, and this release 6.*UPGRADING/
+const message =
+  /^a node of another release .*earlier.* format 1, but this release reads format 6.*Stop all/
 
 /** A network on which heartbeats come in the envelope of format 1. */
 function withEarlierNode (t: ExecutionContext) {

@@ -17,11 +17,11 @@ test('a node is ready when it has all that it should hold (SPEC R24)', async t =
   cluster.kill('b')
   const node = await cluster.startNode('a')
   await time.advance(5000)
-  t.regex(node.waitsFor ?? '', /a waits for b, which held placement group/)
-  t.regex(node.status().caches[CACHE]?.waitsFor ?? '', /a waits for b/)
+  t.regex(node.waitsFor ?? '', /a is waiting for b, which may have data of placement group/)
+  t.regex(node.status().caches[CACHE]?.waitsFor ?? '', /a is waiting for b/)
   await t.throwsAsync(time.wait(node.whenReady({ timeoutMs: 100 })), {
     code: 'TIMEOUT',
-    message: /a waits for b/
+    message: /a is waiting for b/
   })
   const ready = node.whenReady()
   await cluster.startNode('b')
@@ -52,7 +52,7 @@ test('a node is not ready before its store has what was fetched (SPEC R24)', asy
   const node = await cluster.startNode('b')
   await cluster.untilSettled()
   await time.advance(5000)
-  t.is(node.waitsFor, 'b has yet to store what it fetched of prices')
+  t.is(node.waitsFor, 'b is still writing the data of prices that it fetched to its disk')
   t.deepEqual(await time.wait(node.cache(CACHE).get('k')), { n: 1 }, 'it serves what it has')
   const ready = node.whenReady()
   disk.isFull = false
@@ -130,6 +130,6 @@ test('a node that is asked while a member leaves counts what that leaves to it (
   const lacks: string[] = []
   const readiness = new Readiness(time.ports('node'), () => lacks[0])
   const ready = readiness.when({ timeoutMs: 50 }) // as from a listener of `member-left`
-  lacks.push('a waits for c')
-  await t.throwsAsync(time.wait(ready), { code: 'TIMEOUT', message: /a waits for c/ })
+  lacks.push('a is waiting for c')
+  await t.throwsAsync(time.wait(ready), { code: 'TIMEOUT', message: /a is waiting for c/ })
 })

@@ -43,7 +43,7 @@ for (const [how, replicas] of [['stopped', 2], ['killed', 2], ['killed', 1]] as 
     network.reconnect('a')
     await time.advance(5000)
     t.deepEqual(await notFound(cluster, 'a'), [])
-    t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
+    t.regex(cluster.node('a').waitsFor ?? '', /^a is waiting for b, /)
     await cluster.startNode('b')
     await cluster.untilSettled()
     t.is((await cluster.scan(cluster.cache('a'))).size, KEYS.length)
@@ -84,7 +84,7 @@ for (const what of ['process', 'link'] as const) {
     network.reconnect('a')
     await time.advance(5000)
     t.deepEqual(await notFound(cluster, 'a'), [])
-    t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
+    t.regex(cluster.node('a').waitsFor ?? '', /^a is waiting for b, /)
   })
 }
 
@@ -105,7 +105,7 @@ test('a node waits for holders that it heard again, and that died at once (SPEC 
   transport.publish = publish
   await time.advance(5000)
   t.deepEqual(await notFound(cluster, 'a'), [])
-  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for (b|c|b, c|c, b), /)
+  t.regex(cluster.node('a').waitsFor ?? '', /^a is waiting for (b|c|b, c|c, b), /)
   await cluster.start('b', 'c')
   await cluster.untilSettled()
   t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)

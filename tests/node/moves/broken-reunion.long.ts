@@ -67,7 +67,7 @@ async function everNotFound (cluster: Cluster): Promise<string[]> {
 /** Node a misses nothing while these are away, and has everything once they are back. */
 async function waitsFor (t: ExecutionContext, cluster: Cluster, names: string[]): Promise<void> {
   t.deepEqual(await everNotFound(cluster), [])
-  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for /)
+  t.regex(cluster.node('a').waitsFor ?? '', /^a is waiting for /)
   await cluster.start(...names)
   await cluster.untilSettled()
   t.is((await cluster.scan(cluster.cache('a'))).size, KEYS.length)
@@ -297,7 +297,7 @@ test('a newcomer that had nothing when it was heard last is waited for (SPEC R22
   cluster.kill('d') // its own program may have written meanwhile
   await cluster.start('a')
   await cluster.time.advance(5000)
-  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for d, /)
+  t.regex(cluster.node('a').waitsFor ?? '', /^a is waiting for d, /)
 })
 
 test('a later newcomer waits for it too: it is told that the group is old (SPEC R22)', async t => {

@@ -65,7 +65,7 @@ test('a node that returns with an empty disk does not give its old store up', as
   const a = await cluster.startNode('a')
   await time.advance(LOST_AFTER_MS)
   t.is(losses(cluster), 0)
-  t.regex(a.waitsFor ?? '', /earlier store of a.*millpond forget/)
+  t.regex(a.waitsFor ?? '', /previous data directory of a.*millpond forget/)
   const operator = await cluster.connect('operator')
   t.is((await time.wait(operator.forget('a'))).length, 1)
   await time.wait(a.whenReady())

@@ -7,7 +7,7 @@ test('a node that is stopped while it waits for expectNodes waits again (SPEC R2
   for (let start = 0; start < 2; start++) {
     const node = await cluster.startNode('a')
     await cluster.time.advance(20_000)
-    t.regex(node.waitsFor ?? 'ready', /waits for 1 more node/)
+    t.regex(node.waitsFor ?? 'ready', /is waiting for 1 more node/)
     await cluster.close('a')
   }
 })
@@ -17,7 +17,7 @@ test('nodes that stop together while they wait for a third wait again (SPEC R20)
   for (let start = 0; start < 2; start++) {
     const nodes = await Promise.all(['a', 'b'].map(name => cluster.startNode(name)))
     await cluster.time.advance(5000)
-    for (const node of nodes) t.regex(node.waitsFor ?? 'ready', /waits for 1 more node/)
+    for (const node of nodes) t.regex(node.waitsFor ?? 'ready', /is waiting for 1 more node/)
     await Promise.all(['a', 'b'].map(name => cluster.close(name)))
   }
 })

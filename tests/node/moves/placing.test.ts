@@ -69,7 +69,7 @@ test('a drained node holds nothing, though it is alone in its zone (SPEC R45)', 
   t.is(cluster.node('b1').waitsFor, undefined)
   await place('b1', { isDrained: false })
   t.is(groupsAt('b1'), GROUPS)
-  t.throws(() => groupsLeftAt(cluster.node('b1').status()), { message: /drained no longer/ })
+  t.throws(() => groupsLeftAt(cluster.node('b1').status()), { message: /no longer drained/ })
 })
 
 test('no drain lowers the number of copies (SPEC R45)', async t => {

@@ -115,7 +115,7 @@ test('a change that cannot be is refused, and changes nothing (SPEC R46)', async
   await t.throwsAsync(cluster.time.wait(client.setReplicas('x', 2)), { message: /cache "x"/ })
   await cluster.time.wait(client.place('d', { isDrained: true }))
   await cluster.time.advance(1000)
-  await t.throwsAsync(set(4), { message: /4 replicas of .* knows of 3: start more first/ })
+  await t.throwsAsync(set(4), { message: /4 replicas of .* knows only 3. Start more nodes first/ })
   t.deepEqual(cluster.eventsOf('replicas-changed'), [])
 })
 

@@ -104,7 +104,7 @@ test('nodes that start at once with other settings say so, until one leaves (SPE
   await time.advance(5000)
   t.regex(
     a.waitsFor ?? '',
-    /^a waits for b, which runs prices with other settings \(shards 16 here/
+    /^a is waiting for b, which runs prices with different settings \(shards 16 here/
   )
   await cluster.close('b')
   await time.wait(a.whenReady())

@@ -57,10 +57,10 @@ test('a subscription that is withdrawn is named until it is allowed again (SPEC 
   await server.configure(denying('mp.c.w.a', 'mp.c.x.n.*'))
   await waitFor(() => !health(node).isReady && denied.length > 0, 'the denials', 20_000)
   t.false(health(node).isHealthy)
-  t.regex(health(node).reason ?? '', /^NATS refuses subscribing to mp\.c\.w\.a: /)
+  t.regex(health(node).reason ?? '', /^NATS refuses the subscription to mp\.c\.w\.a\. /)
   t.deepEqual(health(client), WELL, 'a consumer without hints is only slow')
 
   await server.configure(denying('_INBOX_mp.c.far.>'))
   await waitFor(() => health(node).isReady && !health(client).isHealthy, 'the change', 30_000)
-  t.regex(health(client).reason ?? '', /subscribing to _INBOX_mp\.c\.far\./)
+  t.regex(health(client).reason ?? '', /subscription to _INBOX_mp\.c\.far\./)
 })

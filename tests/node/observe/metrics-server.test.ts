@@ -48,7 +48,7 @@ test('a host or a port that cannot be used is refused with the fix (SPEC H1)', a
   t.teardown(() => server.close())
   for (
     const [options, message] of [
-      [{ port: server.port }, /EADDRINUSE.*a port that is free/],
+      [{ port: server.port }, /EADDRINUSE.*a free port/],
       [{ port: 0, host: '192.0.2.1' }, /on 192\.0\.2\.1 port 0.*an address of this machine/],
       [{ port: 0, host: '' }, /host must be .* got ""/],
       [{ port: 70_000 }, /port must be .* got number 70000/]

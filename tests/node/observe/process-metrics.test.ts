@@ -162,6 +162,6 @@ test('mistakes with metrics and health are refused by name', async t => {
   const metrics = createMetrics({ processMetrics: false })
   const node = await openNode(config, { metrics })
   t.teardown(() => node.close())
-  await t.throwsAsync(openNode(config, { metrics }), { message: /that is open/ })
+  await t.throwsAsync(openNode(config, { metrics }), { message: /already used/ })
   t.true(metrics.health().isHealthy, 'the first one keeps them')
 })

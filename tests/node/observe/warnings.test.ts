@@ -16,7 +16,10 @@ test('the first failed write of a code is a warning, and warnings are bounded (S
   fail('k4', new UnavailableError('nobody'), 'other')
   fail('k5', new Error('one kind too many'))
   t.is(told.length, 3)
-  t.regex(String(told[0]), /^a write of "k1" in cache c failed: nobody; later ones of this kind/)
+  t.regex(
+    String(told[0]),
+    /^a write of "k1" in cache c failed: nobody\. Further failures of this kind/
+  )
 })
 
 test.serial('without onEvent a failed write warns, and with it does not (SPEC B5)', async t => {
@@ -60,8 +63,8 @@ test('data that is lost, or was not handed over, is a warning (SPEC B5)', t => {
     listen({ type: 'data-lost', cache: 'c', groups: [1], nodes: ['a'] })
   }
   t.is(told.length, 2)
-  t.regex(String(told[0]), /before others had all of cache c/)
-  t.regex(String(told[1]), /^cache c goes on without the stores of a/)
+  t.regex(String(told[0]), /before other nodes have all its data of cache c/)
+  t.regex(String(told[1]), /^cache c continues without the stores of a/)
 })
 
 test('a handler that keeps failing is one warning (SPEC C29)', t => {

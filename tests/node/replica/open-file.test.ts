@@ -41,7 +41,7 @@ test('where no thread can start, a store warns and works (SPEC S8)', async t => 
   const refuse = () => Promise.reject(new Error('threads are not permitted'))
   const store = await openFile({ path, limits }, systemPorts, refuse)
   t.teardown(() => store.close())
-  t.regex(String(await warned), /c\.sqlite runs on the event loop.*threads are not permitted/)
+  t.regex(String(await warned), /c\.sqlite \(threads are not permitted\).* runs on the event loop/)
   await store.commit(batch({ deltas: [{ shard: 0, delta: new Uint8Array(8) }] }))
   t.is(readAll(store).length, 1)
 })

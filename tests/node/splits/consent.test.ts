@@ -30,7 +30,7 @@ test('a store that has consented to a merge begins no split in its place (SPEC R
   // Nothing tells b whether a has merged.
   for (const name of ['a', 'b']) cluster.kill(name)
   await start('b')
-  t.throws(() => splitsAt(cluster, 'b').split(4 * FIRST), { message: /merge of .* has begun/ })
+  t.throws(() => splitsAt(cluster, 'b').split(4 * FIRST), { message: /merge of .* is in progress/ })
   await start('a')
   await cluster.untilSettled()
   await merge(FIRST)
@@ -43,7 +43,7 @@ test('a merge without the consent of a node is not made, and says so (SPEC R65)'
   Object.defineProperty(splitsAt(cluster, 'b'), 'told', { value: {} })
   Object.defineProperty(splitsAt(cluster, 'a'), 'told', { value: {} })
   const merging = client.merge(CACHE, FIRST, { timeoutMs: 2000 })
-  await t.throwsAsync(cluster.time.wait(merging), { code: 'TIMEOUT', message: /merge has begun/ })
+  await t.throwsAsync(cluster.time.wait(merging), { code: 'TIMEOUT', message: /merge has started/ })
   t.is(cluster.eventsOf('shards-changed').length, 2)
 })
 
@@ -66,7 +66,7 @@ test('a merge names the node whose store fails, and ends once that works (SPEC R
   isFull = true
   await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), {
     code: 'TIMEOUT',
-    message: /consent of b/
+    message: /agreement of b/
   })
   const failed = cluster.events.filter(({ event }) => 'work' in event && event.work === 'split')
   t.deepEqual(failed.map(({ node }) => node), ['b'])
@@ -81,7 +81,7 @@ test('a merge is not taken for done by a node that has missed the split (SPEC R6
   await cluster.time.advance(100)
   cluster.insides.get('b')?.membership.beatNow() // so it is heard last
   await cluster.time.advance(10)
-  await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), { message: /b is away/ })
+  await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), { message: /b is down/ })
 })
 
 test('a split that is aborted while a silent node is asked is not made (SPEC R69)', async t => {

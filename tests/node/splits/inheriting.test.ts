@@ -60,7 +60,7 @@ test('a read after cursors from both sides of a split has both writes (SPEC C32)
   const cursors = [before, await write('b')]
   const read = (timeoutMs: number) =>
     cluster.time.wait(cluster.cache('b').getAfter(cursors, ['k'], { timeoutMs }))
-  await t.throwsAsync(read(300), { message: /has seen less/ })
+  await t.throwsAsync(read(300), { message: /is behind the cursor/ })
   cluster.network.heal()
   t.deepEqual(await read(30_000), [{ a: 1, b: 1 }])
 })

@@ -114,13 +114,13 @@ test('a merge is refused without a split, and while a node is away (SPEC R65)', 
   const { cluster, client, split } = await splitCluster(t)
   const refused = (shards: number, message: RegExp) =>
     t.throwsAsync(cluster.time.wait(client.merge(CACHE, shards)), { message })
-  await refused(FIRST / 2, /only undoes a split/)
+  await refused(FIRST / 2, /can only undo a split/)
   await split(2 * FIRST)
-  await refused(FIRST / 2, /half as many/)
+  await refused(FIRST / 2, /must halve that number/)
   cluster.kill('b')
   await cluster.time.until(() => !client.nodes.includes('b'), 'b to be gone')
   await cluster.time.advance(1000)
-  await refused(FIRST, /b is away/)
+  await refused(FIRST, /b is down/)
 })
 
 test('a consumer within its backlog is given no record again by a merge (SPEC R64)', async t => {

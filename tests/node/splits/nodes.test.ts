@@ -95,7 +95,7 @@ test('writes that only a node has which missed two splits reach the others (SPEC
 
 test('a split is refused for another number, and is made only once (SPEC R65)', async t => {
   const { cluster, client, split } = await splitCluster(t)
-  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 3 * FIRST)), { message: /twice as/ })
+  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 3 * FIRST)), { message: /must double/ })
   await split(2 * FIRST)
   await split(2 * FIRST)
   t.is(cluster.eventsOf('shards-changed').length, 2)
@@ -122,7 +122,7 @@ test('a split is refused where the budget has no room for the heirs (SPEC R61)',
     { memoryBudgetBytes: 1024 }
   )
   await t.throwsAsync(cluster.time.wait(client.split(CACHE, 2 * FIRST)), {
-    message: /raise memory/
+    message: /Raise memory/
   })
   t.deepEqual(cluster.eventsOf('shards-changed'), [])
 })
@@ -195,6 +195,6 @@ test('refusals after a split say what differs, and that the setting stays (SPEC 
   const first = { shards: 4, groups: 4, replicas: 2 }
   const split = { ...first, shards: 8, history: 's' }
   t.false(sameShape(split, { ...first, shards: 8 }))
-  t.regex(conflictBetween({ ...first, shards: 8 }, split), /8 here, 4 there \(the setting stays/)
+  t.regex(conflictBetween({ ...first, shards: 8 }, split), /8 here, 4 there \(this setting keeps/)
   t.true(sameShape(split, first))
 })

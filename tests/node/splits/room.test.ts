@@ -29,7 +29,7 @@ for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
     const { cluster, client } = await unequalCluster(t)
     await t.throwsAsync(cluster.time.wait(client[how](CACHE, shards)), {
       code: 'UNAVAILABLE',
-      message: /^at b, .*raise memoryBudgetBytes/
+      message: /^on node b, .*Raise memoryBudgetBytes/
     })
     t.deepEqual(['a', 'b'].map(it => cluster.node(it).status().caches[CACHE]?.shards), [2, 2])
   })
@@ -47,7 +47,7 @@ for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
     await cluster.time.advance(5000)
     t.deepEqual(await cluster.time.wait(cluster.cache('b').get(key)), { text: 'new' })
     await t.throwsAsync(cluster.time.wait(cluster.cache('b').addToSet(key, 'set', 'x')), {
-      message: /raise memoryBudgetBytes/
+      message: /Raise memoryBudgetBytes/
     })
     await cluster.close('b')
     await cluster.start('b')
@@ -63,7 +63,7 @@ for (const [state, goneMs] of [['silent', 0], ['away', 10_000]] as const) {
     await cluster.time.advance(goneMs)
     await t.throwsAsync(cluster.time.wait(client.split(CACHE, 4)), {
       code: 'UNAVAILABLE',
-      message: /^b cannot be asked whether it has room/
+      message: /^cannot check whether node b has enough memory/
     })
     t.is(cluster.node('a').status().caches[CACHE]?.shards, 2)
     await cluster.start('b')
@@ -91,7 +91,7 @@ test('a merge right behind a merge is weighed by the parents of both (SPEC R61)'
   t.is(status()?.parentsLeft, 4)
   await t.throwsAsync(cluster.time.wait(client.merge(CACHE, 1)), {
     code: 'UNAVAILABLE',
-    message: /raise memoryBudgetBytes/
+    message: /Raise memoryBudgetBytes/
   })
   await cluster.time.until(() => status()?.parentsLeft === 0, 'the first merge')
   t.is((await cluster.scan(client.cache(CACHE))).size, records.length)
@@ -170,11 +170,11 @@ test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', asy
   const failed = cluster.events.flatMap(({ event }) =>
     event.type === 'upkeep-failed' ? [String(event.error)] : []
   )
-  t.regex(failed.join(), /raise memoryBudgetBytes/)
+  t.regex(failed.join(), /Raise memoryBudgetBytes/)
   const told = (await cluster.time.wait(client.statusOf('a'))).caches[CACHE]
   t.deepEqual(told && obstaclesToHeirs('a', told), [
-    'a keeps a parent: shard 0 and the heirs need more memory, and the budget is 600000: raise ' +
-    'memoryBudgetBytes, and the heap with it'
+    'a cannot replace an old shard: shard 0 and the new shards need more memory, but ' +
+    'the budget is 600000. Raise memoryBudgetBytes and the heap size'
   ])
 })
 

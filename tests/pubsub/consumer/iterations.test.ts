@@ -28,5 +28,5 @@ test('return() ends the wait of a scan and of a query for a node (SPEC K9)', asy
 
 test('a group is refused whose name SQLite would cut short (SPEC U1)', async t => {
   const cache = await (await startCluster(t, ['a'])).client('w')
-  t.throws(() => cache.consume({ group: 'a\0b' }), { message: /holds the character U\+0000/ })
+  t.throws(() => cache.consume({ group: 'a\0b' }), { message: /contains the character U\+0000/ })
 })

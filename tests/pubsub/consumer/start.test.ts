@@ -58,7 +58,7 @@ test('a node that is back first takes no consumer group back (SPEC C8, R18)', as
   await cluster.time.advance(10_000)
   const [status] = cluster.node('b').status().consumers
   t.is(status?.phase, 'starting')
-  t.regex(status?.lastError?.message ?? '', /waits for a/)
+  t.regex(status?.lastError?.message ?? '', /is waiting for a/)
   await cluster.start('a')
   t.deepEqual(await cluster.time.wait(shown), [])
 })

@@ -119,7 +119,7 @@ test('a consumer that no node answers shows what it waits for (SPEC C13)', async
   const [status] = cluster.clients.get('far')?.consumers ?? []
   t.like(status, { phase: 'starting', cursors: 0, delivered: 0, deliveredAgoMs: null })
   t.is(status?.lastError?.code, 'UNAVAILABLE')
-  t.regex(status?.lastError?.message ?? '', /no node that runs prices is there/)
+  t.regex(status?.lastError?.message ?? '', /no node that runs prices is reachable/)
   t.is(status?.groupsWithoutHolder, 8)
   const retries = eventsOf(cluster, 'far').filter(({ type }) => type === 'consumer-retrying')
   t.deepEqual(eventsOf(cluster, 'far').filter(event => !retries.includes(event)), [

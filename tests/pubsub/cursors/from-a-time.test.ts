@@ -58,7 +58,7 @@ test('a time gives every kind of write since, whatever its event time (SPEC C23)
   t.deepEqual(keysOf(batches), ['count', 'dated', 'k1', 'k2', 'set'])
   const changes = batches.flatMap(batch => batch.changes)
   t.deepEqual(changes.find(({ key }) => key === 'k1')?.fields, { n: 1, m: 2 })
-  t.throws(() => cache.consume({ group: 'h', from: Number(from) + 1e7 }), { message: /future/ })
+  t.throws(() => cache.consume({ group: 'h', from: Number(from) + 1e7 }), { message: /s ahead of/ })
 })
 
 test('deletes that were dropped reset no consumer of a time (SPEC C23)', async t => {

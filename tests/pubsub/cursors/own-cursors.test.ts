@@ -121,9 +121,9 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
       ['mp1.', /is damaged/],
       [good.replace('mp1', 'mp2'), /newer release/],
       [textOfCursors({ cache: 'other', topology: new Topology({ shards: 16, groups: 1 }) }, []),
-        /another cache than prices/],
+        /a cache other than prices/],
       [textOfCursors({ cache: CACHE, topology: new Topology({ shards: 8, groups: 1 }) }, []),
-        /of 8 shards, and prices has 16/]
+        /for 8 shards, but prices now has 16/]
     ] as const
   ) {
     const reading = read(cluster, cache, { from: [good, bad] })
@@ -131,8 +131,8 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
   }
   t.deepEqual((await time.wait(cache.consumerGroups())).map(({ name }) => name), ['other'])
   for (
-    const [from, message] of [[null, /give \[\]/], ['newest', /'latest'.*"newest"/], [[good, 7],
-      /from\[1\]/], [1.7e9, /not in seconds/], [new Date(NaN), /a time/], [{}, /a Date/]] as const
+    const [from, message] of [[null, /pass \[\]/], ['newest', /'latest'.*"newest"/], [[good, 7],
+      /from\[1\]/], [1.7e9, /not seconds/], [new Date(NaN), /a time/], [{}, /a Date/]] as const
   ) t.throws(() => cache.consume({ group: 'g', from: from as never }), { message })
 })
 

@@ -163,8 +163,9 @@ test('options of a handling that cannot work are refused at once', async t => {
   const { cache } = await filled(t, 1)
   for (
     const [options, message] of [[{ concurrency: 0 }, /concurrency must/], [{ from: [] },
-      /no cursors/], [{ deadLetters: cache }, /another cache/], [{ deadLetters: 'dead' },
-      /must be a cache/], [{ retries: 3 }, /retries/]] as const
+      /does not accept cursors/], [{ deadLetters: cache }, /another cache/], [{
+      deadLetters: 'dead'
+    }, /must be a cache/], [{ retries: 3 }, /retries/]] as const
   ) t.throws(() => cache.handle({ group: 'g', ...options as object }, () => {}), { message })
   t.throws(() => cache.handle({ group: 'g' }, undefined as never), { instanceOf: TypeError })
 })

@@ -77,6 +77,6 @@ test('`member: false` is refused, and names the alternatives', async t => {
   const group = await Members.start(t)
   t.throws(() => group.cache('a').consume({ group: 'g', member: false }), {
     code: 'CONFIG_INVALID',
-    message: /group name for each, or watch/
+    message: /its own group name, or use watch/
   })
 })

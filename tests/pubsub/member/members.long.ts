@@ -169,8 +169,8 @@ test('options of a member that cannot work are refused at once', async t => {
   for (
     const [options, message] of [
       [{ member: 'x' }, /member must be an object/],
-      [{ member: { name: '' } }, /member.name must be a text/],
-      [{ member: { awayMs: 5 } }, /give it a name/],
+      [{ member: { name: '' } }, /member.name must be a non-empty string/],
+      [{ member: { awayMs: 5 } }, /Set member.name/],
       [{ member: { name: 'x', awayMs: -1 } }, /from 0 to 3600000/],
       [{ member: { id: 'x' } }, /id/]
     ] as const

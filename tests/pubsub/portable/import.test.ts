@@ -142,7 +142,7 @@ test('an export that was cut off goes on by key, and its groups are reset (SPEC 
   const cut = (await from.exported({ groups: ['g'] })).slice(0, 25)
   let after = ''
   const onStored = ({ lastKey }: { lastKey: string }): void => void (after = lastKey)
-  await t.throwsAsync(to.time.wait(to.cache.import(cut, { onStored })), { message: /cut off/ })
+  await t.throwsAsync(to.time.wait(to.cache.import(cut, { onStored })), { message: /truncated/ })
   const rest = await from.exported({ groups: ['g'], after })
   t.is(rest.length, KEYS.length - 23 + 2)
   t.like(await to.time.wait(to.cache.import(rest)), { groups: [], resetGroups: ['g'] })
@@ -158,9 +158,9 @@ test('an import ends at an item that cannot be, and goes on by key (SPEC I6)', a
   for (
     const [wrong, message] of [
       [{ key: 'k', version: 1, feilds: {} }, /item 31 .* feilds/],
-      [{ key: 'k', version: 1 }, /item 31 .* no write makes/],
-      [{ key: 'k', version: 2 ** 52, clears: true }, /item 31 .* in the future/],
-      [items.at(-1), /60 entries were exported, and 29 have come/]
+      [{ key: 'k', version: 1 }, /item 31 .* the entry is invalid/],
+      [{ key: 'k', version: 2 ** 52, clears: true }, /item 31 .* s ahead of/],
+      [items.at(-1), /should have 60 entries, but 29 were read/]
     ] as const
   ) {
     const damaged = items.with(30, wrong as Exported)
@@ -212,7 +212,7 @@ test('a holder that waits for a dead one does not use up the attempts of an impo
 })
 
 test('an import that gets no answer does not blame a node that has left', async t => {
-  await t.throwsAsync(importCutOff(t, 2000, Infinity), { message: /^(?!.*nobody listens)/ })
+  await t.throwsAsync(importCutOff(t, 2000, Infinity), { message: /^(?!.*is not listening)/ })
 })
 
 test('a reset of one cache ends no later counter of the other (SPEC I6)', async t => {

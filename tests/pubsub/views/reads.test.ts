@@ -13,7 +13,7 @@ test('a read after a cursor waits for a holder that has the write (SPEC C32)', a
   const cursor = await time.wait(a.cursorOf(keys))
   t.deepEqual(await time.wait(b.get('k1')), { n: 1 })
   await t.throwsAsync(time.wait(b.getAfter(cursor, ['k1'], { timeoutMs: 500 })), {
-    message: /seen less/
+    message: /behind the cursor/
   })
   const waiting = b.getAfter(cursor, [...keys, 'none'], { timeoutMs: 20_000 })
   await time.advance(100)

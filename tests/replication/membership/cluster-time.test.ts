@@ -33,7 +33,7 @@ test('a process that hears no other goes by its own clock, whatever it shows (SP
     own.wrongMs = wrongMs
     t.is(off(), wrongMs)
   }
-  t.is(time.name, 'the clock of a, which hears no node')
+  t.is(time.name, 'the clock of a, which reaches no node')
 })
 
 test('one clock that is wrong moves nothing, whichever it is (SPEC T3)', t => {
@@ -144,12 +144,12 @@ test('a clock that is ahead of the others dates no write, and says by how much (
   for (let i = 0; i < 2; i++) {
     t.throws(() => versions.next(), {
       code: 'VERSION_IN_FUTURE',
-      message: /^the clock of a is 86400 s ahead of the median clock of a, b, c, so it dates/
+      message: /^the clock of a is 86400 s ahead of the median clock of a, b, c, so it cannot/
     })
   }
   t.throws(() => versions.versionAt(clock.wallMs()), {
     code: 'VERSION_IN_FUTURE',
-    message: /lies 86400 s in the future.*the clock of a is 86400 s ahead of it, too$/
+    message: /is 86400 s ahead of .*the clock of a is also 86400 s ahead$/
   })
   const stamps = Array.from({ length: 5 }, () => versions.stamp())
   t.deepEqual(stamps.filter(stamp => stamp > versions.horizon()), [], 'they are taken elsewhere')

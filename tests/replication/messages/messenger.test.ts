@@ -198,7 +198,7 @@ test('a question that nobody needs any more is not sent again, though it is miss
   const { heard } = serveLossily(b)
   const messageAgain = (isMissing: boolean): unknown => isMissing ? undefined : 'reminder'
   const asked = a.request('lossy', 'whole', 60_000, kind('lossy', { messageAgain }))
-  await t.throwsAsync(time.wait(asked), { code: 'UNAVAILABLE', message: /none is asked for/ })
+  await t.throwsAsync(time.wait(asked), { code: 'UNAVAILABLE', message: /stopped retrying/ })
   t.deepEqual(heard, ['whole', 'reminder'])
 })
 

@@ -108,5 +108,5 @@ test('a connection that never takes a part holds up no others', async t => {
   lane.send('b', parts(10))
   await turn()
   t.deepEqual(sent, ['b10'])
-  t.regex(givenUp.join(), /^a: .* takes nothing more$/)
+  t.regex(givenUp.join(), /^a: .* send buffer .* is full$/)
 })

@@ -80,7 +80,10 @@ test('a group waits until its holder has every shard that was brought (SPEC R25)
   brought.add(2, () => new Map([[7, 1], [8, 2]]))
   t.deepEqual(await brought.takenBy('b', [0, 1]), [1])
   t.deepEqual(fetched, ['0 of a', '0 of a'], 'one question for each shard')
-  t.regex(brought.lack(0) ?? '', /a waits until b has what the store of a had of placement group 0/)
+  t.regex(
+    brought.lack(0) ?? '',
+    /a is waiting until b has fetched the data of placement group 0 .* that a recovered/
+  )
   t.is(brought.lack(1), undefined)
   theirs.set(0, new Map([[7, 5]])).set(2, new Map([[7, 1], [8, 1]]))
   t.deepEqual(await brought.takenBy('b', [0, 1]), [1], 'one entry of shard 2 is missing')
@@ -123,7 +126,7 @@ test('another holder is asked for all of it again (SPEC R25)', async t => {
   t.deepEqual(await brought.takenBy('b', [0]), [0])
   theirs.clear()
   t.deepEqual(await brought.takenBy('c', [0]), [])
-  t.regex(brought.lack(0) ?? '', /a waits until c has/)
+  t.regex(brought.lack(0) ?? '', /a is waiting until c has/)
   members.delete('c')
   t.is(brought.lack(0), undefined, 'c has left, and another one is asked next')
 })

@@ -19,18 +19,18 @@ test('copies that share only what they must get no warning (SPEC R40)', t => {
 test('copies that share a zone or host without need are counted (SPEC R40)', t => {
   const copies = [['x1a', 'x1b'], ['x1a', 'x2a'], ['x1a', 'y1a']]
   const { warnings = [] } = spreadOf(nodesOf('x1a', 'x1b', 'x2a', 'y1a'), copies, 2) ?? {}
-  t.deepEqual(warnings.map(text => text.split(',')[0]), [
-    'copies of 2 placement groups share a zone',
-    'copies of 1 placement group share a host'
+  t.deepEqual(warnings.map(text => text.split(' until')[0]), [
+    'replicas of 2 placement groups share a zone',
+    'replicas of 1 placement group share a host'
   ])
 })
 
 test('one host for all, and a node that was given no zone, are named (SPEC R40)', t => {
   t.deepEqual(spreadOf([{ id: 'a', host: 'h' }, { id: 'b', host: 'h' }], [['a', 'b']], 2), {
     summary: '1 host',
-    warnings: ['all nodes have the same host: its loss would take every copy']
+    warnings: ['all nodes have the same host, so its failure would take down every replica']
   })
   t.deepEqual(spreadOf([{ id: 'a', zone: 'x' }, { id: 'b' }], [['a', 'b']], 2)?.warnings, [
-    'b has no zone, and counts as in another one than the others'
+    'b has no zone, and is treated as the only node in a zone of its own'
   ])
 })

@@ -43,7 +43,10 @@ test('a region whose time is far ahead ends no record of another (SPEC R56)', as
   await world.untilLinks('us', 'refused')
   await world.time.advance(5000)
   t.deepEqual([(await world.recordsAt('eu1')).size, (await world.recordsAt('us1')).size], [0, 1])
-  t.regex(world.links('us')[0]?.detail ?? '', /the time of region eu is more than 60000 ms ahead/)
+  t.regex(
+    world.links('us')[0]?.detail ?? '',
+    /the clocks of region eu are more than 60000 ms ahead/
+  )
 })
 
 test('deletes that a region dated ahead and forgot stop no write elsewhere (SPEC R56)', async t => {
@@ -67,7 +70,10 @@ test('deletes that a region dated ahead and forgot stop no write elsewhere (SPEC
   const [failure] = world.events.flatMap(({ node, event }) =>
     node === 'us1' && event.type === 'region-failed' ? [String(event.error)] : []
   )
-  t.regex(failure ?? '', /deletes in shard 0 that are dated 3\d{3} s ahead.*empty disks/)
+  t.regex(
+    failure ?? '',
+    /tombstones of shard 0 whose timestamps are 3\d{3} s in the future.*empty disks/
+  )
   await world.close('eu1')
   world.disks.delete('eu1')
   await world.run('eu1')
@@ -153,10 +159,11 @@ test('an answer goes back over the link of its question only (SPEC R57)', t => {
 
 test('regions that cannot be are refused by name (SPEC R50)', t => {
   const refusals = [
-    [{ with: 'us,eu' }, /names eu, which is this cluster/],
-    [{ with: 'u.s' }, /regions.with: the name "u.s" cannot be used/],
+    [{ with: 'us,eu' }, /lists eu, which is this cluster/],
+    [{ with: 'u.s' }, /regions.with: the name "u.s" is invalid/],
     [{ with: 'a,b,c,d,e,f,g,h,i' }, /9 regions, at most 8/],
-    [{ with: ['us'], caches: ['other'] }, /names other, which is none of caches: c/],
+    [{ with: ['us'], caches: ['other'] },
+      /lists other, which is not among the caches of this node: c/],
     [{ caches: 'c' }, /regions.with is missing/]
   ] as const
   for (const [regions, message] of refusals) {

@@ -35,8 +35,8 @@ test.serial('a region that has split is refused until the other has (SPEC R56)',
   await change(world, 'eu1', 'split', 8)
   await world.untilLinks('', 'refused')
   t.deepEqual(['eu', 'us'].map(region => world.links(region)[0]?.detail), [
-    'cache prices has 4 shards in region us, and 8 here: split it to 8 in region us',
-    'cache prices has 8 shards in region eu, and 4 here: split it to 8 here'
+    'cache prices has 4 shards in region us, and 8 here. Split it to 8 in region us',
+    'cache prices has 8 shards in region eu, and 4 here. Split it to 8 here'
   ])
   for (const node of ['eu1', 'us1']) {
     await world.fill(node, node, 20)
@@ -103,9 +103,9 @@ test.serial('a region that lacks two splits is told to make each (SPEC R56)', as
   const world = await World.of(t, TWO, {}, 1)
   for (const shards of [8, 16]) await change(world, 'eu1', 'split', shards)
   await world.time.until(() => world.links().every(it => it.detail?.includes('16')), 'refusals')
-  t.deepEqual(['eu', 'us'].map(region => world.links(region)[0]?.detail?.split(': ')[1]), [
-    'split it to 8, then to 16 in region us',
-    'split it to 8, then to 16 here'
+  t.deepEqual(['eu', 'us'].map(region => world.links(region)[0]?.detail?.split('. ')[1]), [
+    'Split it to 8, then to 16 in region us',
+    'Split it to 8, then to 16 here'
   ])
 })
 

@@ -249,7 +249,7 @@ test('a group that the peer gives up, or has no proof of, is not fetched (SPEC R
 test('a shard whose blocks do not come holds up its own group alone (SPEC R28)', async t => {
   const none = encodeStateVector(new Map())
   const damaged = { known: none, below: none, blocks: [Uint8Array.of(7)] }
-  for (const [blocks, told] of [[null, /^$/], [damaged, /it begins with 7/]] as const) {
+  for (const [blocks, told] of [[null, /^$/], [damaged, /it has format 7/]] as const) {
     const { heard, failed, error } = await fetchAll({ tooLarge: [[1, 2 ** 30]] }, blocks)
     t.deepEqual(heard.map(([group]) => group), [0, 2, 3])
     t.deepEqual(failed, [1])

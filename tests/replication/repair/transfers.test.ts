@@ -128,6 +128,8 @@ test('a shard whose rest is too large is named, and nothing is merged (SPEC R28)
   const { time, ends, fetch } = pair(n => {
     for (const key of 'abcd') ends.from.write(put(key, n, { text: 'x'.repeat(600) }))
   })
-  await t.throwsAsync(time.wait(fetch()), { message: /^shard 0 .* b has taken more .*more shards/ })
+  await t.throwsAsync(time.wait(fetch()), {
+    message: /^the transfer of shard 0 .* b accepted more .*more shards/
+  })
   t.deepEqual(dump(ends.to), {})
 })

@@ -58,6 +58,6 @@ test('no drain begins at a node that may be the only right one (SPEC R45)', asyn
   await cluster.damage('b', flipping('k7'), true)
   await cluster.round()
   t.throws(() => assertIsUndisputed(cluster.node('a').status()), {
-    message: /^a has shards of prices whose contents differ/
+    message: /^a has shards of prices whose replicas differ/
   })
 })

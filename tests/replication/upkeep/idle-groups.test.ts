@@ -90,7 +90,7 @@ test('a group for which there is no room is refused before any work (SPEC C18)',
   await read('first')
   await t.throwsAsync(time.wait(cache.consume({ group: 'second' }).next()), {
     code: 'LIMIT_EXCEEDED',
-    message: /"second" is one too many/
+    message: /cannot add consumer group "second"/
   })
   t.false(await time.wait(cache.forgetGroup('second')))
   t.deepEqual(await read('first'), { keys: 0, resets: 0 })

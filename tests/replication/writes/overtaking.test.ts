@@ -144,7 +144,8 @@ test('a refused write names the date of what overtook it, ahead or behind', t =>
     const judged = overtaking.judge(first, above)
     t.is(
       judged.step === 'refuse' ? judged.error.message : judged.step,
-      `"k": a write dated ${date} the clock of this process has overtaken it`
+      `"k": the write lost to a newer one, whose timestamp is ${date} the clock of this ` +
+        'process. Read the record, and write again if you still need to'
     )
   }
 })
@@ -323,7 +324,7 @@ test('a put does not leave below an earlier delete that failed and may arrive (S
   overtaking.ended(first, false)
   overtaking.released(put)
   t.like(put.error, { code: 'OVERTAKEN', changed: 'no' })
-  t.regex(String(put.error), /dated 5 s ahead/)
+  t.regex(String(put.error), /timestamp is 5 s ahead/)
 })
 
 test('failed writes are forgotten once no earlier call is on its way', t => {

@@ -300,7 +300,7 @@ test('an increment that nobody is there to take has changed nothing (SPEC K3)', 
   const error = await time.wait(
     t.throwsAsync(forwarder.submit(0, increment, 'buffered', 300), {
       code: 'TIMEOUT',
-      message: /no node that holds/
+      message: /no replica of .* is reachable/
     })
   )
   t.like(error, { changed: 'no' })
@@ -438,7 +438,7 @@ test('what stands far in the future is told at once, and nothing changes (SPEC T
   }, { above: () => (nowMs + 86_400_000) * 1000 })
   const refused = t.throwsAsync(forwarder.submit(0, put, 'buffered', 5000), {
     code: 'SHADOWED',
-    message: /^"k": the record has a version [\d.]+ s ahead of the clock of this process;/
+    message: /^"k": the record has a timestamp [\d.]+ s ahead of the clock of this process,/
   })
   const error = await time.wait(refused) as MillpondError | undefined
   t.is(error?.changed, 'no')

@@ -58,5 +58,5 @@ test.serial('a node with a store thread migrates what `millpond store` refuses',
   for await (const { key, fields } of node.cache('offers').scan()) records[key] = fields
   t.deepEqual(records, { ...RECORDS, expiring: { lasting: 1 } })
   await node.close()
-  t.is(await output(t, ['store', 'verify', dataDir]), 'offers: sound\n')
+  t.is(await output(t, ['store', 'verify', dataDir]), 'offers: intact\n')
 })

@@ -16,7 +16,7 @@ test('a migrated part of a cache waits for the rest, also after a restart (SPEC 
   for (let start = 0; start < 2; start++) {
     const node = await cluster.begin(dataDir, { caches })
     await cluster.time.advance(20_000)
-    t.regex(node.waitsFor ?? 'ready', /migrated store has only a part/)
+    t.regex(node.waitsFor ?? 'ready', /migrated store has only part/)
     const reads = SPREAD_KEYS.slice(0, 30).map(key => node.cache('offers').get(key))
     const results = await cluster.time.wait(Promise.allSettled(reads))
     t.false(results.some(it => it.status === 'fulfilled' && it.value === undefined))
@@ -39,7 +39,7 @@ test('new writes do not pass for the rest of a migrated cache (SPEC S23)', async
   const puts = SPREAD_KEYS.map(key => cache.put(`new-${key}`, { n: 1 }, { ack: 'buffered' }))
   await cluster.time.wait(Promise.all(puts))
   await cluster.time.advance(5000)
-  t.regex(a.waitsFor ?? 'ready', /migrated store has only a part/)
+  t.regex(a.waitsFor ?? 'ready', /migrated store has only part/)
 })
 
 test('expectNodes lets a migrated part begin without the rest (SPEC S23)', async t => {

@@ -51,7 +51,11 @@ test('what needs the records of a cold shard reads it back or fails by name (SPE
     () => shards.indexes.query(shard, [{ field: 'n', values: new Set([1]) }], page)
   ]
   for (const need of needs) {
-    t.throws(need, { instanceOf: ColdShardError, message: /shard \d is cold/ }, String(need))
+    t.throws(
+      need,
+      { instanceOf: ColdShardError, message: /shard \d is not in memory/ },
+      String(need)
+    )
     t.is(shards.at(shard).state, 'cold', String(need))
   }
   shards.flush()

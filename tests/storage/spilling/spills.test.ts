@@ -112,7 +112,7 @@ test('with a full disk reads go on, and writes until memory is used up (SPEC S17
 test('a budget is refused where shards have no place but memory', async t => {
   await t.throwsAsync(openNode({ cluster: 'c', caches: { c: {} }, memoryBudgetBytes: BUDGET }), {
     instanceOf: ConfigError,
-    message: /give the node a dataDir/
+    message: /Give the node a dataDir/
   })
 })
 

@@ -8,7 +8,7 @@ import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from './temporary-folder.js'
 
 const NOTHING = { deltas: [], blocks: [], snapshots: [], cursors: [], drops: [] }
-const CUT = { code: 'STORE', message: /cut short/ }
+const CUT = { code: 'STORE', message: /truncated/ }
 
 function commitTo (store: Store, bytes = 5000, shard = 0): Promise<void> {
   const deltas = [{ shard, delta: new Uint8Array(bytes).fill(7) }]

@@ -6,7 +6,10 @@ const failure = (code: string): Error => Object.assign(new Error(`${code} detail
 
 test('a file that may not be locked is one of permissions, and not of the disk', t => {
   const error = openingError('open the store', '/d/o.sqlite', failure('SQLITE_IOERR_LOCK'))
-  t.regex(error.message, /cannot open the store \/d\/o\.sqlite: it cannot be locked.*permissions/)
+  t.regex(
+    error.message,
+    /cannot open the store \/d\/o\.sqlite: it cannot be locked.*may write the file/
+  )
   t.like(error, { changed: 'no', retryable: false })
   const disk = openingError('read the store', '/d/o.sqlite', failure('SQLITE_IOERR_READ'))
   t.regex(disk.message, /cannot read the store .*the disk reported an error/)

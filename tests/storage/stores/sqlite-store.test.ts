@@ -67,7 +67,7 @@ for (
     for (let i = 0; i < 2; i++) {
       await t.throwsAsync(store.commit(batch({ deltas: [{ shard: 1, delta: bytesOf(2) }] })), {
         instanceOf: StoreError,
-        message: /the file was removed or replaced while it was open/
+        message: /the file was removed, replaced or truncated while it was open/
       })
     }
     if (what.endsWith('cut short')) await t.throwsAsync(store.close(), { code: 'STORE' })
@@ -376,7 +376,7 @@ test('a damaged setting is an error and not a wrong answer', async t => {
   const again = openSqliteStore({ path, limits })
   const error = t.throws(() => again.getMeta('shardCount'), {
     instanceOf: StoreError,
-    message: /'shardCount' is damaged.*start again/
+    message: /'shardCount' is damaged.*start the node again/
   })
   t.like(error, { changed: 'no', retryable: false })
   await again.close()
@@ -434,7 +434,7 @@ test('a file that lacks a table is refused with what to do about it', async t =>
   edit(path, 'DROP TABLE commits')
   const error = t.throws(() => openSqliteStore({ path, limits }), {
     instanceOf: StoreError,
-    message: /its tables are not those that Millpond made.*start again.*replicas 1/
+    message: /its tables were not created by Millpond.*start the node again.*replicas 1/
   })
   t.like(error, { changed: 'no', retryable: false })
 })
@@ -445,7 +445,7 @@ test('a file that is not SQLite is refused with what to do about it', t => {
   writeFileSync(path, 'these are not the bytes you are looking for '.repeat(100))
   const error = t.throws(() => openSqliteStore({ path, limits }), {
     instanceOf: StoreError,
-    message: /not a SQLite file.*start again/
+    message: /not a SQLite file.*start the node again/
   })
   t.true(error?.message.includes(path))
   t.truthy(error?.cause)
@@ -467,7 +467,7 @@ test('damage to the pages of the file is a StoreError with what to do about it',
     const again = openSqliteStore({ path, limits })
     t.teardown(() => again.close())
     readAll(again)
-  }, { instanceOf: StoreError, message: /damaged.*start again/ })
+  }, { instanceOf: StoreError, message: /damaged.*start the node again/ })
   t.true(error?.message.includes(path))
   t.like(error, { changed: 'no', retryable: false }, 'it is found while a node opens')
 })
@@ -491,7 +491,7 @@ test('a store that cannot be opened changed nothing, and says when trying again 
   writeFileSync(file, 'not a database '.repeat(100))
   for (const inTheWay of [join(file, 'prices.db'), join(file, 'deeper', 'prices.db')]) {
     const { message, ...facts } = refused(inTheWay)
-    t.regex(message, /a-file.*a file stands where its directory should be/)
+    t.regex(message, /a-file.*the path of its directory is a file/)
     t.like(facts, { changed: 'no', retryable: false })
   }
   t.like(refused(file), { changed: 'no', retryable: false })

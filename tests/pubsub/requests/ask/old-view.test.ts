@@ -70,7 +70,7 @@ for (const [kind, read] of Object.entries(READS)) {
       await beginAnew()
       await t.throwsAsync(time.wait(countOf(read(cache, options))), {
         code: 'UNAVAILABLE',
-        message: /begun anew with 16 shards .*: connect again/
+        message: /recreated with 16 shards .*Open a new connection/
       })
     })
   }
@@ -80,6 +80,6 @@ test('a consumer is given nothing of a cache that began anew unheard (SPEC K7)',
   const { time, cache, beginAnew } = await open(t, ['a'])
   await beginAnew()
   await t.throwsAsync(time.wait(cache.consume({ group: 'g' }).next()), {
-    message: /connect again/
+    message: /[Oo]pen a new connection/
   })
 })

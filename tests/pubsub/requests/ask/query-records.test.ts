@@ -259,7 +259,7 @@ test('one node can be asked for what it holds itself', async t => {
   t.deepEqual(new Set(asked), new Set(['b']))
   await t.throwsAsync(all({ price: 1 }, { node: 'nobody' }), {
     code: 'UNAVAILABLE',
-    message: /nobody is not a node/
+    message: /no node named nobody/
   })
 })
 
@@ -272,7 +272,7 @@ test('a query at a node fails when the node gives up a placement group (SPEC C9)
   await time.wait(records.next())
   held.has = () => false
   Object.defineProperty(held, 'all', { value: [] })
-  await t.throwsAsync(time.wait(records.next()), { message: /does not hold shard/ })
+  await t.throwsAsync(time.wait(records.next()), { message: /has no replica of shard/ })
 })
 
 test('a query that cannot be asked is refused before any node is asked', async t => {
@@ -305,7 +305,7 @@ test('a field that no holder indexes is a typed error, records or not (SPEC E20)
   const { all } = await open(t)
   await t.throwsAsync(all({ n: 5 }), {
     code: 'NOT_INDEXED',
-    message: /indexed are country \(equality\), price \(range\)/
+    message: /indexed fields are country \(equality\), price \(range\)/
   })
 })
 
@@ -319,7 +319,7 @@ test('a cache without indexes keeps none, and says so when it is asked', async t
   }
   await t.throwsAsync(all({ country: 'France' }), {
     code: 'NOT_INDEXED',
-    message: /no field is indexed.*indexes: \{ "country": 'equality' \}/
+    message: /the cache has no index.*indexes: \{ "country": 'equality' \}/
   })
 })
 
@@ -367,7 +367,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
   const other = [0, 1, 2, 3].find(each => !holdersOf(each).includes(a as Replica)) as number
   t.throws(() => ask({ shards: [group, other] }), {
     code: 'UNAVAILABLE',
-    message: /does not hold shard/
+    message: /has no replica of shard/
   })
 })
 
@@ -449,7 +449,7 @@ test('a holder that leads a query back is not followed for ever', async t => {
   }
   await t.throwsAsync(time.wait(readQueryPage(lying, { price: 1 })), {
     code: 'ENVELOPE_REFUSED',
-    message: /leads back/
+    message: /a position before the requested one/
   })
 })
 

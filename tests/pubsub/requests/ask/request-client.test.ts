@@ -70,7 +70,7 @@ test('where none answers, the whole time is told (SPEC K5)', async t => {
   t.like(await t.throwsAsync(ask('digests')), {
     code: 'TIMEOUT',
     changed: 'no',
-    message: 'digests at a, b: no answer within 400 ms'
+    message: 'digests request to a, b: no answer within 400 ms'
   })
 })
 

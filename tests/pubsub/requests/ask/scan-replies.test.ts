@@ -24,6 +24,6 @@ for (const [what, reply] of Object.entries(REPLIES)) {
       router: { cache: 'c', topology: new Topology({ shards: 300, groups: 1 }) },
       requests: { begin: () => ({}), askHolder }
     } as unknown as ReadContext
-    await t.throwsAsync(scanRecords(context, {}).next(), { message: /a scan was answered/ })
+    await t.throwsAsync(scanRecords(context, {}).next(), { message: /the reply to a scan/ })
   })
 }

@@ -79,7 +79,7 @@ test('a question behind a long debt goes once it is urgent, or ends (SPEC R43)',
   for (const later of ['urgent', 'ended'] as const) {
     void ask(() => isLater ? later : 'waits').then(turn => turns.push(turn))
   }
-  await t.throwsAsync(ask(() => 'waits'), { message: /2 questions wait/ })
+  await t.throwsAsync(ask(() => 'waits'), { message: /2 requests are already waiting/ })
   await time.advance(5000)
   t.deepEqual(turns, [])
   isLater = true

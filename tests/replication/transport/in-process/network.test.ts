@@ -232,7 +232,7 @@ test('a request to a lost connection is told that nobody answers', async t => {
 
 test('a killed connection is gone at once, and its name is free for a new process', async t => {
   const { network, a, b, atB, send, settle } = pair(t)
-  t.throws(() => network.connect('b'), { code: 'CONFIG_CONFLICT', message: /name b is taken/ })
+  t.throws(() => network.connect('b'), { code: 'CONFIG_CONFLICT', message: /name b is already/ })
   send(a, 0, 2)
   network.kill('b')
   t.throws(() => b.publish('to.a', new Uint8Array(4)), { code: 'CLOSED' })

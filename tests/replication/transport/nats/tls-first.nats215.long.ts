@@ -45,7 +45,7 @@ test('certificates are checked on both sides', async t => {
     message: /unknown authority/
   })
   const tls = { caFile, handshakeFirst: true }
-  await t.throwsAsync(connectFor(t, url, { tls }), { message: /demands a client certificate/ })
+  await t.throwsAsync(connectFor(t, url, { tls }), { message: /requires a client certificate/ })
   const [certFile, keyFile] = ['good.pem', 'server.key'].map(name => certificates.fileOf(name))
   t.true((await connectFor(t, url, { tls: { ...tls, certFile, keyFile } })).transport.connected)
 })

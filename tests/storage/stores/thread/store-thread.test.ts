@@ -36,7 +36,7 @@ for (const [how, code] of [['throws', 'throw Error("broken")'], ['exits', 'proce
   test(`when the thread ${how}, waiting and later calls fail (SPEC S8)`, async t => {
     const thread = threadThat(t, code ?? '')
     const store = new ThreadedStore(thread, { path: 'never.db', limits })
-    const ended = { instanceOf: StoreError, message: /has ended \((broken|status 3)\). Restart/ }
+    const ended = { instanceOf: StoreError, message: /has exited \((broken|status 3)\).* Restart/ }
     t.like(await t.throwsAsync(store.commit(batch({})), ended), { retryable: false })
     t.true(thread.hasEnded)
     t.throws(() => store.setMeta('a', 'b'), ended)
@@ -49,7 +49,7 @@ test('a caller that keeps the event loop gives a silent thread up (SPEC S8)', t 
   const thread = threadThat(t, '')
   const call = thread.send({ type: 'hello' })
   call.waitedMs = intervals.storeAnswerWaitMs - 1
-  t.throws(() => thread.resultNow(call), { instanceOf: StoreError, message: /has not answered/ })
+  t.throws(() => thread.resultNow(call), { instanceOf: StoreError, message: /has not responded/ })
 })
 
 /** A thread that answers a hello at once, and any other request after 1.5 s and this code. */
@@ -82,7 +82,7 @@ test.serial('a hanging write is not given up, and lets no heartbeat out (SPEC S8
 test.serial('a node that stands still goes on when its thread has ended (SPEC S8)', async t => {
   const thread = await lateThread(t, 'process.exit(3)')
   const store = new ThreadedStore(thread, { path: 'never.db', limits })
-  await t.throwsAsync(store.commit(batch({})), { message: /has ended \(status 3\)/ })
+  await t.throwsAsync(store.commit(batch({})), { message: /has exited \(status 3\)/ })
 })
 
 test('a read gives null for as long as the thread is silent (SPEC S8, B6)', t => {
@@ -93,7 +93,7 @@ test('a read gives null for as long as the thread is silent (SPEC S8, B6)', t =>
 
 test('the main.js beside a bundle is not taken for the thread (SPEC S8)', t => {
   t.throws(() => new StoreThread(data => startWorker(data, 'file:///app/main.js')), {
-    message: /in a bundle/
+    message: /was bundled/
   })
 })
 

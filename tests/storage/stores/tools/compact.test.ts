@@ -60,7 +60,7 @@ withPrlimit('a compact that runs out of room loses nothing, and says so (SPEC S2
   const path = await sampleStore(temporaryFolder(t), 2_000_000)
   const before = await readAsNode(path)
   const { stderr } = spawnSync('prlimit', ['--fsize=3000000', process.execPath, ...PROGRAM, path])
-  t.regex(String(stderr), /cannot compact the store .*Nothing is lost. Free or add space/)
+  t.regex(String(stderr), /cannot compact the store .*Nothing is lost. Free or add disk space/)
   t.is(compactStore(path, limits).damaged, 0)
   t.deepEqual(await readAsNode(path), before)
 })

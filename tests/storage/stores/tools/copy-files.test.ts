@@ -67,7 +67,10 @@ test('a copy begins again where the store closes meanwhile (SPEC S22)', async t 
 test('a copy that never catches up fails (SPEC S22)', async t => {
   for (const bounds of [{ maxCopyPasses: 3 }, { maxTrailBytes: 1 }]) {
     const { path, write, copy } = running(t, bounds)
-    await t.throwsAsync(copy(() => write(3)), { code: 'STORE', message: /faster than the copy/ })
+    await t.throwsAsync(copy(() => write(3)), {
+      code: 'STORE',
+      message: /faster than it can be copied/
+    })
     t.false(existsSync(`${path}-trail`))
   }
 })

@@ -21,26 +21,33 @@ const zero = (page: number) => (path: string): void =>
 
 const DAMAGE: Array<[what: string, how: string | ((path: string) => void), finding: RegExp]> = [
   ['a changed setting', "UPDATE meta SET value = 'x'", /"cache" is damaged/],
-  ['a changed column', 'ALTER TABLE quarantine RENAME seq TO sep', /quarantine is not as/],
-  ['a changed snapshot', "UPDATE snapshots SET data = x'00' WHERE shard = 0", /snapshots: that of/],
+  ['a changed column', 'ALTER TABLE quarantine RENAME seq TO sep',
+    /quarantine has an unexpected definition/],
+  ['a changed snapshot', "UPDATE snapshots SET data = x'00' WHERE shard = 0",
+    /snapshots: the snapshot of/],
   ['a changed drop', 'UPDATE snapshots SET row_checksum = 1 WHERE shard = 2', /shard 2 is damaged/],
-  ['a missing snapshot', 'DELETE FROM snapshots WHERE shard = 0', /shard 0 has a hole/],
+  ['a missing snapshot', 'DELETE FROM snapshots WHERE shard = 0',
+    /shard 0 has a missing or duplicate delta/],
   ['a changed block', "UPDATE blocks SET data = x'00' WHERE id = 2", /block 1 of shard 0 is dam/],
   ['a missing block', 'DELETE FROM blocks WHERE id = 1', /block 0 of shard 0 is missing/],
   ['a changed delta', "UPDATE commits SET data = x'00' WHERE id = 2", /delta 2 of shard 1/],
   ['a changed place', 'UPDATE commits SET places = ZEROBLOB(28) WHERE id = 5', /commit 5/],
-  ['a missing commit', 'DELETE FROM commits WHERE id = 2', /shard 1 has a hole/],
+  ['a missing commit', 'DELETE FROM commits WHERE id = 2',
+    /shard 1 has a missing or duplicate delta/],
   ['a commit in the place of another',
-    'REPLACE INTO commits SELECT 2, places, data FROM commits WHERE id = 1', /shard 1 has a hole/],
+    'REPLACE INTO commits SELECT 2, places, data FROM commits WHERE id = 1',
+    /shard 1 has a missing or duplicate delta/],
   ['a changed cursor', "UPDATE cursors SET data = x'00'", /"a" in shard 0/],
   ['disorder among commits', disorder(4), /out of order/],
   ['disorder among cursors', disorder(5), /not in PRIMARY KEY order/],
   ['a page of zeroes', zero(3), /^pages: /],
   ['a first page of zeroes', zero(0), /not a database/],
-  ['a cut within a page', path => truncateSync(path, statSync(path).size - 1), /within a page/],
+  ['a cut within a page', path => truncateSync(path, statSync(path).size - 1),
+    /in the middle of a page/],
   ['a cut of pages', path => truncateSync(path, 8192), /malformed/],
   ['a log without its file', path => renameSync(path, `${path}-wal`), /missing or empty/],
-  ['a lost roster', path => writeFileSync(`${path}-roster`, 'no checksum'), /roster is lost/]
+  ['a lost roster', path => writeFileSync(`${path}-roster`, 'no checksum'),
+    /-roster file .* is damaged/]
 ]
 for (const [what, how, finding] of DAMAGE) {
   test(`verify finds ${what}, compact refuses it, and no byte changes (SPEC S22)`, async t => {
@@ -60,7 +67,7 @@ test('damage counts until a node has set it aside (SPEC S22)', async t => {
   zero(2)(path)
   t.is(verifyStore(path, { ...limits, maxStoreReportItems: 1 }).findings.length, 1)
   await openSqliteStore({ path, limits }).close()
-  t.regex(verifyStore(path, limits).findings.join(), /made anew/)
+  t.regex(verifyStore(path, limits).findings.join(), /was rebuilt/)
   await readAsNode(path)
   const { quarantine } = inspectStore(path, limits)
   t.true(quarantine.count > 0)
