@@ -4,12 +4,13 @@
  *
  * A node that does not answer is named, and the exit status is 1. The others are printed all the
  * same: status is needed most when nodes are silent. It is 1 as well if a store cannot be written,
- * or has damage that no replica can repair, and if a cache has lost all its nodes.
+ * or has damage that no replica can repair, and if a placement group has no in-sync replica.
  */
 import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
+import { isProven, type Phase } from '../../replication/membership/phase-names.js'
 import { mergeDepartures, totalsOf, type CacheTotals } from '../../pubsub/admin/cluster-totals.js'
 import type { DepartedNode } from '../../pubsub/requests/status-protocol.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
@@ -81,15 +82,35 @@ export function statusProblems (status: ClusterStatus): string[] {
   failing.push(...new Set(
     nodes.flatMap(({ caches }) => Object.values(caches).flatMap(({ damage }) => damage ?? []))
   ))
-  failing.push(...unreachableCaches(status))
+  failing.push(...unreachableCaches(status), ...unavailableGroups(status))
   if (silent !== '') return [`no answer from ${silent}`, ...failing, ...lagProblems]
   return nodes.length === 0 ? ['no node is reachable'] : [...failing, ...lagProblems]
 }
 
+/** A node that is in view and does not answer may hold any data. */
+function hasSilentMember ({ nodes, unanswered }: ClusterStatus): boolean {
+  return unanswered.some(({ node }) => nodes.some(({ members }) => members.includes(node)))
+}
+
+/** A sentence for each cache that nodes run, and of which some keys cannot be read. */
+function unavailableGroups (status: ClusterStatus): string[] {
+  if (hasSilentMember(status)) return []
+  return cachesRunBy(status.nodes).flatMap(cache => {
+    const replicas = status.nodes.flatMap(({ caches }) => caches[cache] ?? [])
+    const inSync = replicas.flatMap(({ held }) => held).filter(it => isProven(it.phase as Phase))
+    const groups = replicas[0]?.groups ?? 0
+    const count = groups - new Set(inSync.map(({ group }) => group)).size
+    return count > 0
+      ? `${count} of ${groups} placement groups of ${cache} have no in-sync replica, so reads of ` +
+        'their keys fail'
+      : []
+  })
+}
+
 /** A sentence for each cache of which all nodes have left. */
-function unreachableCaches ({ nodes, unanswered, departed = [] }: ClusterStatus): string[] {
-  // A node that is in view and does not answer may run any cache.
-  if (unanswered.some(({ node }) => nodes.some(({ members }) => members.includes(node)))) return []
+function unreachableCaches (status: ClusterStatus): string[] {
+  if (hasSilentMember(status)) return []
+  const { nodes, departed = [] } = status
   const running = cachesRunBy(nodes)
   return cachesRunBy(departed).filter(cache => !running.includes(cache)).map(cache => {
     const names = departed.filter(({ caches }) => cache in caches).map(({ node }) => node)

@@ -18,7 +18,7 @@ import { deleteDeadLetter } from '../../pubsub/handling/dead-letters.js'
 import { coordinatorsOf } from '../../pubsub/member/member-beats.js'
 import type { FoundRecord } from '../../pubsub/requests/record-bytes.js'
 import { RefusedRequest } from '../refusal.js'
-import { readersOf } from '../stats/monitor.js'
+import { readersOf } from '../readers.js'
 
 const CHECK_MS = 100
 

@@ -14,7 +14,7 @@ import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { LocalNode } from '../../node/life/local-node.js'
 import { readEntries, versionsIn, type FieldVersions } from '../../pubsub/views/field-versions.js'
-import { readersOf } from '../stats/monitor.js'
+import { readersOf } from '../readers.js'
 import { textOfValue } from './shown-fields.js'
 import { writerNamesOf } from './writers.js'
 

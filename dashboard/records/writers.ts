@@ -6,7 +6,7 @@ import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { LocalNode } from '../../node/life/local-node.js'
-import { readersOf } from '../stats/monitor.js'
+import { readersOf } from '../readers.js'
 
 /** By cache and id: a name, or the time at which an unknown id may be asked for again. */
 const learned = new WeakMap<Cache, Map<number, string | number>>()

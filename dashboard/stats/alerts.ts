@@ -8,7 +8,7 @@ import type { MillpondEvent } from '../../node/events.js'
 import type { Health } from '../../node/observe/health.js'
 import type { NodeEvent } from './event-log.js'
 import type { HistoryPoint } from './history.js'
-import { missingNodesAlert, missingNodesOf } from './missing-nodes.js'
+import { explains, forgetAdvice, missingNodesAlert, missingNodesOf } from './missing-nodes.js'
 import { isDrainBlocked } from './operations.js'
 import type { Alert, CacheView, ClusterView, PresentNode, Severity } from './overview.js'
 import { capitalized, counted, listOfNames, named } from './wording.js'
@@ -120,7 +120,7 @@ function cutOffAlerts ({ nodes, absent }: Evidence): Alert[] {
 function* connectedAlerts (evidence: Evidence): Generator<Alert> {
   const { health, nodes, caches, lossy } = evidence
   const missing = missingNodesOf(evidence)
-  if (missing.length > 0) yield missingNodesAlert(evidence, missing, lossy)
+  if (missing.length > 0) yield missingNodesAlert(evidence, missing)
   const damage = new Set(nodes.flatMap(it => replicasOf(it).flatMap(([, of]) => of.damage ?? [])))
   if (!health.isHealthy && damage.size === 0) {
     yield alertOf('MillpondDisconnected', 'This node cannot work', `${health.reason}.`)
@@ -133,8 +133,7 @@ function* connectedAlerts (evidence: Evidence): Generator<Alert> {
     )
   }
   for (const cache of caches) {
-    const isExplained = missing.some(it => it.caches.includes(cache.name))
-    yield* replicaAlerts(cache, nodes, isExplained)
+    yield* replicaAlerts(cache, nodes, explains(missing, cache))
     yield* groupAlerts(cache, evidence)
   }
   for (const node of nodes) {
@@ -149,10 +148,11 @@ const replicasOf = ({ status }: PresentNode) => Object.entries(status.value ?? {
 
 /** @param isExplained whether missing nodes explain missing replicas */
 function* replicaAlerts (
-  { name, state, groups, replicas, unavailable, underReplicated, nodes: running }: CacheView,
+  cache: CacheView,
   nodes: readonly PresentNode[],
   isExplained: boolean
 ): Generator<Alert> {
+  const { name, state, groups, replicas, unavailable, underReplicated, nodes: running } = cache
   const stats = nodes.flatMap(({ status }) => status.value?.[name] ?? [])
   const damage = stats.find(it => it.damage !== undefined)?.damage
   const some = (count: number): string => `${count} of ${counted(groups, 'placement group')}`
@@ -161,13 +161,7 @@ function* replicaAlerts (
   }
   if (isExplained || damage !== undefined || state === 'ok' || state === 'unknown') return
   if (unavailable > 0) {
-    const reason = stats.find(it => it.waitsFor !== undefined)?.waitsFor
-    yield {
-      ...alertOf('MillpondNotReady', `${some(unavailable)} of ${name} are not ready`),
-      severity: 'critical',
-      details: ['Reads of those keys fail, and consumers wait.'],
-      action: reason === undefined ? ADVICE.MillpondNotReady[1] : `Node ${reason}.`
-    }
+    yield unavailableAlert(cache, nodes)
   } else if (running.length < replicas) {
     yield alertOf(
       'MillpondTooFewNodes',
@@ -182,6 +176,37 @@ function* replicaAlerts (
         some(underReplicated)
       } have fewer than ${replicas} in-sync replicas. Reads and writes go on.`
     )
+  }
+}
+
+/** For placement groups that have no in-sync replica, although no node that they need is down. */
+function unavailableAlert (cache: CacheView, nodes: readonly PresentNode[]): Alert {
+  const { name, groups, unavailable } = cache
+  const notReady = `${unavailable} of ${counted(groups, 'placement group')} of ${name} ` +
+    `${unavailable === 1 ? 'is' : 'are'} not ready`
+  const common = { severity: 'critical', rule: 'MillpondNotReady' } as const
+  const effect = 'Reads of those keys fail, and consumers wait.'
+  const restarted = nodes.filter(it => it.missingStores.includes(name)).map(it => it.name).sort()
+  if (restarted.length > 0) {
+    const [its, directory] = restarted.length === 1
+      ? ['its', 'directory']
+      : ['their', 'directories']
+    return {
+      ...common,
+      title: `${capitalized(named('node', restarted))} started without ${its} data of ${name}`,
+      details: [`${notReady}. ${effect}`],
+      action: `Restart ${named('node', restarted)} with the cache ${name}, on ${its} previous ` +
+        `data ${directory}.`,
+      lastResort: forgetAdvice(restarted)
+    }
+  }
+  const [reason] = nodes.flatMap(({ status }) => status.value?.[name]?.waitsFor ?? [])
+  return {
+    ...common,
+    title: notReady,
+    details: [effect, ...reason === undefined ? [] : [`Node ${reason}.`]],
+    action: 'If this lasts, run `millpond status` to see what each node is waiting for. Stop no ' +
+      'other node meanwhile.'
   }
 }
 
@@ -211,8 +236,8 @@ function* nodeAlerts (node: PresentNode): Generator<Alert> {
     const permit = 'Give this node the NATS permissions of `millpond permissions --role node`.'
     yield failure === 'PERMISSION_DENIED' ? { ...alert, action: permit } : alert
   }
-  for (const [cache, { stuckOn, scrub, unreadableShards }] of replicasOf(node)) {
-    if (stuckOn !== undefined && failingStores.length === 0) yield stuckAlert(name, cache, stuckOn)
+  for (const [cache, { isSplitStuck, scrub, unreadableShards }] of replicasOf(node)) {
+    if (isSplitStuck && failingStores.length === 0) yield stuckAlert(name, cache)
     if (scrub.differingShards > 0) {
       yield alertOf(
         'MillpondReplicasDiffer',
@@ -230,19 +255,13 @@ function* nodeAlerts (node: PresentNode): Generator<Alert> {
   }
 }
 
-function stuckAlert (node: string, cache: string, cause: 'memory' | 'error'): Alert {
-  const lacksMemory = cause === 'memory'
+function stuckAlert (node: string, cache: string): Alert {
   return {
     severity: 'warning',
     title: `The split or merge of ${cache} is stuck on node ${node}`,
-    details: [
-      lacksMemory
-        ? 'The node lacks the memory to hold an old shard beside the new ones. It keeps trying.'
-        : 'The node cannot replace an old shard. It keeps trying.'
-    ],
-    action: lacksMemory
-      ? `Restart node ${node} with a higher \`--memory-mib\`.`
-      : 'Run `millpond status` to see the error.'
+    details: ['The node cannot replace an old shard. It keeps trying.'],
+    action: 'Run `millpond status` to see the error. If it is a lack of memory, restart node ' +
+      `${node} with a higher \`--memory-mib\`.`
   }
 }
 

@@ -51,10 +51,16 @@ export function viewOf (live: LiveCluster, statuses: Statuses = new Map()): Clus
   }
   return {
     isCutOff,
-    nodes: nodes.map(node => presentNodeOf(node, statuses.get(node.name) ?? {})),
+    nodes: nodes.map(node => presentNodeOf(node, statuses)),
     absent,
     caches: [...all.values()].sort((a, b) => a.name < b.name ? -1 : 1)
   }
+}
+
+/** The caches that miss a store of this node. */
+function cachesMissing (node: string, statuses: Statuses): string[] {
+  const caches = statuses.values().flatMap(({ value }) => Object.entries(value?.caches ?? {}))
+  return [...new Set(caches.filter(([, { away = [] }]) => away.includes(node)).map(([it]) => it))]
 }
 
 function absentNodesOf (
@@ -62,38 +68,37 @@ function absentNodesOf (
   departed: readonly DepartedNode[],
   statuses: Statuses
 ): AbsentNode[] {
-  const neededFor = new Map<string, Set<string>>()
-  for (const { value } of statuses.values()) {
-    for (const [cache, { away = [] }] of Object.entries(value?.caches ?? {})) {
-      for (const name of away) neededFor.set(name, (neededFor.get(name) ?? new Set()).add(cache))
+  const absent = departed.map(({ node, state, agoMs, hasDisk, caches }): AbsentNode => {
+    const missed = cachesMissing(node, statuses)
+    // A status from before the node left cannot say that it was replaced.
+    const isReplaced = (cache: string): boolean =>
+      !missed.includes(cache) &&
+      statuses.values().some(({ value }) =>
+        value?.caches[cache] !== undefined && !value.members.includes(node)
+      )
+    return {
+      name: node,
+      state: isCutOff && state === 'down' ? 'unknown' : state,
+      sinceMs: atMs - agoMs,
+      hasDisk,
+      caches: Object.keys(caches),
+      neededFor: Object.keys(caches).filter(cache => !isReplaced(cache))
     }
-  }
-  const absent = departed.map(({ node, state, agoMs, hasDisk, caches }): AbsentNode => ({
-    name: node,
-    state: isCutOff && state === 'down' ? 'unknown' : state,
-    sinceMs: atMs - agoMs,
-    hasDisk,
-    caches: Object.keys(caches),
-    isNeeded: neededFor.has(node)
-  }))
+  })
   // After a restart of all nodes, only the rosters on their disks know of one that is missing.
   const known = new Set([...nodes, ...absent].map(({ name }) => name)).add(UNNAMED_STORES.node)
-  for (const [name, caches] of neededFor) {
-    if (known.has(name)) continue
+  const away = statuses.values().flatMap(({ value }) => Object.values(value?.caches ?? {}))
+    .flatMap(it => it.away ?? [])
+  for (const name of new Set(away).difference(known)) {
+    const caches = cachesMissing(name, statuses)
     const state = isCutOff ? 'unknown' : 'down'
-    absent.push({
-      name,
-      state,
-      sinceMs: undefined,
-      hasDisk: true,
-      caches: [...caches],
-      isNeeded: true
-    })
+    absent.push({ name, state, sinceMs: undefined, hasDisk: true, caches, neededFor: caches })
   }
   return absent
 }
 
-function presentNodeOf (node: LiveNode, { value, ...poll }: Polled<NodeStatus>): PresentNode {
+function presentNodeOf (node: LiveNode, statuses: Statuses): PresentNode {
+  const { value, ...poll } = statuses.get(node.name) ?? {}
   const { name, incarnation, zone, host, weight, caches } = node
   const all = [...caches.values()].flatMap(it => [...it.phases.values()])
   const phases: Partial<Record<Phase, number>> = {}
@@ -110,6 +115,11 @@ function presentNodeOf (node: LiveNode, { value, ...poll }: Polled<NodeStatus>):
     groups: all.length,
     failingStores: [...caches].filter(([, it]) => it.isStoreFailing).map(([cache]) => cache),
     isMemoryPressed: caches.values().some(it => it.isMemoryPressed),
+    // A status from before the node came back names the store that it has now.
+    missingStores: cachesMissing(
+      name,
+      new Map([...statuses].filter(([, it]) => it.value?.members.includes(name) === true))
+    ),
     status: { ...poll, ...value && { value: Object.fromEntries(stats) } }
   }
 }
@@ -140,11 +150,7 @@ function statsOf ({ node, isDrained }: NodeStatus, status: CacheStatus): Replica
     lostGroups: status.lostGroups.length,
     unreadableShards: status.unreadable.length + status.unlistedUnreadable,
     isDrainBlocked: isDrained === true && status.held.some(({ owners }) => owners.includes(node)),
-    stuckOn: parentsKeptFor === undefined
-      ? undefined
-      : parentsKeptFor.includes('bytes of memory')
-      ? 'memory'
-      : 'error'
+    isSplitStuck: parentsKeptFor !== undefined
   }
 }
 

@@ -17,39 +17,42 @@ export function missingNodesOf ({ absent, caches }: ClusterView): AbsentNode[] {
   const isMissed = (node: AbsentNode): boolean =>
     caches.some(cache =>
       node.caches.includes(cache.name) &&
-      (lacksNodes(cache) || (node.isNeeded && cache.state !== 'ok'))
+      (lacksNodes(cache) || (node.neededFor.includes(cache.name) && cache.state !== 'ok'))
     )
   return [...down, ...absent.filter(node => node.state === 'stopped' && isMissed(node))]
 }
 
 /**
- * @param missing at least one
- * @param lossy the caches that went on without a store lately. Their data is not called safe,
- *   and neither is that of a cache with a disk that fails
+ * Whether missing nodes are the reason for the replicas that a cache lacks. One that was replaced
+ * is not, unless too few nodes are left.
  */
-export function missingNodesAlert (
-  view: ClusterView,
-  missing: readonly AbsentNode[],
-  lossy: ReadonlySet<string>
-): Alert {
+export function explains (missing: readonly AbsentNode[], cache: CacheView): boolean {
+  const lacksNodes = cache.unavailable === 0 && cache.nodes.length < cache.replicas
+  return missing.some(it => (lacksNodes ? it.caches : it.neededFor).includes(cache.name))
+}
+
+/** @param missing at least one */
+export function missingNodesAlert (view: ClusterView, missing: readonly AbsentNode[]): Alert {
   const affected = view.caches.filter(({ name }) => missing.some(it => it.caches.includes(name)))
   const unreachable = affected.filter(({ state }) => state === 'unreachable').map(it => it.name)
-  const outages = affected.filter(it => it.state !== 'unknown' && it.unavailable > 0)
+  const outages = affected.filter(it =>
+    it.state !== 'unknown' && it.unavailable > 0 && explains(missing, it)
+  )
   const cause = causeOf(view, missing)
   const title = unreachable.length === 0 || unreachable.length < outages.length
     ? cause
     : `${named('cache', unreachable)} ${
       unreachable.length === 1 ? 'is' : 'are'
     } unreachable: ${cause}`
-  const doubtful = new Set([...lossy, ...view.nodes.flatMap(it => it.failingStores)])
-  const isSafe = affected.every(({ name, state }) => state === 'ok' && !doubtful.has(name))
-  const lastResort = lastResortOf(outages, missing)
+  const needed = missing.filter(it => outages.some(({ name }) => it.neededFor.includes(name)))
+  const lastResort = lastResortOf(outages, needed)
   return {
     severity: outages.length > 0 ? 'critical' : 'warning',
     title: capitalized(title),
-    details: isSafe
-      ? ['No data is at risk: every placement group has all its replicas on other nodes.']
-      : affected.flatMap(cache => effectOn(cache, missing, doubtful.has(cache.name))),
+    details: [
+      ...affected.flatMap(cache => [...effectOn(cache, missing), ...diskRiskOf(cache, view)]),
+      ...outages.length > 0 ? [] : unreplicatedWritesOf(missing)
+    ],
     action: actionOf(missing),
     ...lastResort !== undefined && { lastResort },
     rule: 'MillpondNodeAway'
@@ -72,35 +75,53 @@ function causeOf ({ nodes }: ClusterView, missing: readonly AbsentNode[]): strin
   ].join(', and ')
 }
 
-function effectOn (cache: CacheView, missing: readonly AbsentNode[], isInDoubt: boolean): string[] {
+function effectOn (cache: CacheView, missing: readonly AbsentNode[]): string[] {
   const { name, state, groups, replicas, nodes, unavailable, underReplicated } = cache
+  if (state === 'unknown') return [`The state of cache ${name} is not known yet.`]
+  if (state === 'ok') return [`Cache ${name} has all its replicas on other nodes.`]
+  if (!explains(missing, cache)) return [`Other nodes had already taken over its part of ${name}.`]
+  const needed = missing.filter(it => it.neededFor.includes(name))
+  const names = listOfNames(needed.map(it => it.name))
+  const whereabouts = needed.every(it => it.hasDisk)
+    ? `The data is still on the ${needed.length === 1 ? 'disk' : 'disks'} of ${names}.`
+    : `The data was in the memory of ${names} only, and is lost if no such process still runs.`
+  if (state === 'unreachable') {
+    return [`No node runs ${name}, so its reads and writes fail. ${whereabouts}`]
+  }
   const some = (count: number): string =>
     `${count} of ${counted(groups, 'placement group')} of ${name} ${count === 1 ? 'has' : 'have'}`
-  const its = missing.filter(it => it.caches.includes(name))
-  const names = listOfNames(its.map(it => it.name))
-  const whereabouts = its.every(it => it.hasDisk)
-    ? `The data is still on the ${its.length === 1 ? 'disk' : 'disks'} of ${names}.`
-    : `The data was in the memory of ${names} only, and is lost if no such process still runs.`
-  switch (state) {
-    case 'unknown':
-      return []
-    case 'ok':
-      return isInDoubt ? [] : [`Cache ${name} has all its replicas on other nodes.`]
-    case 'unreachable':
-      return [`No node runs ${name}, so its reads and writes fail. ${whereabouts}`]
-    case 'partly-unavailable':
-      return [
-        `${some(unavailable)} no reachable replica, so reads of those keys fail. ${whereabouts}`
-      ]
-    case 'under-replicated':
-      return [
-        `${some(underReplicated)} fewer than ${replicas} replicas, so their data is at risk if ` +
-        'another node fails. Reads and writes go on. ' +
-        (nodes.length < replicas
-          ? 'Too few nodes are left to restore the replicas.'
-          : 'The other nodes are restoring the replicas.')
-      ]
-  }
+  const outlook = nodes.length < replicas
+    ? 'Too few nodes are left to restore the replicas. New writes have only ' +
+      `${nodes.length} ${nodes.length === 1 ? 'copy' : 'copies'}.`
+    : 'The other nodes are restoring the replicas.'
+  return [
+    unavailable > 0 &&
+    `${some(unavailable)} no reachable replica, so reads of those keys fail. ${whereabouts}`,
+    underReplicated > 0 &&
+    `${some(underReplicated)} fewer than ${replicas} replicas, so their data is at risk if ` +
+      `another node fails. Their reads and writes go on. ${outlook}`
+  ].filter(text => text !== false)
+}
+
+/** A replica counts as in sync although its disk fails. */
+function diskRiskOf ({ name }: CacheView, { nodes }: ClusterView): string[] {
+  const failing = nodes.filter(it => it.failingStores.includes(name)).map(it => it.name)
+  return failing.length === 0 ? [] : [
+    `The latest writes to ${name} are at risk if another node fails, because ` +
+    `${named('node', failing)} cannot write to disk.`
+  ]
+}
+
+/** A node behind a partition goes on accepting writes, and no node here can know of them. */
+function unreplicatedWritesOf (missing: readonly AbsentNode[]): string[] {
+  const down = missing.filter(({ state }) => state === 'down')
+  if (down.length === 0) return []
+  const [has, its, disk] = down.length === 1 ? ['has', 'its', 'disk'] : ['have', 'their', 'disks']
+  const place = down.every(it => it.hasDisk) ? `on ${its} ${disk}` : `in ${its} memory`
+  return [
+    `Any writes that only ${listOfNames(down.map(it => it.name))} ${has} accepted, as in a ` +
+    `network partition, are only ${place}.`
+  ]
 }
 
 function actionOf (missing: readonly AbsentNode[]): string {
@@ -113,15 +134,22 @@ function actionOf (missing: readonly AbsentNode[]): string {
 
 function lastResortOf (
   outages: readonly CacheView[],
-  missing: readonly AbsentNode[]
+  needed: readonly AbsentNode[]
 ): string | undefined {
   if (outages.length === 0) return undefined
-  const command = `\`millpond forget ${missing.length === 1 ? missing[0]?.name : '<node>'}\``
+  const names = needed.map(it => it.name)
   if (outages.every(({ state }) => state === 'unreachable')) {
-    return `If you removed the cache on purpose, ${command} takes it off this page.`
+    return `If you removed the cache on purpose, ${forgetCommand(names)} takes it off this page.`
   }
-  return missing.some(({ hasDisk }) => hasDisk)
-    ? 'The cluster waits for as long as it takes. Only if a disk is gone for good, run ' +
-      `${command}: data that no other node has is then lost.`
-    : undefined
+  return needed.some(({ hasDisk }) => hasDisk) ? forgetAdvice(names) : undefined
+}
+
+function forgetCommand (nodes: readonly string[]): string {
+  return `\`millpond forget ${nodes.length === 1 ? nodes[0] : '<node>'}\``
+}
+
+/** The last resort for data that waits for the disks of these nodes. */
+export function forgetAdvice (nodes: readonly string[]): string {
+  return 'The cluster waits for as long as it takes. Only if a disk is gone for good, run ' +
+    `${forgetCommand(nodes)}: data that no other node has is then lost.`
 }

@@ -5,18 +5,18 @@
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import type { Cache } from '../../node/cache/cache.js'
-import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import { describeMember } from '../../node/life/departures.js'
 import type { LocalNode } from '../../node/life/local-node.js'
 import { health } from '../../node/observe/health.js'
 import { readVersion } from '../../node/observe/version.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
-import type { ReadContext } from '../../pubsub/context.js'
 import type { DepartedNode } from '../../pubsub/requests/status-protocol.js'
+import { readersOf } from '../readers.js'
 import { alertsOf } from './alerts.js'
 import { ClusterEvents } from './cluster-events.js'
 import { ClusterHeat, type HeatMap } from './cluster-heat.js'
 import { viewOf, type LiveCluster } from './cluster-view.js'
+import { DataLosses } from './data-losses.js'
 import type { EventLog } from './event-log.js'
 import { GroupLags, type LagPoint } from './group-lags.js'
 import type { History, Throughput } from './history.js'
@@ -34,9 +34,6 @@ export interface MonitorParts {
   readonly recent: History
 }
 
-export const readersOf = (cache: Cache): ReadContext =>
-  (consumerPartsOf.get(cache) as ConsumerParts).readers
-
 export class Monitor {
   readonly #version = readVersion()
   readonly #statuses: NodeStatuses
@@ -45,8 +42,7 @@ export class Monitor {
   /** Both by cache, for those that viewers have asked for. */
   readonly #heat = new Map<string, ClusterHeat>()
   readonly #lags = new Map<string, GroupLags>()
-  /** By node and cache, since when it has reported so many lost placement groups. */
-  #losses = new Map<string, number>()
+  readonly #losses = new DataLosses()
   #overview: { readonly json: string, readonly atMs: number } | undefined
 
   constructor (readonly node: LocalNode, private readonly parts: MonitorParts) {
@@ -71,19 +67,8 @@ export class Monitor {
     const { membership: { isCutOff, members }, departures } = this.node.inside
     const nodes = liveNodesOf(this.node)
     // Membership keeps its peers for the failure timeout after the connection is lost.
-    const unheard = [...isCutOff ? members.values() : []].map((
-      { id, incarnation, caches }
-    ): DepartedNode => ({
-      node: id,
-      incarnation,
-      state: 'unknown',
-      agoMs: 0,
-      hasDisk: true,
-      caches: Object.fromEntries(
-        Object.entries(caches)
-          .map(([cache, { shards, groups, replicas }]) => [cache, { shards, groups, replicas }])
-      )
-    }))
+    const unheard = [...isCutOff ? members.values() : []]
+      .map((member): DepartedNode => ({ ...describeMember(member), state: 'unknown', agoMs: 0 }))
     return {
       atMs: Math.round(this.parts.clock.wallMs()),
       isCutOff,
@@ -126,7 +111,7 @@ export class Monitor {
       health: health(node),
       events: log.nodeEvents,
       history: recent.points,
-      lossy: this.#lossyCaches(view, live.atMs),
+      lossy: this.#losses.update(view.nodes, live.atMs),
       disruptedMs: this.#events.disruptedMs
     })
     const polls = [...view.nodes.map(it => it.status), ...view.caches.map(it => it.consumers)]
@@ -153,27 +138,6 @@ export class Monitor {
       new GroupLags(this.node.inside.caches.get(cache.name), clock, limits)
     this.#lags.set(cache.name, lags)
     return { ...cache, consumers: lags.read() }
-  }
-
-  /** A status reports a loss for as long as its node runs, and does not date it. */
-  #lossyCaches ({ nodes }: ClusterView, nowMs: number): Set<string> {
-    const [before, lossy] = [this.#losses, new Set<string>()]
-    const keyOf = (node: string, incarnation: number): string => `${node} ${incarnation} `
-    this.#losses = new Map(
-      [...before].filter(([key]) =>
-        nodes.some(it => key.startsWith(keyOf(it.name, it.incarnation)))
-      )
-    )
-    for (const { name, incarnation, status } of nodes) {
-      for (const [cache, { lostGroups }] of Object.entries(status.value ?? {})) {
-        if (lostGroups === 0) continue
-        const key = `${keyOf(name, incarnation)}${cache} ${lostGroups}`
-        const sinceMs = this.#losses.get(key) ?? nowMs
-        this.#losses.set(key, sinceMs)
-        if (nowMs - sinceMs < intervals.dashboardLastingMs) lossy.add(cache)
-      }
-    }
-    return lossy
   }
 
   heatOf (name: string, cache: LiveCache): Promise<HeatMap> {

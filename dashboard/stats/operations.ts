@@ -125,7 +125,7 @@ export class Operations {
     const reshardings = Array.from(this.#reshardings, ([cache, change]) => {
       const isStuck = nodes.some(({ name, failingStores, status }) =>
         change.nodes.includes(name) &&
-        (failingStores.includes(cache) || status.value?.[cache]?.stuckOn !== undefined)
+        (failingStores.includes(cache) || status.value?.[cache]?.isSplitStuck === true)
       )
       const progress = change.left === 0
         ? 'All nodes have the new shards'

@@ -17,8 +17,8 @@ export type ReplicaStats =
     readonly unreadableShards: number,
     /** Whether the node is drained, and placement still gives it placement groups. */
     readonly isDrainBlocked: boolean,
-    /** Why a split or merge does not get on. */
-    readonly stuckOn: 'memory' | 'error' | undefined
+    /** Whether the last step of a split or merge has failed. */
+    readonly isSplitStuck: boolean
   }
 
 export interface PresentNode {
@@ -33,6 +33,8 @@ export interface PresentNode {
   /** The caches of which it cannot write its store. */
   readonly failingStores: readonly string[]
   readonly isMemoryPressed: boolean
+  /** The caches that miss a store which it had before its restart. */
+  readonly missingStores: readonly string[]
   /** By cache. */
   readonly status: Polled<Readonly<Record<string, ReplicaStats>>>
 }
@@ -44,8 +46,8 @@ export interface AbsentNode {
   readonly sinceMs: number | undefined
   readonly hasDisk: boolean
   readonly caches: readonly string[]
-  /** Whether the cluster has yet to replace some of its replicas. */
-  readonly isNeeded: boolean
+  /** The caches in which the cluster has yet to replace some of its replicas. */
+  readonly neededFor: readonly string[]
 }
 
 export interface CacheView {

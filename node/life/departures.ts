@@ -24,6 +24,21 @@ interface Departure {
  */
 const BEATS_OF_DOUBT = 1.5
 
+type Description = Omit<DepartedNode, 'state' | 'agoMs'>
+
+/** What a status says of a node that has left, by its last heartbeat. */
+export function describeMember ({ id, incarnation, caches }: Member): Description {
+  return {
+    node: id,
+    incarnation,
+    hasDisk: Object.values(caches).some(({ store }) => store.durable),
+    caches: Object.fromEntries(
+      Object.entries(caches)
+        .map(([cache, { shards, groups, replicas }]) => [cache, { shards, groups, replicas }])
+    )
+  }
+}
+
 export class Departures {
   /** By name, the earliest first. */
   readonly #departures = new Map<string, Departure>()
@@ -50,15 +65,9 @@ export class Departures {
       if (isOld && !this.#isMissed(member)) this.#departures.delete(name)
     }
     return Array.from(this.#departures.values(), ({ member, saidGoodbye, atMs }) => ({
-      node: member.id,
-      incarnation: member.incarnation,
+      ...describeMember(member),
       state: saidGoodbye ? 'stopped' : this.#isInDoubt(member, nowMs - atMs) ? 'unknown' : 'down',
-      agoMs: Math.round(nowMs - atMs),
-      hasDisk: Object.values(member.caches).some(({ store }) => store.durable),
-      caches: Object.fromEntries(
-        Object.entries(member.caches)
-          .map(([cache, { shards, groups, replicas }]) => [cache, { shards, groups, replicas }])
-      )
+      agoMs: Math.round(nowMs - atMs)
     }))
   }
 

@@ -89,11 +89,12 @@ export interface MillpondNode {
   /** Why the node is not ready yet, as readable text. Undefined when it is ready. */
   readonly waitsFor: string | undefined
   /**
-   * Shuts the node down. It waits up to 5 s for this program's writes, so call `flush` first if
-   * they may take longer. It then hands its placement groups over to the remaining nodes for up to
-   * `timing.drainTimeoutMs` (8000), announces that it leaves, makes everything durable and
-   * disconnects. If the handover does not finish in time, it still resolves, after the event
-   * `drain-ended` (or a process warning without `onEvent`). A second call waits for the first.
+   * Shuts the node down. It waits for this program's writes for up to the default write timeout
+   * (8 s), so call `flush` first if they may take longer. It then hands its placement groups over
+   * to the remaining nodes for up to `timing.drainTimeoutMs` (8000), announces that it leaves,
+   * makes everything durable and disconnects. If the handover does not finish in time, it still
+   * resolves, after the event `drain-ended` (or a process warning without `onEvent`). A second call
+   * waits for the first.
    * @throws TypeError at once; rejects with StoreError if something could not be made durable
    */
   close(none?: never): Promise<void>

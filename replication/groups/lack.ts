@@ -43,17 +43,17 @@ export function lackOf (
   const replaced = away.filter(({ node }) => node === id || membership.members.has(node))
   if (replaced.length > 0) {
     return `${id} is waiting for the previous data directory of ${namesOf(replaced)}, which may ` +
-      `have data of ${ofCache}. Start that node on its previous directory, or give up that ` +
-      'data with millpond forget'
+      `have data of ${ofCache}. Start that node on its previous directory. ` +
+      lastResort('that directory is gone for good')
   }
   if (away.length > 0) {
     return `${id} is waiting for ${namesOf(away)}, which may have data of ${ofCache}. Start each ` +
-      'missing node again, or give up its data with millpond forget'
+      `missing node again. ${lastResort('its disk is gone for good')}`
   }
   if (shelved.length > 0) {
     return `${id} is waiting for ${namesOf(shelved)}, which may have data of ${ofCache} on disk ` +
-      'but was started without that cache. Restart each such node with the cache, or give up ' +
-      'its data with millpond forget'
+      'but was started without that cache. Restart each such node with the cache. ' +
+      lastResort('its files are gone for good')
   }
   if (damaged.length > 0) return damageOf(damaged, ofCache)
   if (expected > 0 && expectNodes === 1) {
@@ -79,6 +79,10 @@ export function damageOf (nodes: readonly string[], groups: string): string {
   return `the store of ${nodes.join(', ')} is damaged, and no running replica can repair ` +
     `${groups}. Restore a backup, or accept the loss with millpond node --salvage or ` +
     `millpond forget ${nodes[0]}`
+}
+
+function lastResort (condition: string): string {
+  return `Only if ${condition}, run millpond forget: data that no other node has is then lost`
 }
 
 function namesOf (stores: readonly NodeStore[]): string {

@@ -155,3 +155,19 @@ test('a drain and a split show what is left', t => {
   t.regex(text({ held: [] }, { isDrained: true }), /\nn1 is drained/)
   t.regex(text({ history: 's', parentsLeft: 3 }), /\nn1 is splitting shards, with 3 left\n/)
 })
+
+test('placement groups without an in-sync replica are a problem (SPEC I4)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'])
+  const [client, { time }] = [await cluster.connect('client'), cluster]
+  await time.advance(5000)
+  for (const name of ['b', 'c']) {
+    cluster.kill(name)
+    cluster.disks.delete(name)
+  }
+  await Promise.all(['b', 'c'].map(name => cluster.startNode(name)))
+  await time.advance(15_000)
+  t.regex(
+    statusProblems(await time.wait(ask(client))).join(),
+    /^\d of 8 placement groups of prices have no in-sync replica/
+  )
+})

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import type { LiveCache } from '../../dashboard/stats/live-nodes.js'
 import { EventLog } from '../../dashboard/stats/event-log.js'
 import { History } from '../../dashboard/stats/history.js'
+import { missingNodesAlert } from '../../dashboard/stats/missing-nodes.js'
 import { Monitor } from '../../dashboard/stats/monitor.js'
 import type { Overview } from '../../dashboard/stats/overview.js'
 import { pause } from '../../engine/base/pause.js'
@@ -47,12 +48,12 @@ async function threeNodes (t: ExecutionContext, options: ClusterOptions = {}) {
   return { cluster, client, ...viewer }
 }
 
-test('a killed node is down for more than a minute, with no data at risk (SPEC W7)', async t => {
+test('a killed node is down for more than a minute, and is replaced (SPEC W7)', async t => {
   const { cluster, after, events, shown } = await threeNodes(t)
   cluster.kill('b')
   const { alerts, absent, caches } = await after(70_000)
   t.like(alerts, [{ title: 'Node b is down', severity: 'warning' }, undefined])
-  t.regex(JSON.stringify(alerts), /No data is at risk/)
+  t.regex(String(alerts[0]?.details), /has all its replicas.* only b has accepted.* on its disk/)
   t.notRegex(JSON.stringify(alerts), /forget/)
   t.like(absent, [{ name: 'b', state: 'down' }])
   t.like(caches, [{ state: 'ok', totals: { records: 200, isPartial: false } }])
@@ -85,11 +86,74 @@ test('two killed nodes are one alert, and a loss follows only from forget (SPEC 
     title: 'Nodes b and c are down, or cut off from this node'
   }, undefined])
   t.regex(String(alerts[0]?.details), /no reachable replica.* still on the disks of b and c/)
+  t.regex(String(alerts[0]?.details), /fewer than 2 replicas.* New writes have only 1 copy/)
   t.regex(String(alerts[0]?.lastResort), /^The cluster waits .* Only if a disk is gone for good/)
   t.like(caches, [{ state: 'partly-unavailable', totals: { isPartial: true } }])
   for (const name of ['b', 'c']) await cluster.forget(name)
   t.deepEqual((await after(15_000)).alerts.map(it => it.rule), ['MillpondDataLost',
     'MillpondTooFewNodes'])
+})
+
+test('nodes that start without their disks are told to get them back (SPEC W7)', async t => {
+  const { cluster, after } = await threeNodes(t)
+  for (const name of ['b', 'c']) {
+    cluster.kill(name)
+    cluster.disks.delete(name)
+  }
+  await Promise.all(['b', 'c'].map(name => cluster.startNode(name)))
+  const { alerts, nodes } = await after(15_000)
+  t.like(alerts, [{
+    severity: 'critical',
+    title: 'Nodes b and c started without their data of prices',
+    action: 'Restart nodes b and c with the cache prices, on their previous data directories.'
+  }, undefined])
+  t.regex(String(alerts[0]?.lastResort), /Only if .* `millpond forget <node>`: .* is then lost/)
+  t.regex(String(nodes[1]?.status.value?.[CACHE]?.waitsFor), /Only if .* is then lost/)
+})
+
+test('a full disk on another node puts the data of a killed one at risk (SPEC W7)', async t => {
+  const cluster = new ColdCluster(t, { replicas: 2, expect: ['store-commit-failed'] })
+  await cluster.start('a', 'b', 'c')
+  await cluster.untilSettled()
+  const { after } = watch(cluster)
+  cluster.kill('b')
+  await after(15_000)
+  cluster.isFull = true
+  void cluster.cache('a').put('k', { n: 1 }).catch(() => {})
+  const [alert] = (await after(5000)).alerts.filter(({ rule }) => rule === 'MillpondNodeAway')
+  t.regex(String(alert?.details), /latest writes to prices are at risk.* cannot write/)
+  cluster.isFull = false
+  await after(5000)
+})
+
+test('a node that was replaced is not blamed when NATS returns (SPEC W7)', async t => {
+  const { cluster, after, view } = await threeNodes(t)
+  cluster.kill('b')
+  await after(15_000)
+  for (const name of ['a', 'c']) cluster.network.disconnect(name)
+  await after(10_000)
+  cluster.commitMs = 1000
+  for (const name of ['a', 'c']) cluster.network.reconnect(name)
+  const said = new Set<string>()
+  for (let step = 0; step < 2000; step++) {
+    const alert = view().alerts.find(({ title }) => title === 'Node b is down')
+    if (alert !== undefined) said.add([alert.severity, ...alert.details, alert.lastResort].join())
+    await cluster.time.advance(5)
+  }
+  t.true(said.size > 0)
+  // On a real network, all placement groups are out of sync for a moment.
+  const overview = view()
+  const syncing = { state: 'partly-unavailable', unavailable: 8 } as const
+  const caches = overview.caches.map(cache => ({ ...cache, ...syncing }))
+  const { severity, details, lastResort } = missingNodesAlert(
+    { ...overview, caches },
+    overview.absent
+  )
+  said.add([severity, ...details, lastResort].join())
+  for (const text of said) {
+    t.regex(text, /^warning,\w/)
+    t.notRegex(text, /forget|no reachable replica|fewer than/)
+  }
 })
 
 test('the data of nodes without a disk is not said to be on one (SPEC W7)', async t => {

@@ -105,7 +105,7 @@ test.serial('a killed node stays down, and the page says what is at risk (SPEC W
   t.timeout(180_000)
   await cluster.nodes.b.end('SIGKILL')
   if (IS_THOROUGH) await sleep(65_000) // tests/dashboard/alerts.test.ts waits in virtual time
-  t.notRegex(await onlyAlert('Node b is down', /No data is at risk/), /forget|All is well/)
+  t.notRegex(await onlyAlert('Node b is down', /has all its replicas/), /forget|All is well/)
   await seesRow(page, 'nodes', /^b down since \d\d:\d\d:\d\d UTC /)
   await seesRow(page, 'caches', /^offers healthy 3,600 /)
 })
@@ -139,7 +139,8 @@ test.serial('each side of a partition is told to check NATS, not to forget (SPEC
   const action = /What to do: [^\n]*links between the NATS servers\.(?:\n|$)/
   const ofMinority = await onlyAlert('Nodes b and c are down, or cut off from this node', action)
   t.notRegex(ofMinority, /What to do:[^\n]*forget/)
-  t.notRegex(await onlyAlert('Node a is down', /No data is at risk.*NATS servers/s, ofB), /forget/)
+  const risk = /has all its replicas.*writes that only a has accepted.*NATS servers/si
+  t.notRegex(await onlyAlert('Node a is down', risk, ofB), /forget|No data is at risk/)
   for (const route of cluster.nats.routesOf(0)) route.mend()
   await recovers(t)
 })

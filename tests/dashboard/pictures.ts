@@ -53,7 +53,7 @@ async function ofIncident (scope: Scope, browser: Browser): Promise<void> {
   const { page } = await openPage(scope, browser, urlOf('a'), { viewport })
   await sleep(30_000)
   await nodes.b.end('SIGKILL')
-  await sees(page, 'No data is at risk')
+  await sees(page, 'has all its replicas on other nodes')
   await sleep(15_000)
   await take(page, 'incident', 'Nodes')
 }

@@ -100,7 +100,7 @@ test('a drain that stands still tells what the new owners wait for (SPEC R45)', 
   while (!drain.stderr.includes('c is waiting for a') && drain.child.exitCode === null) {
     await sleep(50)
   }
-  t.regex(drain.stderr, /c is waiting for a, .* millpond forget\n/)
+  t.regex(drain.stderr, /c is waiting for a, .* millpond forget.* is then lost\n/)
 })
 
 test('place refuses the zone and host of the command itself (SPEC R44)', async t => {
