@@ -158,6 +158,18 @@ export function inGeneration (cursor: Cursor, generation: number): Cursor {
   return { ...generation === 0 || mayLackDeletes(cursor) ? cursor : rest, generation }
 }
 
+/**
+ * A position from which everything comes again that either reader has yet to be given. After a
+ * partition neither of two positions need cover the other.
+ */
+export function beforeBoth (a: Cursor, b: Cursor): Cursor {
+  const [earlier, later] = comparePositions(a, b) < 0 ? [a, b] : [b, a]
+  const seen = meet(earlier.seen, join(later.seen, later.retired))
+  if (sameVector(seen, earlier.seen)) return earlier
+  const { round: _, ...rest } = earlier
+  return { ...rest, seen }
+}
+
 /** Whether nothing was read with the cursor yet. */
 export function isStart ({ seen, witness, retired }: Cursor): boolean {
   return seen.size === 0 && witness.size === 0 && retired.size === 0

@@ -86,7 +86,7 @@ export class ShardLostError extends MillpondError {
       'SHARD_LOST',
       `another member of consumer group ${JSON.stringify(consumerGroup)} has taken over ` +
         `${shards.length} of the shards of this batch, and gets their changes again. The batch ` +
-        'took longer than member.handOverMs, or this process was paused or cut off. Other ' +
+        'took longer than member.handOverMs. Other ' +
         'shards may have been committed. Do not repeat the commit; continue with the next batch',
       { changed: 'maybe', retryable: false }
     )

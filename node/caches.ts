@@ -260,7 +260,8 @@ export class Caches {
     const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }
     const watch = new CacheWatch({ ...shared, messenger, subjects })
     const [meters, { tracing }] = [this.#context.metering?.of(router.cache), this.#context]
-    return { ...shared, watch, keepAlive: new KeepAlive(shared), meters, tracing }
+    const withNewClient = this.#context.withNewClient?.bind(undefined, router.cache)
+    return { ...shared, watch, keepAlive: new KeepAlive(shared), meters, tracing, withNewClient }
   }
 
   #route (name: string, local: Replicator | undefined): Router {

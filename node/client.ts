@@ -15,13 +15,16 @@ import type { PlaceChange } from '../pubsub/requests/place-protocol.js'
 import type { ConsumerStatus, NodePlace, NodeStatus } from '../pubsub/requests/status-protocol.js'
 import type { Cache } from './cache/cache.js'
 import type { Schema } from './cache/cache-schema.js'
+import { consumerPartsOf, type ConsumerParts } from './cache/reading/consumer-parts.js'
 import { assertUsableCacheName, checkClientConfig, type ClientConfig } from './config.js'
 import { assertCacheName, Caches, type StatusOptions, type ForgottenStore } from './caches.js'
 import { openContext } from './connection.js'
 import { clientVitals } from './life/vitals.js'
+import type { Network } from './network.js'
+import type { WithNewClient } from './node-context.js'
 import { vitalsOf } from './observe/health.js'
 import { undoAll } from './undoing.js'
-import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
+import { surroundingsOf, tellInside, type Surroundings, type Wiring } from './wiring.js'
 
 export interface MillpondClient {
   /** The caches that the nodes of the cluster run, sorted by name. */
@@ -131,7 +134,8 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     const membership = new Membership(context, { paceFloor })
     open.unshift(() => membership.close())
     const clock = new HybridClock(ports.clock, limits, membership.time)
-    const caches = new Caches(context, membership, clock, rest)
+    const withNewClient = newClientsOf(config, { ...surroundings, network })
+    const caches = new Caches({ ...context, withNewClient }, membership, clock, rest)
     open.unshift(() => caches.close())
     tellInside(onInside, { messenger, membership, caches, replicas: new Map() })
     messenger.transport.onConnection(connected => {
@@ -158,6 +162,24 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
   } catch (error) {
     await undoAll(open, ports.timers)
     throw error
+  }
+}
+
+/** Connects short-lived clients to the cluster of a node or client. They report no events. */
+export function newClientsOf (
+  { cluster, nats }: Pick<ClientConfig, 'cluster' | 'nats'>,
+  { network, ports, limits }: Surroundings & { readonly network: Network | undefined }
+): WithNewClient {
+  return async (cache, use) => {
+    const client = await connect(
+      { cluster, ...nats && { nats } },
+      { ...network && { network }, ports, limits, onEvent () {} }
+    )
+    try {
+      await use((consumerPartsOf.get(client.cache(cache)) as ConsumerParts).readers)
+    } finally {
+      await client.close()
+    }
   }
 }
 

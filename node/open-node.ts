@@ -9,6 +9,7 @@ import { ConfigError } from '../engine/errors.js'
 import { turnsOf } from '../engine/turns.js'
 import { defaultGroups, type CacheShape } from '../replication/membership/cache-shape.js'
 import { openStore, shelvedCaches, type OpenedStore } from './replica/open-store.js'
+import { newClientsOf } from './client.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
 import { openContext } from './connection.js'
 import { listenForOtherRelease } from './life/joining.js'
@@ -74,7 +75,8 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()
     const shelved = openOwn === undefined ? shelvedCaches(checked, limits) : undefined
-    const node = new LocalNode(name, { ...checked, shelved }, own, context)
+    const withNewClient = isAlone ? undefined : newClientsOf(config, { ...surroundings, network })
+    const node = new LocalNode(name, { ...checked, shelved }, own, { ...context, withNewClient })
     undo.push(() => node.abandon())
     tellInside(onInside, node.inside)
     await node.join()

@@ -39,6 +39,13 @@ export interface ConsumerContext extends ReadContext {
   readonly onEvent: OnPubsubEvent
   /** Lists every consumer of this node or client as long as it runs. */
   readonly consumers: LiveConsumers
+  /**
+   * Runs `use` over a short-lived client, for work that outlasts the close of this node or client.
+   * Undefined for a node that no other process can reach.
+   */
+  readonly withNewClient?:
+    | ((use: (context: ConsumerContext) => Promise<void>) => Promise<void>)
+    | undefined
   /** Undefined where tracing is off. */
   readonly tracing?: Tracing | undefined
 }

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MillpondError } from '../../engine/errors.js'
 import { commitPatienceMs, intervals } from '../../engine/timing.js'
-import { commitKept } from '../../pubsub/consumer/commit-kept.js'
+import { commitKept } from '../../pubsub/consumer/commit-batch.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'

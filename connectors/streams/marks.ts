@@ -6,7 +6,7 @@
  *   invariants   a mark stands at the end of a batch, because only a batch has a cursor
  */
 import { asError } from '../../engine/base/thrown.js'
-import { commitKept } from '../../pubsub/consumer/commit-kept.js'
+import { commitKept } from '../../pubsub/consumer/commit-batch.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
 import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'

@@ -61,7 +61,7 @@ async function* batchesOf (
     throw error
   } finally {
     context.consumers.remove(consumer)
-    consumer.close(why, problem)
+    await consumer.close(why, problem)
     await turnsOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
   }
 }

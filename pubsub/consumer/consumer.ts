@@ -24,6 +24,7 @@ import { GroupMember } from '../member/group-member.js'
 import type { CheckedMember } from '../member/member-options.js'
 import { StartCursors } from './start-cursors.js'
 import { Commits, commitsOf, type Standing } from './commits.js'
+import { commitBatch } from './commit-batch.js'
 import { watchStarts } from './late-starts.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
@@ -40,7 +41,7 @@ import { ResetNotice, resetNoticeOf } from './reset-notice.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { deliveryToken, tokensOfBatch, type TokenOf } from '../cursors/tokens.js'
 import { Wake } from './wake.js'
-import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
+import type { CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { followSplit } from './follow-split.js'
@@ -161,7 +162,7 @@ export class Consumer implements LiveConsumer {
       onNews: () => this.#wake.now(),
       settlerOfResets: () => this.#resets.settlerOf(this.#resets.tell([])),
       isUntold: shard => this.#untold.has(shard),
-      unfencedCommits: () => commitsOf(this.#scope.context, this.#scope.consumerGroup, {}),
+      unfencedCommits: context => commitsOf(context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
         // Its program has nothing but this consumer's positions to go on from.
@@ -323,14 +324,17 @@ export class Consumer implements LiveConsumer {
     const [member, ofMember] = [this.#member, this.#member?.batch(before)]
     // A repeated commit sends nothing: its shards may have been handed over in good order since.
     let isCommitted = false
-    const commit = (options?: CallOptions): Promise<void> => {
+    const attempt = (options: CallOptions): Promise<number[]> => {
       const reached = isCommitted ? [] : ofMember?.stillHeld(cursors()) ?? cursors()
-      const written = this.#commit(reached, told, notice, delivered, options)
-      const committing = ofMember ? written.then(() => ofMember.committed(reached)) : written
+      const committing = this.#commit(reached, told, notice, delivered, options)
+        .then(() => ofMember?.committed(reached) ?? [])
       committing.then(() => isCommitted = true, () => {})
       member?.committing(committing)
-      return turnsOf(context.ports).atEnd(committing)
+      return committing
     }
+    const dueMs = this.#batchMs + (this.#options.member?.handOverMs ?? Infinity)
+    const commit = (options: CallOptions = {}): Promise<void> =>
+      turnsOf(context.ports).atEnd(commitBatch(this.#scope, attempt, dueMs, options))
     const [texts, { topology }] = [new BatchCursors(positions, this.#scope.home), positions]
     const batch: ConsumedBatch = {
       changes,
@@ -381,9 +385,8 @@ export class Consumer implements LiveConsumer {
     told: Starts,
     notice: ResetNotice | undefined,
     delivered: number,
-    options: CallOptions = {}
+    options: CallOptions
   ): Promise<void> {
-    checkCallOptions(options, 'commit')
     notice?.assertHandled()
     const { context: { requests, limits, meters }, report } = this.#scope
     const begunMs = meters?.cursorCommit.begin() ?? 0
@@ -423,13 +426,16 @@ export class Consumer implements LiveConsumer {
     return statusOfConsumer(this.#scope, () => this.#reader.uncommitted().length)
   }
 
-  close (why: EndReason, error?: unknown): void {
+  /** Resolves when late work is set to be delivered again: the program may exit right after. */
+  async close (why: EndReason, error?: unknown): Promise<void> {
     this.#end()
+    const left = this.#member?.leave()
     everyStep([
-      () => void this.#member?.leave(),
       () => this.#scope.context.watch.release(),
       ...this.#closers,
       () => this.#scope.report.ended(why, error)
     ])
+    // `handle` and Source end the iteration before their work, and must not wait for that here.
+    if (this.#member?.finishing === undefined) await left
   }
 }

@@ -164,11 +164,12 @@ export interface ConsumedBatch<C = Change> {
   /**
    * Commits the group's position up to and including this batch, and resolves when a replica of
    * each shard has the commit. Committing twice is harmless. Shards that this member has lost are
-   * not committed (event `commit-fenced`). If it lost one during this batch, the commit rejects and
-   * those changes are delivered again.
-   * @throws TypeError; UnavailableError or TimeoutError if no replica of a shard answers;
-   *   AbortedError; DeletesMissedError (see `resets`); ShardLostError; LimitError (or a RemoteError
-   *   with its code) if a shard has too many consumer groups
+   * not committed (event `commit-fenced`). If it lost one during this batch, those changes are
+   * delivered again. Without `timeoutMs` it waits through an outage, as long as the consumer runs.
+   * @throws TypeError; UnavailableError or TimeoutError if no replica of a shard answers in time;
+   *   AbortedError; DeletesMissedError (see `resets`); ShardLostError if a shard was lost and the
+   *   batch took over `member.handOverMs`; LimitError (or a RemoteError with its code) if a shard
+   *   has too many consumer groups
    */
   commit(options?: CallOptions): Promise<void>
 }

@@ -7,7 +7,7 @@
  */
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { commitKept } from '../consumer/commit-kept.js'
+import { commitKept } from '../consumer/commit-batch.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 

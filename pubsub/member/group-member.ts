@@ -10,7 +10,6 @@
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
-import { ShardLostError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
@@ -26,7 +25,7 @@ export interface GroupMemberParts {
   /** Whether the shard is read anew, and no batch has said so yet. */
   readonly isUntold: (shard: number) => boolean
   readonly settlerOfResets: () => () => Promise<unknown>
-  readonly unfencedCommits: () => UnfencedCommits
+  readonly unfencedCommits: UnfencedCommits
   readonly onGained: (shards: readonly number[]) => void
 }
 
@@ -36,9 +35,9 @@ export interface MemberBatch {
   readonly stillHeld: (reached: readonly ShardPosition[]) => ShardPosition[]
   /**
    * Call it after the commit.
-   * @throws ShardLostError
+   * @returns the shards with changes in the batch that were lost, and are delivered again
    */
-  readonly committed: (sent: readonly ShardPosition[]) => Promise<void>
+  readonly committed: (sent: readonly ShardPosition[]) => Promise<number[]>
   /** It is aborted if a shard with changes in the batch is lost. */
   readonly signal: () => AbortSignal
 }
@@ -57,6 +56,8 @@ export class GroupMember {
   /** Of the slices that it has handed over. It never rejects. */
   #redeliveries = Promise.resolve()
   #stopWaiting: (() => void) | undefined
+  /** When it stopped its beats while the program was at work. */
+  #silentSinceMs = Infinity
 
   constructor (
     private readonly scope: ConsumerScope,
@@ -77,7 +78,7 @@ export class GroupMember {
     const {
       share,
       share: { held, leaving },
-      scope: { report, consumerGroup, context: { router } }
+      scope: { report, context: { router } }
     } = this
     const [number, shards] = [++this.#batches, before.map(([shard]) => shard)]
     const lost = (): number[] => shards.filter(shard => share.hasLost(shard, held))
@@ -94,7 +95,7 @@ export class GroupMember {
       },
       committed: async sent => {
         await this.#lateWork.committed(number, sent)
-        if (lost().length > 0) throw new ShardLostError(consumerGroup, lost())
+        return lost()
       },
       signal: () =>
         signal ??= lost().length > 0
@@ -104,7 +105,7 @@ export class GroupMember {
   }
 
   /** A slice that is to be given up waits for it. */
-  committing (commit: Promise<void>): void {
+  committing (commit: Promise<unknown>): void {
     const ended: Promise<unknown> = commit.catch(() => {}).then(() => this.#commits.delete(ended))
     this.#commits.add(ended)
   }
@@ -172,12 +173,16 @@ export class GroupMember {
 
   /** Its consumer has ended. It keeps its shards while the program finishes, up to the deadline. */
   end (closing: AbortSignal): void {
-    if (closing.aborted) return this.quit()
+    const close = (): void => {
+      this.#lateWork.isClosed = true
+      this.quit()
+    }
+    if (closing.aborted) return close()
     const deadline = this.scope.context.ports.timers.after(this.options.handOverMs, () => {
       for (const slice of this.share.held.keys()) this.share.lose(slice)
       this.#leaveNow()
     })
-    const stopListening = onAbort(closing, () => this.quit())
+    const stopListening = onAbort(closing, close)
     this.#stopWaiting = () => {
       deadline.cancel()
       stopListening()
@@ -186,12 +191,17 @@ export class GroupMember {
 
   /**
    * Ends the membership without waiting for the program, as at a close. If the program may still be
-   * writing, the member goes silent as a killed one does: that work has a failure timeout to end.
+   * writing, the member goes silent as a killed one does. Work that ends later than the next member
+   * may have begun is delivered again by `leave`.
    */
   quit (): void {
     if (!this.isAtWork()) return this.#leaveNow()
     this.#stopWaiting?.()
     this.beats.stop()
+    this.#silentSinceMs = Math.min(
+      this.#silentSinceMs,
+      this.scope.context.ports.clock.monotonicMs()
+    )
     this.share.abortWork()
   }
 
@@ -201,7 +211,12 @@ export class GroupMember {
    */
   async leave (): Promise<void> {
     if (this.finishing !== undefined) await this.finishing()
-    const redeliver = this.#lateWork.closing([...this.share.held.keys()])
+    const { pace, ports: { clock } } = this.scope.context
+    const slices = [...this.share.held.keys()]
+    if (clock.monotonicMs() - this.#silentSinceMs >= pace().heartbeatMs) {
+      for (const slice of slices) this.share.lose(slice)
+    }
+    const redeliver = this.#lateWork.closing(slices)
     this.#leaveNow()
     await Promise.all([redeliver(), this.#redeliveries])
   }

@@ -11,20 +11,21 @@
 import type { Call } from '../../engine/calls/call.js'
 import { pause } from '../../engine/base/pause.js'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { comparePositions, decodeCursor, encodeCursor, inGeneration,
+import { beforeBoth, decodeCursor, encodeCursor, inGeneration,
   isStart } from '../../engine/cursor.js'
 import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
 import { intervals } from '../../engine/timing.js'
 import { cursorsAt, type CursorText, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare, Terms } from '../consumer-state/share.js'
+import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { ReadReply } from '../requests/request-protocol.js'
 
 /** Commits that carry no term: a holder would refuse that of this member. */
-export interface UnfencedCommits {
-  readProven(group: number, call: Call): Promise<ShardCursor[]>
+export type UnfencedCommits = (context: ConsumerContext) => {
+  readProven(group: number, call: Call): Promise<ShardCursor[]>,
   /** @returns the shards in which the cursor did not count, or may lack deletes */
   write(
     cursors: readonly ShardCursor[],
@@ -42,12 +43,14 @@ interface OpenWork {
 }
 
 export class LateWork {
+  /** Whether its node or client has closed, so that going back needs a connection of its own. */
+  isClosed = false
   readonly #open = new Map<number, OpenWork>()
 
   constructor (
     private readonly scope: ConsumerScope,
     private readonly share: MemberShare,
-    private readonly commits: () => UnfencedCommits
+    private readonly commits: UnfencedCommits
   ) {}
 
   /** Whether the program was given changes that it has not committed. */
@@ -107,14 +110,15 @@ export class LateWork {
 
   async #redeliver (late: readonly ShardPosition[]): Promise<void> {
     if (late.length === 0) return
-    const { clock, timers } = this.scope.context.ports
+    const { context, context: { ports: { clock, timers } } } = this.scope
+    const goBack = (through: ConsumerContext): Promise<void> => this.#goBackTo(late, through)
     const untilMs = clock.monotonicMs() + intervals.handOverMs
     const attempt = async (): Promise<void> => {
       try {
-        await this.#goBackTo(late)
+        await (this.isClosed ? context.withNewClient?.(goBack) : goBack(context))
       } catch (error) {
         const shards = late.map(([shard]) => shard)
-        if (!mayBeAnswered(error) || clock.monotonicMs() >= untilMs) {
+        if (this.isClosed || !mayBeAnswered(error) || clock.monotonicMs() >= untilMs) {
           return this.scope.report.commitFailed(shards, error)
         }
         this.scope.report.goesOnAfter(error, shards)
@@ -124,9 +128,9 @@ export class LateWork {
     await attempt()
   }
 
-  async #goBackTo (late: readonly ShardPosition[]): Promise<void> {
-    const { router: { topology }, requests, limits } = this.scope.context
-    const commits = this.commits()
+  async #goBackTo (late: readonly ShardPosition[], context: ConsumerContext): Promise<void> {
+    const { router: { topology }, requests, limits } = context
+    const commits = this.commits(context)
     const cursors = inheritedCursors(cursorsAt(late), topology, limits)
     for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
       for (let left = ofGroup; left.length > 0;) {
@@ -137,10 +141,8 @@ export class LateWork {
           const standing = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
           if (standing.isForgotten === true) return []
           // A start in a later generation is told as a reset. The first one must not become that.
-          const isEarlier = isStart(standing)
-            ? standing.generation > 0
-            : comparePositions(standing, own) < 0
-          const back = isEarlier ? standing : own
+          const start = standing.generation > 0 ? standing : own
+          const back = isStart(standing) ? start : beforeBoth(standing, own)
           return [[shard, encodeCursor(inGeneration(back, standing.generation + 1))]]
         })
         const others = await commits.write(earlier, call)

@@ -333,10 +333,12 @@ test.serial('a consumer tells of itself in its log and its metrics (SPEC C13)', 
   const events = parseLines<{ msg: string, consumerGroup?: string, why?: string }>(
     stderr.split('\n').filter(line => line.startsWith('{')).join('\n')
   ).filter(({ consumerGroup }) => consumerGroup === 'repricer')
-  t.deepEqual(events.map(({ msg, why }) => [msg, why]), [['consumer-started', undefined], [
-    'consumer-unheld',
-    undefined
-  ], ['consumer-ended', 'stopped']])
+  // Whether a heartbeat of the member meets the closing node depends on timing.
+  t.deepEqual(
+    events.map(({ msg }) => msg).filter(msg => msg !== 'consumer-retrying'),
+    ['consumer-assigned', 'consumer-started', 'consumer-unheld', 'consumer-ended']
+  )
+  t.is(events.at(-1)?.why, 'stopped')
 })
 
 test.serial('a node told to end keeps its data, and resumes it under the same name', async t => {

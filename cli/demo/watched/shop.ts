@@ -7,7 +7,7 @@
  *   mailer     fails for a few items, which become dead letters; a replay succeeds
  *   archive    has no consumer: its lag grows, it holds tombstones back, and it can be reset
  */
-import { commitKept } from '../../../pubsub/consumer/commit-kept.js'
+import { commitKept } from '../../../pubsub/consumer/commit-batch.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../node/cache/cache.js'
 import { marketplaceEvents, type MarketplaceOptions } from '../marketplace.js'

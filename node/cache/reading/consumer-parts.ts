@@ -2,11 +2,11 @@
 import type { Ports } from '../../../engine/ports.js'
 import type { CheckedOptions, ConsumedBatch,
   ConsumeOptions } from '../../../pubsub/consumer/options.js'
-import type { ReadContext } from '../../../pubsub/context.js'
+import type { ConsumerContext } from '../../../pubsub/context.js'
 
 export interface ConsumerParts {
   readonly ports: Ports
-  readonly readers: ReadContext
+  readonly readers: ConsumerContext
   /** Is aborted when the node or client closes. */
   readonly closing: AbortSignal
   /** @throws as `consume` at once */

@@ -20,7 +20,7 @@ test('in the end a query gives all records that a scan finds for it, once (SPEC 
   t.is(await mistakesOf(['a']), '')
   t.regex(await mistakesOf(['a'], {}), /returns a as {}$/)
   t.regex(await mistakesOf([]), /"France"} at n misses 1, such as a$/)
-  t.regex(await mistakesOf(['a', 'a', 'b']), /gives a, once too often.*gives b,/)
+  t.regex(await mistakesOf(['a', 'a', 'b']), /returns a once too often.*returns b once too often/)
 })
 
 test('a replica that differs is told with both reads, around the difference', t => {

@@ -183,7 +183,7 @@ test('a commit that no holder takes is told, with its shards and its error (SPEC
   await cluster.time.until(() => all.length > 0, 'a batch')
   cluster.kill('a')
   await cluster.time.advance(10_000)
-  await t.throwsAsync(cluster.time.wait((all[0] as ConsumedBatch).commit()), {
+  await t.throwsAsync(cluster.time.wait((all[0] as ConsumedBatch).commit({ timeoutMs: 3000 })), {
     code: 'UNAVAILABLE'
   })
   const failed = eventsOf(cluster, 'far').find(({ type }) => type === 'commit-failed')

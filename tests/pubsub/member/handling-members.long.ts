@@ -189,7 +189,7 @@ for (const when of ['before the next member commits', 'while it is cut off']) {
     if (isCut) await group.rest(5000)
     else group.network.reconnect('m1')
     forget(batch.resets)
-    await group.time.wait(batch.commit().catch(() => {}))
+    await group.time.wait(batch.commit({ timeoutMs: 3000 }).catch(() => {}))
     group.network.reconnect('m1')
     await group.rest(1000)
     await group.time.wait(late.return())

@@ -76,7 +76,7 @@ for (const name of ['handle', 'consume'] as const) {
   })
 
   test(`work of ${name} that ends after a partition is delivered again (SPEC C37)`, async t => {
-    const { group, target, slow, overtake, finish, aborted } = await open(t)
+    const { group, target, seen, slow, overtake, finish, aborted } = await open(t)
     void slow[name]({})
     await overtake()
     for (const node of group.nodes.keys()) group.network.partition('m1', node)
@@ -86,8 +86,32 @@ for (const name of ['handle', 'consume'] as const) {
     await group.rest(4000)
     t.true(aborted() > 0)
     await finish()
+    t.deepEqual(seen.commits, [], 'a partition does not end the program')
+  })
+
+  test(`work of ${name} that outlasts its client is delivered again (SPEC C37)`, async t => {
+    const { group, target, slow, overtake, finish, aborted } = await open(t)
+    void slow[name]({})
+    await overtake()
+    await group.time.wait(group.clients.get('m1')!.close())
+    await group.rest(8000)
+    t.true(aborted() > 0 && target.size === 20)
+    await finish()
   })
 }
+
+test('a commit without a timeout waits until a node is reachable again', async t => {
+  const { group, target, seen, slow, put, finish } = await open(t)
+  void slow.consume({})
+  await put(2)
+  await group.rest()
+  for (const node of group.nodes.keys()) group.network.partition('m1', node)
+  await put(3)
+  const finished = finish()
+  group.time.ports('test').timers.after(5000, () => group.network.heal())
+  await finished
+  t.deepEqual([seen.commits, target.size], [[], 20])
+})
 
 test('a member that is told to stop keeps its shards until its batch ends (SPEC C24)', async t => {
   const { group, target, seen, slow, overtake, finish } = await open(t)

@@ -88,6 +88,38 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
     await copy(cluster.cache('a'))
     t.deepEqual(values(), KEYS.map(() => 30))
   })
+
+  test(`late work after a partition does not skip what ${quiet} took (SPEC C38)`, async t => {
+    const { cluster, time, put, store, values } = await open(t, ['a', 'b'], { shards: 1 })
+    await put(cluster.cache('a'), 1)
+    const { promise: released, resolve: release } = Promise.withResolvers<undefined>()
+    const members = [busy, quiet].map(side =>
+      cluster.cache(side).handle({ group: 'g' }, async change => {
+        if (change.key === 'slow') await released
+        store(change)
+      })
+    )
+    await time.advance(2000)
+    cluster.network.partition('a', 'b')
+    await time.advance(10_000)
+    for (let i = 0; i < 5; i++) await put(cluster.cache(busy), 2)
+    await time.advance(1000)
+    await put(cluster.cache(quiet), 3)
+    await time.advance(1000)
+    await put(cluster.cache(quiet), 3, ['slow'])
+    await put(cluster.cache(busy), 3, ['slow'])
+    await time.advance(1000)
+    cluster.network.heal()
+    await cluster.untilSettled()
+    await time.advance(5000)
+    // The late member goes back before the other one has handled what the partition hid from it.
+    for (const member of members) member.pause()
+    release(undefined)
+    await time.advance(10_000)
+    for (const member of members) member.resume()
+    await time.advance(10_000)
+    t.deepEqual(values(), KEYS.map(() => 3))
+  })
 }
 
 test('the deletes of knownKeys have tokens too (SPEC C35, C38)', async t => {
