@@ -15,11 +15,11 @@ import { warn } from '../common/warnings.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import { messageOfItem, type ChangeEvent } from './debezium-messages.js'
 import { LogPositions } from './log-positions.js'
-import { RowChanges } from './row-changes.js'
+import { RowChanges, type DebeziumSettings } from './row-changes.js'
 import { checkNames, checkTables, isAmong, type TableMapping,
   type TableNames } from './table-mappings.js'
 
-export interface ChangeCaptureOptions {
+export interface ChangeCaptureOptions extends DebeziumSettings {
   /**
    * The mapping of each table, named `table`, `schema.table`, `db.table` or `db.schema.table`.
    * Other tables are ignored, with one warning each.
@@ -68,15 +68,19 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     super()
     this.#options = knownOptions(
       options,
-      ['tables', 'ignore', 'position', 'onFailed'],
+      ['tables', 'ignore', 'keepsNulls', 'plainDecimals', 'position', 'onFailed'],
       'ChangeCapture'
     )
-    const { tables, ignore, ...functions } = this.#options
+    const { tables, ignore, keepsNulls = false, plainDecimals = false, ...functions } =
+      this.#options
+    if (typeof keepsNulls !== 'boolean' || typeof plainDecimals !== 'boolean') {
+      throw new TypeError('keepsNulls and plainDecimals must be true or false')
+    }
     assertFunctions(functions)
     this.#ignore = checkNames('ignore', ignore)
     this.#tables = new Map([...checkTables(tables)].map(([name, table]) => [name, {
       partitions: table.partitions,
-      rows: new RowChanges(name, table, this.#warnOnce),
+      rows: new RowChanges(name, table, { keepsNulls, plainDecimals }, this.#warnOnce),
       positions: new LogPositions(name, this.#warnOnce)
     }]))
   }

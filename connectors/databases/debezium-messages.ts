@@ -22,6 +22,8 @@ export interface ChangeEvent {
 export interface Message {
   readonly event: ChangeEvent
   readonly schema: ConnectSchema | undefined
+  /** An Avro decoder gives instances of classes, in which bytes are never text. */
+  readonly isAvro: boolean
 }
 
 /** The name under which Avro's JSON form wraps a value that may be null. */
@@ -61,7 +63,7 @@ export function messageOfItem (item: unknown): Message | undefined {
   const { table } = event['source'] as Fields
   if (typeof table !== 'string') throw new ValueError('the change event has no source.table')
   const schema = isWrapped && isPlainObject(given['schema']) ? given['schema'] : undefined
-  return { event: event as unknown as ChangeEvent, schema }
+  return { event: event as unknown as ChangeEvent, schema, isAvro: !isPlainObject(given) }
 }
 
 function hasOp (value: unknown): boolean {

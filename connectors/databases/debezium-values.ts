@@ -1,4 +1,5 @@
 /** Decodes the values of a row as the schema of its Debezium message says. */
+import { isDeepStrictEqual } from 'node:util'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { isBytes, isPlainObject } from '../../engine/checks/plain.js'
 import { readsBack } from '../files/numbers.js'
@@ -8,6 +9,8 @@ export interface ConnectSchema {
   readonly type?: string
   readonly name?: string
   readonly field?: string
+  readonly optional?: boolean
+  readonly default?: unknown
   readonly fields?: readonly ConnectSchema[]
   readonly items?: ConnectSchema
   readonly parameters?: { readonly scale?: string }
@@ -17,11 +20,23 @@ export interface DecodedRow {
   readonly values: Fields
   /** The columns that hold a placeholder, for a large value that an update has left as it was. */
   readonly unchanged: ReadonlySet<string>
-  /** The columns whose integers were rounded before they came here. */
-  readonly rounded: ReadonlySet<string>
-  /** The columns that look like encoded decimals, in a message without a schema. */
-  readonly undecoded: ReadonlySet<string>
+  /** For each column whose value may not be that of the database, why, and what to do. */
+  readonly doubts: ReadonlyMap<string, string>
 }
+
+/** What the message and the settings of Debezium leave open about a row. */
+export interface Unknowns {
+  /** Whether null may have been replaced by the default of its column. */
+  readonly defaults: boolean
+  /** Whether large values may have been left out. */
+  readonly largeValues: boolean
+  /** The type that an encoded decimal would have, in a column without a schema. */
+  readonly decimals: 'text or bytes' | 'bytes' | undefined
+}
+
+export const NEEDS_FULL = 'set REPLICA IDENTITY FULL on the table'
+export const ROUNDED = 'which is too large for a number and was rounded. Pass the unparsed ' +
+  'message to ChangeCapture, or parse such integers as bigints or strings'
 
 const PLACEHOLDER = '__debezium_unavailable_value'
 const PLACEHOLDER_BYTES = Buffer.from(PLACEHOLDER)
@@ -34,9 +49,8 @@ const PLACEHOLDERS: ReadonlySet<string> = new Set([
   [...PLACEHOLDER_BYTES]
 ].map(form => JSON.stringify(form)))
 
-/** Decimals have fewer bytes than a UUID or a hash. Base64 without padding may be any word. */
-const MOST_DECIMAL_BYTES = 15
-const SHORT_BASE64 = /^(?:[A-Za-z\d+/]{4}){0,4}[A-Za-z\d+/]{2}[A-Za-z\d+/=]=$/
+/** The items of the arrays that have a placeholder. For other arrays, Debezium sends null. */
+const HAS_PLACEHOLDER = /^(?:string|bytes|int32|int64|io\.debezium\.\w+\.(?:Json|Uuid|Date))$/
 const TIME_TYPE =
   /^(?:io\.debezium\.time|org\.apache\.kafka\.connect\.data)\.(Micro|Nano)?(Date|Time|Timestamp)$/
 const NS_OF = { Nano: 1n, Micro: 1000n, Milli: 1_000_000n, Day: 86_400_000_000_000n }
@@ -44,8 +58,12 @@ const NS_OF = { Nano: 1n, Micro: 1000n, Milli: 1_000_000n, Day: 86_400_000_000_0
 const INFINITE_NS = 100_000_000n * NS_OF.Day
 
 /** @param schema of the row, if the message has one */
-export function decodeRow (row: Fields, schema: ConnectSchema | undefined): DecodedRow {
-  const [unchanged, rounded, undecoded] = [new Set<string>(), new Set<string>(), new Set<string>()]
+export function decodeRow (
+  row: Fields,
+  schema: ConnectSchema | undefined,
+  unknowns: Unknowns
+): DecodedRow {
+  const [unchanged, doubts] = [new Set<string>(), new Map<string, string>()]
   const schemas = new Map(schema?.fields?.map(it => [it.field, it]))
   const values = Object.entries(row).map(([column, value]) => {
     const own = schemas.get(column)
@@ -54,15 +72,44 @@ export function decodeRow (row: Fields, schema: ConnectSchema | undefined): Deco
       return [column, PLACEHOLDER] as const
     }
     const decoded = decode(value, own)
-    const all = [decoded].flat()
-    if (own === undefined && all.some(mayBeDecimal)) undecoded.add(column)
-    const isLong = (own?.items ?? own)?.type === 'int64'
-    if (isLong && all.some(it => typeof it === 'number' && !Number.isSafeInteger(it))) {
-      rounded.add(column)
-    }
+    const doubt = doubtOf(column, value, decoded, own, unknowns)
+    if (doubt !== undefined) doubts.set(column, doubt)
     return [column, decoded] as const
   })
-  return { values: Object.fromEntries(values), unchanged, rounded, undecoded }
+  return { values: Object.fromEntries(values), unchanged, doubts }
+}
+
+function doubtOf (
+  column: string,
+  sent: Value,
+  decoded: Value,
+  schema: ConnectSchema | undefined,
+  { defaults, largeValues, decimals }: Unknowns
+): string | undefined {
+  if (schema === undefined) {
+    // An integer that a number cannot hold has become text when the message was parsed.
+    const mayBeDecimal = (it: Value): boolean =>
+      isBytes(it) || (decimals !== 'bytes' && typeof it === 'string' && !/^-?\d{16,}$/.test(it))
+    if (decimals === undefined || ![sent].flat().some(mayBeDecimal)) return undefined
+    return `has no schema, so ${column} may be an encoded decimal. Keep { schema, payload } ` +
+      'around it (schemas.enable=true), or set decimal.handling.mode=double or string in ' +
+      'Debezium and pass `plainDecimals: true`'
+  }
+  const { optional, items } = schema
+  if (sent === null) {
+    if (!largeValues || !items || HAS_PLACEHOLDER.test(items.name ?? items.type ?? '')) {
+      return undefined
+    }
+    return `has null in ${column}, which Debezium also sends for a large array that has not ` +
+      `changed: ${NEEDS_FULL}`
+  }
+  if (defaults && optional === true && isDeepStrictEqual(sent, schema.default)) {
+    return `has the default of ${column}, which Debezium also sends for null. Set ` +
+      'replace.null.with.default=false in its converter, and pass `keepsNulls: true`'
+  }
+  const isRounded = (items ?? schema).type === 'int64' &&
+    [decoded].flat().some(it => typeof it === 'number' && !Number.isSafeInteger(it))
+  return isRounded ? `has an integer in ${column}, ${ROUNDED}` : undefined
 }
 
 function isPlaceholder (value: Value): boolean {
@@ -71,12 +118,6 @@ function isPlaceholder (value: Value): boolean {
   const mayBe = typeof value === 'object' ||
     (typeof value === 'string' && value.length >= PLACEHOLDER.length && value.length < 100)
   return mayBe && PLACEHOLDERS.has(JSON.stringify(value))
-}
-
-function mayBeDecimal (value: Value): boolean {
-  return isBytes(value)
-    ? value.length > 0 && value.length <= MOST_DECIMAL_BYTES
-    : typeof value === 'string' && SHORT_BASE64.test(value)
 }
 
 function decode (value: Value, schema: ConnectSchema | undefined): Value {

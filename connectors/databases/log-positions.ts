@@ -7,6 +7,8 @@
  *   a snapshot at the position s   2s + 1, so that it wins over all that was streamed before
  *   a new change below s           2s + 1 too: PostgreSQL streams a transaction when it commits, so
  *                                  one that was open during the snapshot has earlier positions
+ *   a new change below r           2r + 1, where r is the last commit before this object's first
+ *                                  change: a snapshot that it has not seen lies at r or below
  *   a change in MariaDB            2p + 2 for both, as a whole transaction may have one position
  *   no position                    0
  */
@@ -25,6 +27,8 @@ export interface Sequences {
 export class LogPositions {
   /** The position of the latest snapshot, and how far the stream had come before it. */
   #snapshot = { position: -1, streamed: -1 }
+  /** The last commit before the first change, unless a snapshot came first. */
+  #resumed: number | undefined
   /** How far the stream has come, in the order of commits. */
   #streamed = -1
   /** The furthest event, and the latest time of a change up to then. */
@@ -54,10 +58,12 @@ export class LogPositions {
       return { removal: own.removal, row: own.removal }
     }
     this.#streamed = Math.max(this.#streamed, reached)
-    if (position < this.#snapshot.position && reached > this.#snapshot.streamed) {
-      const raised = this.#snapshot.position * 2 + 1
-      return { removal: raised, row: raised }
-    }
+    if (lastCommit && this.#snapshot.position < 0) this.#resumed ??= lastCommit
+    const floor = Math.max(
+      reached > this.#snapshot.streamed ? this.#snapshot.position : -1,
+      this.#resumed !== undefined && reached >= this.#resumed ? this.#resumed : -1
+    )
+    if (position < floor) return { removal: floor * 2 + 1, row: floor * 2 + 1 }
     return isMariaDb(source) ? { removal: own.row, row: own.row } : own
   }
 

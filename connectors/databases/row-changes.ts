@@ -7,15 +7,25 @@ import { limits } from '../../engine/limits.js'
 import { givenAtOnce } from '../../node/guards/checks.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import type { Message } from './debezium-messages.js'
-import { decodeRow, type DecodedRow } from './debezium-values.js'
+import { decodeRow, NEEDS_FULL, ROUNDED, type DecodedRow } from './debezium-values.js'
 import type { Sequences } from './log-positions.js'
 import { nameOfChild, type CheckedTable, type OfRow } from './table-mappings.js'
 
 type FieldValue = readonly [field: string, value: Value | undefined]
 
-const NEEDS_FULL = 'set REPLICA IDENTITY FULL on the table'
-const ROUNDED = 'which is too large for a number and was rounded. Pass the unparsed message to ' +
-  'ChangeCapture, or parse such integers as bigints or strings'
+/** The settings of Debezium that its messages do not show. */
+export interface DebeziumSettings {
+  /**
+   * Set it if the converter has `replace.null.with.default=false`. Otherwise a value that equals
+   * the default of an optional column may stand for null, and is refused.
+   */
+  readonly keepsNulls?: boolean
+  /**
+   * Set it if `decimal.handling.mode` is `double` or `string`, or no mapped column is a decimal.
+   * Otherwise text and bytes without a schema may be encoded decimals, and are refused.
+   */
+  readonly plainDecimals?: boolean
+}
 
 /** The columns that a mapping looks at, or hands on with the whole row. */
 function columnsReadBy (of: OfRow<Value> | 1, row: Fields): string[] {
@@ -41,11 +51,12 @@ export class RowChanges {
   constructor (
     private readonly name: string,
     private readonly table: CheckedTable,
+    private readonly settings: DebeziumSettings,
     private readonly warn: (message: string) => void
   ) {}
 
   /** @throws ValueError */
-  eventsOf ({ event, schema }: Message, sequences: Sequences): SinkEvent[] {
+  eventsOf ({ event, schema, isAvro }: Message, sequences: Sequences): SinkEvent[] {
     const { op } = event
     const { counters, sets, nullableKey } = this.table
     if (op === 't') {
@@ -59,8 +70,15 @@ export class RowChanges {
     }
     if (!isPlainObject(op === 'd' ? event.before : event.after)) this.#refuse('has no row')
     const columns = schema?.fields?.find(({ field }) => field === 'after' || field === 'before')
-    const before = event.before ? decodeRow(event.before, columns) : undefined
-    const row = op === 'd' ? undefined : decodeRow(event.after as Fields, columns)
+    // An event that names no connector was made by a program, which encodes nothing.
+    const isPlain = this.settings.plainDecimals === true || !('connector' in event.source)
+    const unknowns = {
+      defaults: this.settings.keepsNulls !== true,
+      largeValues: op === 'u' && !event.before,
+      decimals: isPlain ? undefined : isAvro ? 'bytes' : 'text or bytes'
+    } as const
+    const before = event.before ? decodeRow(event.before, columns, unknowns) : undefined
+    const row = op === 'd' ? undefined : decodeRow(event.after as Fields, columns, unknowns)
     const [was, is] = [before && this.#placeOf(before), row && this.#placeOf(row)]
     // PostgreSQL tells only the primary key of a deleted row, unless it is asked for more.
     if (op === 'd' && !nullableKey && (was === undefined || this.#hasGaps(before!.values))) {
@@ -153,16 +171,10 @@ export class RowChanges {
     return value
   }
 
-  #read ({ values, rounded, undecoded }: DecodedRow, of: OfRow<Value> | 1): Value | undefined {
-    if (typeof of === 'string' && undecoded.has(of)) {
-      this.#refuse(
-        `has no schema, and ${of} seems to be an encoded decimal: keep { schema, payload } ` +
-          'around it (schemas.enable=true), or set decimal.handling.mode=double or string. If ' +
-          'it is not a decimal, map it with a function'
-      )
-    }
-    const lost = rounded.size > 0 && columnsReadBy(of, values).find(column => rounded.has(column))
-    if (lost) this.#refuse(`has an integer in ${lost}, ${ROUNDED}`)
+  #read ({ values, doubts }: DecodedRow, of: OfRow<Value> | 1): Value | undefined {
+    const doubt = doubts.size > 0 &&
+      columnsReadBy(of, values).map(it => doubts.get(it)).find(Boolean)
+    if (doubt) this.#refuse(doubt)
     if (typeof of === 'function') return givenAtOnce('a mapping', of(values))
     return of === 1 ? 1 : Object.hasOwn(values, of) ? values[of] : undefined
   }

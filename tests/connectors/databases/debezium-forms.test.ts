@@ -3,6 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import avro from 'avsc'
 import { ChangeCapture, Sink, type ChangeCaptureOptions } from '../../../connectors/index.js'
+import type { Fields } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
 import { through } from '../common/pipelines.js'
 
@@ -92,16 +93,49 @@ test('decimals, dates, times and bytes are decoded by the schema', async t => {
   ) t.deepEqual((await captured([withSchema(encoded, schema)])).rows, [['1', { total }]])
 })
 
-test('an encoded decimal without a schema is refused, unless a function takes it', async t => {
-  for (const total of ['ASc=', Buffer.of(1, 39)]) {
-    await t.throwsAsync(captured([created({ id: 1, total })]), {
-      message: /schemas.enable=true.*decimal.handling.mode/
-    })
+test('text from Debezium without a schema is refused, unless decimals are plain', async t => {
+  const ofFunction = {
+    orders: { key: 'id', fields: { total: (row: Fields) => `${row['total']}` } }
   }
-  const { rows } = await captured([created({ id: 1, total: 'ASc=' })], {
-    tables: { orders: { key: 'id', fields: { total: row => row['total'] ?? null } } }
+  for (const total of ['ASc=', 'AMNQ', ['AMNQ'], Uint8Array.of(1, 39)]) {
+    const item = created({ id: 1, total }, { connector: 'postgresql' })
+    for (const options of [{}, { tables: ofFunction }]) {
+      await t.throwsAsync(captured([item], options), {
+        message: /schemas.enable=true.*decimal.handling.mode.*plainDecimals/
+      })
+    }
+    t.deepEqual((await captured([item], { plainDecimals: true })).rows, [['1', { total }]])
+  }
+  const unmapped = created({ id: 2n ** 60n, total: 5, note: 'AMNQ' }, { connector: 'postgresql' })
+  t.deepEqual((await captured([unmapped])).rows, [[String(2n ** 60n), { total: 5 }]])
+})
+
+test('the default of an optional column is refused, unless Debezium keeps nulls', async t => {
+  const schema = { type: 'int32', optional: true, default: 5 }
+  await t.throwsAsync(captured([withSchema(5, schema)]), {
+    message: /total.*replace.null.with.default=false.*keepsNulls/
   })
-  t.deepEqual(rows, [['1', { total: 'ASc=' }]])
+  for (
+    const [total, optional, keepsNulls] of [[5, true, true], [6, true, false], [5, false,
+      false]] as const
+  ) {
+    const { rows } = await captured([withSchema(total, { ...schema, optional })], { keepsNulls })
+    t.deepEqual(rows, [['1', { total }]])
+  }
+})
+
+test('an update is refused if null may stand for a large array that it left alone', async t => {
+  const updated = (items: object, before: object | null = null) => {
+    const { schema, payload } = withSchema(null, { type: 'array', items })
+    return { schema, payload: { ...payload, op: 'u', before } }
+  }
+  const time = { type: 'int64', name: 'io.debezium.time.MicroTimestamp' }
+  for (const items of [{ type: 'double' }, { type: 'boolean' }, DECIMAL, time]) {
+    await t.throwsAsync(captured([updated(items)]), { message: /total.*REPLICA IDENTITY FULL/ })
+    const whole = [updated(items, { id: 1, total: [] }), withSchema(null, { type: 'array', items })]
+    t.deepEqual((await captured(whole)).rows, [['1', { total: null }], ['1', { total: null }]])
+  }
+  t.deepEqual((await captured([updated({ type: 'int32' })])).rows, [['1', { total: null }]])
 })
 
 test('a 64-bit key keeps its digits, and one that was rounded is refused for that', async t => {
@@ -124,12 +158,12 @@ test('records that Avro has decoded are read, without the placeholder in bytes',
   const schema = record('Envelope', {
     op: 'string',
     after: ['null',
-      record('Value', { id: 'long', total: ['null', 'int'], pdf: ['null', 'bytes'] })],
-    source: record('Source', { table: 'string', lsn: ['null', 'long'] })
+      record('Value', { id: 'string', total: ['null', 'int'], pdf: ['null', 'bytes'] })],
+    source: record('Source', { connector: 'string', table: 'string', lsn: ['null', 'long'] })
   }) as avro.Schema
   const pdf = Buffer.from('__debezium_unavailable_value')
   const bytes = avro.Type.forSchema(schema).toBuffer({
-    ...created({ id: 1, total: 5, pdf }),
+    ...created({ id: '1', total: 5, pdf }, { connector: 'postgresql' }),
     op: 'u'
   })
   for (const wrapUnions of [false, true]) {
@@ -185,6 +219,17 @@ test('a transaction that was open during a snapshot wins over it', async t => {
   t.is(await totalAfter(t, items), 3)
   t.is(await totalAfter(t, items, items), 3)
   t.is(await totalAfter(t, [...items, postgres('d', 3, 295, 320)]), undefined)
+})
+
+test('a transaction that was open during an incremental snapshot wins after a restart', async t => {
+  const snapshot = change('r', 1, { snapshot: 'incremental', sequence: '["300","300"]' })
+  const [first, second] = [postgres('u', 2, 280, 320), postgres('u', 3, 290, 320)]
+  t.is(await totalAfter(t, [snapshot], [first]), 2)
+  t.is(await totalAfter(t, [snapshot, first], [second]), 3)
+  t.is(await totalAfter(t, [snapshot], [first, postgres('d', 2, 290, 320)]), undefined)
+  t.is(await totalAfter(t, [snapshot, first, postgres('u', 4, 400, 350)], [first]), 4)
+  const later = [postgres('u', 6, 410, 500), postgres('u', 5, 400, 500)]
+  t.is(await totalAfter(t, [snapshot], [first, ...later]), 6, 'later ones may come in any order')
 })
 
 test('the changes of a transaction of MariaDB count in their order', async t => {

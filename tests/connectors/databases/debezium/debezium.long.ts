@@ -21,6 +21,7 @@ const TABLES: ChangeCaptureOptions['tables'] = {
     key: 'id',
     fields: ['name', 'price', 'weight', 'day', 'opens', 'seen', 'photo', 'story', 'old', 'added']
   },
+  series: { key: 'id', fields: ['state', 'counts', 'rates'] },
   orders: { key: 'item', id: 'id', children: { total: 'total' }, partitions: [/^orders_\d/] }
 }
 const SCHEMA = `
@@ -30,6 +31,10 @@ const SCHEMA = `
     PRIMARY KEY (id, month, item)) PARTITION BY LIST (month);
   CREATE TABLE orders_1 PARTITION OF orders FOR VALUES IN (1);
   CREATE TABLE orders_2 PARTITION OF orders FOR VALUES IN (2);
+  CREATE TABLE series (id text PRIMARY KEY, state text DEFAULT 'new', counts int[], rates float8[]);
+  ALTER TABLE series ALTER counts SET STORAGE external, ALTER rates SET STORAGE external;
+  INSERT INTO series SELECT 's', 'old', array_agg(i), array_agg(i + 0.5)
+    FROM generate_series(1, 900) i;
   CREATE TABLE signals (id text PRIMARY KEY, type text, data text);
   INSERT INTO items VALUES (1, 'Café', 2.95, -0.125, '1969-12-31', '08:16:00.5',
     '2024-03-15 08:16:00.123456', ${LARGE}::bytea, ${LARGE}, 1);
@@ -50,6 +55,9 @@ async function recordsOf (db: pg.Client): Promise<Map<string, object>> {
   )
   for (const { id, item, total } of (await db.query('SELECT * FROM orders')).rows) {
     records.set(item, { ...records.get(item), [`total:${id}`]: Number(total) })
+  }
+  for (const { id, ...fields } of (await db.query('SELECT * FROM series')).rows) {
+    records.set(id, fields)
   }
   return records
 }
@@ -75,8 +83,13 @@ test('tables under writes and schema changes arrive through Debezium (SPEC P8)',
   const cache = node.cache('items')
 
   const warnings: string[] = []
-  const follow = ({ messages }: Debezium): Promise<void> => {
-    const capture = new ChangeCapture({ tables: TABLES, ignore: ['signals'] })
+  const refusals: string[] = []
+  const follow = ({ messages }: Debezium, keepsNulls = false): Promise<void> => {
+    const onFailed = (error: Error): void => {
+      if (!error.message.includes('of series')) throw error
+      refusals.push(error.message)
+    }
+    const capture = new ChangeCapture({ tables: TABLES, ignore: ['signals'], keepsNulls, onFailed })
     return pipeline(messages, capture.on('warning', it => warnings.push(it)), new Sink(cache))
   }
   const arrives = async (following: Promise<void>, what: string): Promise<void> => {
@@ -121,6 +134,16 @@ test('tables under writes and schema changes arrive through Debezium (SPEC P8)',
   await write(150)
   await arrives(following, 'inserts, updates and deletes')
 
+  await db.query("UPDATE series SET state = 'large arrays are left out'")
+  await db.query('ALTER TABLE series REPLICA IDENTITY FULL')
+  await db.query('UPDATE series SET state = NULL')
+  await db.query("UPDATE series SET state = 'whole'")
+  await arrives(following, 'large arrays, with the whole row in the log')
+  t.deepEqual(
+    refusals.map(it => /REPLICA IDENTITY FULL|replace.null.with.default/.exec(it)?.[0]),
+    ['REPLICA IDENTITY FULL', 'replace.null.with.default']
+  )
+
   // PostgreSQL logs no rows for a change of the schema, so an update has to send them.
   await db.query('ALTER TABLE items ADD added numeric(4, 1), DROP old')
   await db.query('UPDATE items SET added = 1.5')
@@ -137,15 +160,19 @@ test('tables under writes and schema changes arrive through Debezium (SPEC P8)',
 
   await db.query('UPDATE items SET price = 7.77')
   await db.query('ALTER TABLE items ALTER added SET DEFAULT 2')
-  following = follow(startDebezium({
-    'skipped.operations': 'none',
-    'converter.replace.null.with.default': 'false',
-    'signal.data.collection': 'public.signals',
-    'provide.transaction.metadata': 'true',
-    'heartbeat.interval.ms': '1000'
-  }))
+  following = follow(
+    startDebezium({
+      'skipped.operations': 'none',
+      'converter.replace.null.with.default': 'false',
+      'signal.data.collection': 'public.signals',
+      'provide.transaction.metadata': 'true',
+      'heartbeat.interval.ms': '1000'
+    }),
+    true
+  )
   await arrives(following, 'a new snapshot, with what was changed while nothing was captured')
   await db.query('UPDATE items SET added = NULL')
+  await db.query("UPDATE series SET state = 'new'")
   await arrives(following, 'null in a column with a default')
   await db.query('ALTER TABLE items ADD old int DEFAULT 4')
   await db.query('UPDATE items SET price = 1 WHERE id = 2')
