@@ -938,6 +938,8 @@ const usual = Object.freeze({
   maxCsvColumns: 16_384,
   /** Characters at the start of a CSV that decide the types of its columns. They are held. */
   maxCsvSampleCharacters: MIB,
+  /** Records of a cache that `ingest` reads for the types of their fields. */
+  maxTypeSampleRecords: 1000,
   /** Bytes of a line of an export: the largest entry, where JSON takes 16 bytes for each of it. */
   maxExportLineBytes: 4 * MIB,
   /**

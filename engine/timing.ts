@@ -836,8 +836,8 @@ export const intervals = Object.freeze({
   idleTransactionMs: 30_000,
   /** An event of a sink that is further ahead is a mistake of its own, and of no clock or zone. */
   farAheadMs: 86_400_000,
-  /** The first row of a CSV from a pipe waits so long for others that show the column types. */
-  csvSampleMs: 1000,
+  /** The rows of a CSV wait so long for their sample before the user is told why. */
+  csvSampleMs: 3000,
   /** A database change that is so much later than another one cannot come before it in the log. */
   changeTimeMarginMs: 60_000,
   /** A shard without a record for so long holds back no watermark, by default. */

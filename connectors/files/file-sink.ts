@@ -30,9 +30,9 @@ export interface FileSinkOptions {
   readonly format?: RowFormat
   /**
    * The columns of a CSV, for which this is required. A column is taken from the item's `fields`,
-   * or else from the item itself, like `key`. `$version` means only the item's version, and
-   * `fields.version` only the field. Arrays and objects are written as JSON. An empty file gets a
-   * header, and an existing file must have this header.
+   * or else from the item itself, like `key`, but never from both in turn. `$version` means only
+   * the item's version, and `fields.version` only the field. Arrays and objects are written as
+   * JSON. An empty file gets a header, and an existing file must have this header.
    */
   readonly columns?: readonly string[]
   /**
@@ -57,6 +57,8 @@ export class FileSink extends Writable {
   readonly #columns: readonly string[] | undefined
   readonly #types: ReadonlyMap<string, ColumnType>
   readonly #escapeFormulas: boolean
+  /** For a column, whether it has held a field or a property of a record, such as its version. */
+  readonly #isField = new Map<string, boolean>()
   readonly #writes = new Semaphore(1)
   #open: AppendedFile | undefined
   #failure: OutputError | undefined
@@ -118,7 +120,27 @@ export class FileSink extends Writable {
     const json = JSON.stringify(item, readableValue)
     if (this.#columns === undefined) return `${json}\n`
     const row = JSON.parse(json) as Fields
-    return this.#csvLine(this.#columns.map(name => this.#cellOf(name, valueIn(row, name))))
+    return this.#csvLine(this.#columns.map(name => this.#cellOf(name, this.#valueIn(row, name))))
+  }
+
+  #valueIn (item: Fields, column: string): Value | undefined {
+    const { fields } = item
+    if (!isPlainObject(fields)) {
+      return ownValue(item, Object.hasOwn(item, column) ? column : column.replace(/^\$/, ''))
+    }
+    if (Object.hasOwn(fields, column)) {
+      if (this.#isField.getOrInsert(column, true)) return ownValue(fields, column)
+      throw new ConfigError(
+        `a record has a field ${column}, but that column holds the ${column} of earlier records: ` +
+          `name it $${column} or fields.${column}, in a new file`
+      )
+    }
+    if (Object.hasOwn(item, column)) {
+      return this.#isField.getOrInsert(column, false) ? undefined : item[column]
+    }
+    return column.startsWith('$')
+      ? ownValue(item, column.slice(1))
+      : ownValue(fields, column.replace(/^fields\./, ''))
   }
 
   #cellOf (column: string, value: Value | undefined): unknown {
@@ -136,9 +158,10 @@ export class FileSink extends Writable {
         number: textOfNumber,
         object: it => JSON.stringify(it, readableValue)
       },
+      delimiter: /\.tsv$/i.test(this.#path) ? '\t' : ',',
       escape_formulas: this.#escapeFormulas,
-      // Readers trim cells that have no quotes, and may split at semicolons and tabs.
-      quoted_match: /^$|^\s|\s$|[\r;\t]/
+      // Readers trim cells that have no quotes, and may split at any common delimiter.
+      quoted_match: /^$|^\s|\s$|[\r,;\t]/
     })
     return line === '\n' ? '""\n' : line // an empty line is no row
   }
@@ -180,12 +203,8 @@ export class FileSink extends Writable {
   }
 }
 
-function valueIn (item: Fields, column: string): Value | undefined {
-  const fields = isPlainObject(item['fields']) ? item['fields'] : {}
-  const places = [[fields, column], [item, column], [item, column.replace(/^\$/, '')], [fields,
-    column.replace(/^fields\./, '')]] as const
-  const [place, name = ''] = places.find(([object, key]) => Object.hasOwn(object, key)) ?? []
-  return place?.[name]
+function ownValue (object: Fields, name: string): Value | undefined {
+  return Object.hasOwn(object, name) ? object[name] : undefined
 }
 
 /** A replacer for JSON that FileSource reads back the same. */

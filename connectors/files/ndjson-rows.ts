@@ -3,7 +3,7 @@ import { messageOf } from '../../engine/base/thrown.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
-import { ColumnTypes } from './column-types.js'
+import { ColumnTypes, type StoredValues } from './column-types.js'
 import { fieldsOfJson } from './json-fields.js'
 import type { Line } from './lines.js'
 import { parseJson, parseWithTexts, readsBackInDump } from './numbers.js'
@@ -14,12 +14,15 @@ const ADVICE = 'NDJSON has one whole object on each line'
 export async function* ndjsonRows (
   batches: AsyncIterable<readonly Line[]>,
   options: ReadOptions,
-  warn: (message: string) => void
+  warn: (message: string) => void,
+  stored: StoredValues = new Map()
 ): AsyncGenerator<FileRow> {
   const declared = Object.entries(options.types ?? {}).filter(([, type]) => type !== 'json')
-  const types = new ColumnTypes(new Map(), options, false, warn)
+  const types = new ColumnTypes(options, false, warn)
   /** By field, whether it held a text or a number first; null once the user was warned. */
-  const seen = new Map<string, string | null>()
+  const seen = new Map<string, string | null>(
+    stored.entries().map(([name, it]) => [name, typeof it])
+  )
   const noteType = (name: string, type: string): void => {
     const first = seen.get(name)
     if (first === undefined && seen.size < limits.maxCsvColumns) seen.set(name, type)
@@ -27,7 +30,7 @@ export async function* ndjsonRows (
     if (options.fields?.includes(name) === false) return
     seen.set(name, null)
     warn(
-      `column '${name}' holds numbers and strings; give --types ${name}=number or ` +
+      `column '${name}' holds a ${type} after a ${first}; give --types ${name}=number or ` +
         `${name}=string`
     )
   }
@@ -55,13 +58,15 @@ export async function* ndjsonRows (
       }
       value[column] = read
     }
+    if (isOfDump(value)) {
+      const { fields } = parseJson(text, readsBackInDump) as { fields: Fields }
+      return { line, value, dumped: withBytes(fields) }
+    }
     for (const name in value) {
       const type = typeof value[name]
       if (type === 'string' || type === 'number') noteType(name, type)
     }
-    if (!isOfDump(value)) return { line, value }
-    const { fields } = parseJson(text, readsBackInDump) as { fields: Fields }
-    return { line, value, dumped: withBytes(fields) }
+    return { line, value }
   }
 
   for await (const lines of batches) {

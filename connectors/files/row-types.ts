@@ -38,7 +38,7 @@ export interface ReadOptions extends TimeOptions {
   readonly delimiter?: string
   /** The line of the header, from 1. Default: the first one that is not blank. */
   readonly headerLine?: number
-  /** The decimal mark. With it, numbers may have thousands separators. */
+  /** The decimal mark. With it, declared numbers may have thousands separators. */
   readonly decimal?: '.' | ','
   /** Texts that count as an empty cell, such as 'NA'. */
   readonly missing?: readonly string[]

@@ -6,11 +6,11 @@
  * Each stage pulls from the one before it, so a slow consumer stops the reading. Memory is bounded
  * by the sample of a CSV, a chunk and one row, whatever the size of the input.
  */
-import { stat } from 'node:fs/promises'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { assertCounts, assertOneOf } from '../common/options.js'
+import type { StoredValues } from './column-types.js'
 import { csvRows } from './csv-rows.js'
 import { inputName, readBytes } from './input.js'
 import { readLines } from './lines.js'
@@ -23,6 +23,8 @@ export const CSV_OPTIONS = ['delimiter', 'headerLine', 'decimal', 'missing', 'em
 export interface RowSource extends ReadOptions {
   /** A path, or '-' for standard input. */
   readonly file: string
+  /** Columns without a declared type keep the type of these. It is read with the first rows. */
+  readonly stored?: StoredValues
   /** Stands in for process.stdin. */
   readonly stdin?: AsyncIterable<Uint8Array | string>
   /** Gets the number of bytes of the file that were read so far. */
@@ -37,19 +39,15 @@ export interface RowSource extends ReadOptions {
  *   is not in its encoding
  */
 export function readRows (source: RowSource): AsyncIterable<FileRow> {
-  const { file, stdin, onBytes, onWarning: warn = () => {}, encoding = 'utf-8' } = source
+  const { file, stored, stdin, onBytes, onWarning: warn = () => {}, encoding = 'utf-8' } = source
   const [format, name] = [formatOf(file, source.format), inputName(file)]
   checkOptions(source, format)
   const notText = (line: number): string =>
     `${name} is not ${encoding}, in line ${line} or later: give --encoding, such as windows-1252 ` +
     'or utf-16le'
   const lines = readLines(readBytes(file, stdin, onBytes), encoding, limits.maxRowBytes, notText)
-  if (format === 'ndjson') return ndjsonRows(lines, source, warn)
-  return csvRows(lines, source, { name, warn, isPipe: () => isPipe(file) })
-}
-
-async function isPipe (file: string): Promise<boolean> {
-  return file === '-' || await stat(file).then(stats => !stats.isFile(), () => false)
+  if (format === 'ndjson') return ndjsonRows(lines, source, warn, stored)
+  return csvRows(lines, source, { name, stored, warn })
 }
 
 /** The format that is given, or else that of the file's name. @throws TypeError, ConfigError */

@@ -1,5 +1,6 @@
 /** Event times in a format and zone that the user names. Only this file imports luxon. */
 import { DateTime, FixedOffsetZone } from 'luxon'
+import { messageOf } from '../../engine/base/thrown.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { countOf, parseEventTime } from './event-time.js'
@@ -51,14 +52,23 @@ function isoOf (format: string): (value: unknown) => string | null {
       return DateTime.fromMillis(ms, { zone: 'utc' }).toISO({ includeOffset: false })
     }
   }
-  // Luxon takes today's date for a part that is missing, and mm is the minute.
+  const refuse = (advice: string): never => {
+    throw new ConfigError(`--at-format ${describe(format)}: ${advice}`)
+  }
+  // Luxon takes today's date for a part that is missing.
   if (![/y/, /[ML]/, /d/].every(part => part.test(format))) {
-    throw new ConfigError(
-      `--at-format ${describe(format)}: give excel, unix, unix-ms, or a pattern with the year ` +
-        "(yyyy), month (M) and day (d), such as 'd/M/yyyy H:mm'"
+    refuse(
+      'give excel, unix, unix-ms, or a pattern with the year (yyyy), month (M) and day (d), ' +
+        "such as 'd/M/yyyy H:mm'"
     )
   }
+  if (/[Hh][:.]?M/.test(format)) refuse('M is the month, and the minute is mm')
   const options = { zone: NO_ZONE, setZone: true, locale: 'en-US' }
+  try {
+    DateTime.fromFormat(DateTime.fromMillis(0, options).toFormat(format), format, options)
+  } catch (error) {
+    refuse(`${messageOf(error)}. With AM and PM, write 'h:mm a'`)
+  }
   const parser = DateTime.buildFormatParser(format, options)
   return value => {
     if (typeof value !== 'string' && typeof value !== 'number') return null

@@ -464,7 +464,8 @@ test.serial('the flags of ingest say how a file is read (SPEC I1, I2)', async t 
   const { status, stderr } = await millpond(t, ['ingest', file, '--format', 'csv', '--key', 'sku',
     '--at', 'time', '--at-format', 'd.M.yyyy H:mm', '--at-zone', 'Europe/Berlin', '--encoding',
     'windows-1252', '--delimiter', '|', '--header-line', '2', '--decimal', ',', '--missing', 'NA',
-    '--types', 'zip=string', '--types', 'stock=string', '--empty-cells', 'skip', ...where.cache])
+    '--types', 'zip=string', '--types', 'stock=string,price=number', '--empty-cells', 'skip',
+    ...where.cache])
   t.is(status, 0, stderr)
   t.regex(stderr, /^millpond: column 'size' is read as text[^\n]*\n$/)
   t.like(parseLines(await output(t, ['dump', ...where.cache])), [{
@@ -473,16 +474,31 @@ test.serial('the flags of ingest say how a file is read (SPEC I1, I2)', async t 
   }])
 })
 
+test.serial('two files of one feed give a field one type (SPEC I1)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const ingest = (row: string) =>
+    millpond(
+      t,
+      ['ingest', '-', '--format', 'csv', '--key', 'sku', ...where.cache],
+      `sku,zip,price\n${row}\n`
+    )
+  t.like(await ingest('a,01067,2.5'), { status: 0 })
+  t.like(await ingest('b,10115,3'), { status: 0 })
+  const { status, stderr } = await ingest('c,10117,N/A')
+  t.is(status, 2)
+  t.regex(stderr, /column 'price' .*\(in the cache\).*--missing N\/A/)
+  t.is(await output(t, ['get', 'b', ...where.cache]), '{"price":3,"zip":"10115"}\n')
+})
+
 test.serial('a wrong --key is found in a CSV that has no good row (SPEC I4)', async t => {
   const where = place()
   await oneNode(t, where)
   for (const csv of ['sku,price\n', 'sku,price\n1,2,3\n']) {
     const args = ['ingest', '-', '--format', 'csv', '--key', 'id', ...where.cache]
-    t.like(await millpond(t, args, csv), {
-      status: 2,
-      stderr: "millpond: the header in line 1 of standard input has no column 'id'; it has sku, " +
-        'price\n'
-    })
+    const { status, stderr } = await millpond(t, args, csv)
+    t.is(status, 2)
+    t.regex(stderr, /^millpond: the header in line 1 .* no column 'id'; it has sku, price\. .*\n$/)
   }
 })
 

@@ -64,7 +64,10 @@ test('the rows of a file can be the events, and the report is text for people', 
     `sku,price,at\n${rows.join('\n')}\nk1,1,never\n`
   )
   t.is(status, 0, stderr)
-  t.regex(stderr, /^millpond: line 302: column 'at' is not an event time: "never"\n$/)
+  t.regex(
+    stderr,
+    /^millpond: line 302: column 'at' is not an event time: "never" .*--at-format.*\n$/
+  )
   const [events, replicas] = stdout.split('\n')
   t.regex(events ?? '', /^300 events on 20 distinct records in .*; 1 rows could not be used$/)
   t.regex(replicas ?? '', /^3 replicas are identical, and every record matches the events;/)

@@ -30,6 +30,7 @@ import { writeNdjson } from '../../output.js'
 import { startProgress, type Progress } from '../../terminal/progress.js'
 import { shareOfFile } from '../../terminal/shares.js'
 import { onInterrupt } from '../../signals.js'
+import { storedValuesOf } from './stored-values.js'
 
 export interface IngestFlags extends CacheFlags, ReadOptions {
   readonly key: string
@@ -46,7 +47,9 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
   const { share, onBytes } = shareOfFile(file)
   let progress: Progress | undefined
   const onWarning = (message: string): void => progress?.say(`millpond: ${message}`)
-  const events = readEvents({ ...flags, file, onBytes, onWarning })
+  // Wrong flags are refused before the cluster is asked, so this is filled later.
+  const stored = new Map<string, string | number>()
+  const events = readEvents({ ...flags, file, stored, onBytes, onWarning })
   const interrupt = onInterrupt()
   // A read that waits for the next line would not notice the interrupt otherwise.
   if (file === '-') interrupt.signal.addEventListener('abort', () => process.stdin.destroy())
@@ -55,6 +58,9 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
       const ack = flags.ack ?? DEFAULT_CONCERN
       progress = startProgress({ label: 'rows', share, stream: process.stderr })
       const ingest = new Ingest(client, ack, flags, progress)
+      for (const [name, value] of await storedValuesOf(client.cache(flags.cache), onWarning)) {
+        stored.set(name, value)
+      }
       return await ingest.run(events, interrupt.signal)
     })
   } finally {

@@ -49,7 +49,7 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
     )
     .option(
       '--decimal <mark>',
-      'the decimal mark of a CSV: . or , (numbers may then have thousands separators)',
+      'the decimal mark of a CSV: . or , (declared numbers may then have thousands separators)',
       oneOf('--decimal', ['.', ','])
     )
     .option(

@@ -53,7 +53,7 @@ function comparisons (terms: readonly string[]): Fields {
     const [, set, element] = /^([^=<>!{]+?) contains (.+)$/s.exec(term) ?? []
     if (set !== undefined && element !== undefined) {
       const known = byField.get(set) ?? {}
-      const contains = [...(known['contains'] ?? []) as Value[], valueOfTerm(element)]
+      const contains = [...(known['contains'] ?? []) as Value[], operandOf(term, element)]
       byField.set(set, { ...known, contains })
       continue
     }
@@ -74,9 +74,26 @@ function comparisons (terms: readonly string[]): Fields {
           '\'{"country":{"in":["FR","DE"]}}\''
       )
     }
-    byField.set(field, { ...others, [operator]: valueOfTerm(text) })
+    byField.set(field, { ...others, [operator]: operandOf(term, text) })
   }
   return Object.fromEntries(byField)
+}
+
+/** What follows a value if the argument goes on with another condition or alternative. */
+const GOES_ON = [
+  /(?:[\s,;]|&&|\|\|)[^\s,;=<>]*[=<>]/,
+  /\s(?:and|or) \S+ (?:contains|in)\b/i,
+  /^[-\d.]+\s+(?:and|or)\s/i
+]
+
+/** Taken as text, 1 and b=2 would match nothing, and hide the mistake. @throws ConfigError */
+function operandOf (term: string, text: string): Value {
+  const value = valueOfTerm(text)
+  if (value !== text || !GOES_ON.some(it => it.test(text))) return value
+  throw new ConfigError(
+    `condition ${describe(term)}: give each condition as its own argument, such as 'a<1' b=2, ` +
+      'and all must hold. If this is one text, put it in double quotes'
+  )
 }
 
 const isObjectTerm = (term: string): boolean => term.trimStart().startsWith('{')

@@ -34,3 +34,15 @@ test('conditions on one field are joined (SPEC I9)', t => {
   t.throws(() => whereOfTerms(['p>2', 'p<1']), { message: /no value can meet/ })
   t.throws(() => whereOfTerms(['a==1']), { code: 'CONFIG_INVALID' })
 })
+
+test('several conditions in one argument are refused', t => {
+  for (
+    const term of ['a<1 and b=2', 'a=x OR b=y', 'a<1 b=2', 'a<1,b=2', 'a<1&&b=2', 'a=1 or 2',
+      's contains x and b=2', 'a=x and s contains y', 'a="x" and b="y"']
+  ) t.throws(() => whereOfTerms([term]), { message: /each condition as its own argument/ }, term)
+  t.deepEqual(whereOfTerms(['c=Trinidad and Tobago', 'd="1 and b=2"', 'u=/?a=1&b=2']), {
+    c: { eq: 'Trinidad and Tobago' },
+    d: { eq: '1 and b=2' },
+    u: { eq: '/?a=1&b=2' }
+  })
+})

@@ -1,11 +1,16 @@
 /** The columns of a CSV: one type for each, and what an empty cell does. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import * as fc from 'fast-check'
-import type { ReadOptions } from '../../../connectors/files/row-types.js'
+import { readRows, type RowSource } from '../../../connectors/files/rows.js'
 import { limits } from '../../../engine/limits.js'
-import { ingested } from './input-files.js'
+import { collect, ingested } from './input-files.js'
 
-async function column (cells: readonly string[], options: ReadOptions = {}, delimiter = ',') {
+async function column (
+  cells: readonly string[],
+  options: Partial<RowSource> = {},
+  delimiter = ','
+) {
   const rows = [['sku', 'a'], ...cells.map(cell => ['S', `"${cell.replaceAll('"', '""')}"`])]
   const read = await ingested(rows.map(row => row.join(delimiter)).join('\n'), options)
   return { ...read, values: read.fields.map(({ a }) => a) }
@@ -26,8 +31,8 @@ test('a column has one type, whatever the spelling of each cell is (SPEC I1)', a
 
 test('codes, words and numbers that would be rounded stay text (SPEC I1)', async t => {
   for (
-    const text of ['007', '00.5', '+1', '5.', '0x10', '-', 'e5', 'NaN', 'true', 'null', '1e400',
-      '9007199254740992', '0.12345678901234567890123', '1234567890123456.7']
+    const text of ['007', '+1', '0x10', '-', 'e5', 'NaN', 'true', 'null', '1e400',
+      '9007199254740992', '15.03.2024', '+44 20 1234', '123 45']
   ) t.deepEqual((await column([text])).values, [text])
   t.deepEqual((await column(['2.50', '17850.0', '-0', '1E3'])).values, [2.5, 17_850, 0, 1000])
 })
@@ -39,27 +44,78 @@ test('every safe number is read back as it prints', async t => {
   }))
 })
 
-test('a cell that is no number costs its row, and turns no other into text', async t => {
-  for (const cell of ['n/a', '#DIV/0!', '1,234.5', '(3)', '−3', 'about 2']) {
-    const { values, problems } = await column(['2.5', cell, '3'])
-    t.deepEqual(values, [2.5, 3])
-    t.regex(problems.join(), /^3: column 'a' has the type number.*--types a=string/)
+test('numbers never become text because of other cells (SPEC I1)', async t => {
+  for (
+    const [cells, message] of [
+      [['2.5', 'about 2', 'x', 'y'], /"2.5".*"about 2".*--missing.*--types a=/],
+      [['3', 'n/a', 'NULL', '-'], /"n\/a": give --missing/],
+      [['NaN', 'NaN', '1.5'], /"NaN": give --missing NaN$/],
+      [['2.5', '#DIV/0!'], /--missing '#DIV\/0!'/],
+      ...['(0.25)', '−3', '$2.50', '0.25-', '+1.5', '2.', '0.12345678901234567890123']
+        .map(cell => [[cell, '3'], /not a plain number.*--types a=number/] as const)
+    ] as const
+  ) await t.throwsAsync(column(cells), { code: 'CONFIG_INVALID', message })
+  t.deepEqual((await column(['2.5', 'NA'], { missing: ['NA'] })).values, [2.5])
+  t.deepEqual((await column(['71053', '?', 'POST'])).values, ['71053', '?', 'POST'])
+  const { values, problems } = await column(['2.5', 'NaN', '(0.25)'], { types: { a: 'number' } })
+  t.deepEqual(values, [2.5])
+  t.regex(problems.join('\n'), /^3: .*give --missing NaN\n4: .*such as -1234.5$/)
+})
+
+test('a cell after the sample stops the file if it would have changed the type', async t => {
+  const late = (early: string, ...cells: string[]) =>
+    ingested(
+      `sku,a,c\n${`S,${early},${'x'.repeat(limits.maxCsvSampleCharacters / 8)}\n`.repeat(8)}${
+        cells.map(cell => `S,${cell},\n`).join('')
+      }`
+    )
+  for (
+    const [early, cell, message] of [
+      ['10115', '01067', /line 10 .*"01067".*--types a=string/],
+      ['NULL', '2', /line 10 .*--missing NULL/],
+      ['2', 'NULL', /line 10 .*--missing NULL/],
+      ['soon', '2.5', /line 10 .*--missing.*--types/]
+    ] as const
+  ) await t.throwsAsync(late(early, cell), { code: 'INPUT_UNREADABLE', message })
+  t.deepEqual((await late('', '2.5')).fields.at(-1), { a: 2.5 })
+  t.deepEqual((await late('A1', '2')).fields.at(-1), { a: '2' })
+})
+
+test('a slow pipe gives the same types, and says what it waits for (SPEC I1)', async t => {
+  const warnings: string[] = []
+  async function* stdin (): AsyncGenerator<string> {
+    yield 'sku,zip\nS1,10115\n'
+    for (let i = 0; i < 100 && warnings.length === 0; i++) await sleep(100)
+    yield 'S2,01067\n'
   }
-  t.deepEqual((await column(['2.5', 'NA'], { missing: ['NA'] })).problems, [])
-  t.regex((await column(['$2.50', '$3'])).warnings.join(), /read as text, as it holds "\$2.50"/)
+  const onWarning = (message: string) => warnings.push(message)
+  const rows = await collect(
+    readRows({ file: '-', format: 'csv', key: 'sku', stdin: stdin(), onWarning })
+  )
+  t.like(rows, [{ value: { zip: '10115' } }, { value: { zip: '01067' } }])
+  t.regex(warnings[0] ?? '', /wait.*--types.* zip$/)
 })
 
-test('a code after the sample is rejected, and a late first cell gives the type', async t => {
-  const filler = `S,10115,,${'x'.repeat(limits.maxCsvSampleCharacters / 8)}\n`.repeat(8)
-  const { fields, problems } = await ingested(`sku,zip,late,c\n${filler}S,01067,,\nS,1,2.5,\n`)
-  t.regex(problems.join(), /^10: .*"01067": give --types zip=string/)
-  t.deepEqual(fields.at(-1), { zip: 1, late: 2.5 })
+test('a column keeps the type that its field has in the cache', async t => {
+  const after = (value: string | number, cells: string[], options = {}) =>
+    column(cells, { stored: new Map([['a', value]]), ...options })
+  t.deepEqual((await after('01067', ['10115'])).values, ['10115'])
+  t.deepEqual((await after(1, ['2.5'])).values, [2.5])
+  t.deepEqual((await after(1, ['x'], { types: { a: 'string' } })).values, ['x'])
+  for (
+    const [value, cell] of [[10_115, '01067'], [2.5, 'N/A'], ['n/a', '3'], ['x', '2.5']] as const
+  ) {
+    await t.throwsAsync(after(value, [cell]), { message: /in the cache/ })
+  }
+  t.deepEqual((await after('n/a', ['3'], { missing: ['n/a'] })).values, [3])
+  const stored = new Map([['a', 2.5]])
+  const { warnings } = await ingested('{"sku":1,"a":"2.5"}', { format: 'ndjson', stored })
+  t.regex(warnings.join(), /--types a=number/)
 })
 
-test('1.1 beside 1.10 needs a declared type', async t => {
-  await t.throwsAsync(column(['1.1', '1.10']), { message: /1\.1 and 1\.10.*--types a=number/ })
+test('1.1 beside 1.10 is one number, unless the column is declared as string', async t => {
+  t.deepEqual((await column(['1.1', '1.10'])).values, [1.1, 1.1])
   t.deepEqual((await column(['1.1', '1.10'], { types: { a: 'string' } })).values, ['1.1', '1.10'])
-  t.deepEqual((await column(['1.1', '1.10'], { types: { a: 'number' } })).values, [1.1, 1.1])
 })
 
 test('a declared type reads its cells, and rejects others', async t => {
@@ -76,13 +132,19 @@ test('a declared type reads its cells, and rejects others', async t => {
   }
 })
 
-test('1.200 in a file with semicolons is read only if the decimal mark is known', async t => {
-  const unknown = await column(['10', '1.200'], {}, ';')
-  t.regex(unknown.warnings.join(), /"1.200".*--decimal/)
-  t.deepEqual((await column(['2,5', '1.200'], {}, ';')).values, [2.5, 1200])
-  t.deepEqual((await column(['2.5', '1.200'], {}, ';')).values, [2.5, 1.2])
-  t.deepEqual((await column(['1.200', '1 200,5'], { decimal: ',' })).values, [1200, 1200.5])
-  t.deepEqual((await column(['1,200'], { decimal: '.' })).values, [1200])
+test('neither the decimal mark nor a thousands separator is guessed (SPEC I1)', async t => {
+  for (
+    const text of ['sku;a;b\nS;1.250;38,40', 'sku;a;b\nS;1,234;2.5', 'sku;a\nS;2,5\nS;1.200',
+      'sku;a\nS;2,5\nS;2.5', 'sku,a\nS,"1,234"', 'sku\ta\nS\t2,5', 'sku;a\nS;1.003,5']
+  ) await t.throwsAsync(ingested(text), { message: /column 'a'.*--decimal/ }, text)
+  t.deepEqual((await column(['2,5', '0,125', '3'], {}, ';')).values, [2.5, 0.125, 3])
+  t.deepEqual((await column(['1,200'], { decimal: ',' }, ';')).values, [1.2])
+  t.deepEqual((await column(['1.200'], { decimal: '.' }, ';')).values, [1.2])
+  await t.throwsAsync(column(['100.200'], { decimal: ',' }), { message: /--types a=number/ })
+  const types = { a: 'number' } as const
+  t.regex((await column(['1.200'], { types }, ';')).problems.join(), /--decimal/)
+  t.deepEqual((await column(['1.200', '1 200,5'], { decimal: ',', types })).values, [1200, 1200.5])
+  t.deepEqual((await column(['1,200'], { decimal: '.', types })).values, [1200])
 })
 
 test('an empty cell leaves its field alone, unless the user says otherwise', async t => {

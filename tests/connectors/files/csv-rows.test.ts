@@ -104,11 +104,12 @@ test('ordinary forms of a CSV give the same events as a clean one', async t => {
     'CR': CLEAN.replaceAll('\n', '\r'),
     semicolons: SEMICOLONS,
     'decimal commas': SEMICOLONS.replaceAll('.', ','),
-    'thousands points': SEMICOLONS.replaceAll('.', ',').replace('1003', '1.003'),
     tabs: CLEAN.replaceAll(',', '\t'),
     'trailing comma': CLEAN.replaceAll('\n', ',\n'),
     'trailing comma in the header': CLEAN.replace('\n', ',\n'),
     'trailing comma in the rows': CLEAN.replaceAll('\n', ',\n').replace(',\n', '\n'),
+    'trailing comma in one row': CLEAN.replace('mug', 'mug,'),
+    'repeated header': CLEAN.replace('S2', '\ufeffsku,time,price,name\nS2'),
     'index column': CLEAN.replace(/^S(\d)/gm, '$1,$&').replace('sku', ',sku'),
     'space after the comma': CLEAN.replaceAll(',', ', '),
     'all quoted': CLEAN.replace(/[^,\n]+/g, '"$&"').replaceAll(',', '; '),
@@ -122,9 +123,19 @@ test('a form that only the user can tell is refused with the flag that reads it'
   const forms: Array<[string | Uint8Array, RegExp, ReadOptions]> = [
     [Buffer.from(CLEAN, 'latin1'), /not utf-8.* --encoding/, { encoding: 'windows-1252' }],
     [Buffer.from(`\ufeff${CLEAN}`, 'utf16le'), /--encoding.* utf-16le/, { encoding: 'utf-16le' }],
-    [`Price list,,,\n,,,\n${CLEAN}`, /title.* --header-line 3$/, { headerLine: 3 }],
-    [`Prices, March\n${SEMICOLONS}`, /title.* --header-line 2$/, { headerLine: 2 }],
-    [CLEAN.replaceAll(',', '|'), /--delimiter/, { delimiter: '|' }]
+    [`Price list,,,\n,,,\n${CLEAN}`, /title.* --header-line/, { headerLine: 3 }],
+    [`Prices, March\n${SEMICOLONS}`, /title.* --header-line/, { headerLine: 2 }],
+    [`Prices\n${SEMICOLONS.replace(/[^;\n]+/g, '"$&"')}`, /--header-line/, { headerLine: 2 }],
+    [`"Prices" of March\n${CLEAN}`, /--header-line/, { headerLine: 2 }],
+    [SEMICOLONS.replaceAll('.', ',').replace('1003', '1.003'), /--decimal/, {
+      decimal: ',',
+      types: { price: 'number' }
+    }],
+    [CLEAN.replaceAll(',', '|').replaceAll('.', ','), /--delimiter/, {
+      delimiter: '|',
+      decimal: ','
+    }],
+    [CLEAN.replace(/[^,\n]+/g, '"$&"').replaceAll(',', '|'), /--delimiter/, { delimiter: '|' }]
   ]
   for (const [form, message, options] of forms) {
     await t.throwsAsync(ingested(form), { message })
@@ -140,7 +151,7 @@ test('a header that cannot be used is an error that says why (SPEC I4)', async t
     ['sku,"b\n1,2\n', /line 1 of standard input cannot be read: a quoted cell is not closed/],
     ['sku,a,a\n1,2,3\n', /two columns named "a"/],
     ['sku,__proto__\n1,2\n', /__proto__/],
-    ['id,price\n', /has no column 'sku'; it has id, price$/],
+    ['id,price\n', /has no column 'sku'; it has id, price\. /],
     ['SKU,price\n', /letter case/],
     ['sku\n1\n', /no column that can be a field/],
     [`sku,${wide}\n`, /has over 16384 columns/],
@@ -164,9 +175,11 @@ test('no value without a column name vanishes silently', async t => {
   t.deepEqual(problems, ['3: the header has 3 columns, the row 4'])
 })
 
-test('the rows of a pipe that stays quiet come without waiting for more', async t => {
+test('the rows of a pipe that stays quiet come at once if their types are declared', async t => {
   const stdin = new PassThrough()
-  const rows = readRows({ file: '-', format: 'csv', key: 'sku', stdin })[Symbol.asyncIterator]()
+  const types = { price: 'number' } as const
+  const input = readRows({ file: '-', format: 'csv', key: 'sku', types, stdin })
+  const rows = input[Symbol.asyncIterator]()
   stdin.write('sku,price\nS1,2.5\n')
   t.like(await rows.next(), { value: { key: 'S1', value: { price: 2.5 } } })
   stdin.write('S2,3\n')

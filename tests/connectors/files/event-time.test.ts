@@ -102,3 +102,14 @@ test('an unknown zone, and a format without a whole date, are refused', t => {
     t.throws(() => timeReader({ atFormat }), { message: /year \(yyyy\), month \(M\)/ })
   }
 })
+
+test('a pattern that cannot work is refused before the first row', t => {
+  for (const atFormat of ['dd/MM/yyyy HH:MM', 'yyyy-mm-dd HH:MM', 'yyyyMMddHHMM']) {
+    t.throws(() => timeReader({ atFormat }), { code: 'CONFIG_INVALID', message: /minute is mm/ })
+  }
+  t.throws(() => timeReader({ atFormat: 'M/d/yyyy H:mm a' }), {
+    code: 'CONFIG_INVALID',
+    message: /h:mm a/
+  })
+  t.is(timeReader({ atFormat: "yyyy-MM-dd HH:mm 'GMT'" })('1970-01-01 00:01 GMT'), 60_000)
+})

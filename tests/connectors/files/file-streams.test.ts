@@ -133,6 +133,24 @@ test('a field wins over metadata of its name, and both can be written (SPEC P10)
   t.is(readFileSync(path, 'utf8'), `${columns.join()}\nk,v2,7,5,\n`)
 })
 
+test('no column mixes a field with metadata of its name (SPEC P10)', async t => {
+  const own = { key: 'a', version: 7, fields: { key: 'C major', version: 'v2' } }
+  const other = { key: 'b', version: 8, fields: {} }
+  const [path, columns] = [pathOf(t, 'rows.csv'), ['$key', 'key', 'version']]
+  await pipeline([own, other], new FileSink(path, { columns }))
+  t.is(readFileSync(path, 'utf8'), '$key,key,version\na,C major,v2\nb,,\n')
+  await t.throwsAsync(pipeline([other, own], new FileSink(pathOf(t, 'b.csv'), { columns })), {
+    message: /\$key or fields\.key/
+  })
+})
+
+test('a file named .tsv gets tabs', async t => {
+  const [path, row] = [pathOf(t, 'rows.tsv'), { 'a,b,c': 'x\ty', d: '1' }]
+  await pipeline([row], new FileSink(path, { columns: Object.keys(row) }))
+  t.is(readFileSync(path, 'utf8'), '"a,b,c"\td\n"x\ty"\t1\n')
+  t.deepEqual(await through(new FileSource(path)), [row])
+})
+
 test('a file that was cut within a character can be appended to and read', async t => {
   const path = pathOf(t, 'rows.ndjson', Buffer.from('{"a":"€').subarray(0, -1))
   await pipeline([{ a: 'é' }], new FileSink(path))

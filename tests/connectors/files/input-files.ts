@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ExecutionContext } from 'ava'
 import { readEvents } from '../../../cli/event-source.js'
-import type { FileRow, ReadOptions, RowFormat } from '../../../connectors/files/row-types.js'
-import { readRows } from '../../../connectors/files/rows.js'
+import type { FileRow, RowFormat } from '../../../connectors/files/row-types.js'
+import { readRows, type RowSource } from '../../../connectors/files/rows.js'
 
 export function writeInput (
   t: ExecutionContext,
@@ -50,7 +50,7 @@ export function rowsOf (
 }
 
 /** What `ingest` would write, reject and warn of. The default is a CSV with the key `sku`. */
-export async function ingested (content: string | Uint8Array, options: ReadOptions = {}) {
+export async function ingested (content: string | Uint8Array, options: Partial<RowSource> = {}) {
   const warnings: string[] = []
   const lines = await collect(readEvents({
     file: '-',
