@@ -67,8 +67,10 @@ export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
     return { records: records.map(listedRecord), next: next && { after: JSON.stringify(next) } }
   }],
   ['record', asked => detailsOf(asked.monitor.node, asked.cache, keyIn(asked), asked.signal)],
-  ['letter-caches',
-    ({ cache, query, signal }) => letterCachesOf(cache, query.get('group') ?? '', signal)],
+  ['letter-caches', ({ monitor, cache, query, signal }) => {
+    const nodes = [...monitor.caches.get(cache.name)?.nodes.keys() ?? []]
+    return letterCachesOf(cache, nodes, query.get('group') ?? '', signal)
+  }],
   ['letters', async ({ cache, query, signal }) => {
     const owner = { cache: query.get('of') ?? '', group: query.get('group') ?? '' }
     const { records, next } = await browse(readersOf(cache), {

@@ -88,8 +88,7 @@ export function Letters (given) {
   }
   return html`<${Card} title="Dead letters"><${Failure} of=${error} />${
     rights.mayRead
-      ? value && html`<${Note}>No consumer of this group has named a cache for dead letters to a
-        ${' '}node that is up.<//>`
+      ? value && html`<${Note}>No consumer of this group has named a cache for dead letters.<//>`
       : html`<${NoRecords} rights=${rights} />`
   }<//>`
 }

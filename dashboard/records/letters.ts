@@ -4,7 +4,7 @@
  * A replay writes nothing to the cache: a write would reach every group, and change the writer of
  * the record. The coordinator of the group passes the key to the member that has its shard. That
  * member gives the present record to its handler, and deletes the letter if the handler succeeds.
- * So the letter tells the outcome.
+ * So the letter tells the outcome, unless there was no record to give.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
@@ -14,19 +14,29 @@ import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { seatedMembersOf } from '../../pubsub/admin/describe-group.js'
 import { pausedShardsOf } from '../../pubsub/admin/pause-group.js'
+import type { ReplayedLetter } from '../../pubsub/groups/member-protocol.js'
+import type { SkipReason } from '../../pubsub/groups/replay-queue.js'
 import { deleteDeadLetter } from '../../pubsub/handling/dead-letters.js'
 import { coordinatorsOf } from '../../pubsub/member/member-beats.js'
 import type { FoundRecord } from '../../pubsub/requests/record-bytes.js'
 import { RefusedRequest } from '../refusal.js'
 import { readersOf } from '../readers.js'
 
-const CHECK_MS = 100
+const CHECK_MS = 200
+
+const SKIPPED: Record<SkipReason, string> = {
+  gone: 'The record has expired or was deleted, so this letter has the only copy. Write the ' +
+    'record again, or discard the letter.',
+  filtered: 'The filter of the group now skips this record, so the letter stays.'
+}
 
 export interface ListedLetter {
   readonly key: string
   readonly version: number
   readonly reason: string
   readonly attempts: number
+  /** Whether the change that failed was a delete. */
+  readonly isDelete: boolean
 }
 
 export interface LetterOwner {
@@ -52,19 +62,21 @@ export function isLetterOf ({ cache, group }: LetterOwner, fields: Fields): bool
 /** @param record one of which isLetterOf holds */
 export function listedLetter ({ key, version, fields }: FoundRecord): ListedLetter {
   const reason = (fields['reason'] as string).slice(0, limits.maxDashboardValueChars)
-  return { key, version, reason, attempts: fields['attempts'] as number }
+  const isDelete = fields['deleted'] as boolean
+  return { key, version, reason, attempts: fields['attempts'] as number, isDelete }
 }
 
-/** The caches that members of a group have named for their letters, to any node that answers. */
+/** The caches that members of a group have named for their letters, by all nodes that answer. */
 export async function letterCachesOf (
   cache: Cache,
+  nodes: readonly string[],
   consumerGroup: string,
   signal: AbortSignal
 ): Promise<string[]> {
-  const { router, requests } = readersOf(cache)
+  const { requests } = readersOf(cache)
   const call = requests.begin({ timeoutMs: intervals.dashboardPollMs, signal })
   const replies = await Promise.all(
-    router.nodes.map(node =>
+    nodes.map(node =>
       requests.ask(node, 'deadLetters', { cache: cache.name, consumerGroup }, call).catch(() => [])
     )
   )
@@ -80,42 +92,61 @@ async function readLetter (letters: Cache, seen: SeenLetter): Promise<ListedLett
 }
 
 /** @throws RefusedRequest unless the letter is still the one that the viewer has seen */
-async function assertUnchanged (letters: Cache, seen: SeenLetter): Promise<void> {
+async function readUnchanged (letters: Cache, seen: SeenLetter): Promise<ListedLetter> {
   const letter = await readLetter(letters, seen)
   if (letter === undefined) throw new RefusedRequest(404, 'This dead letter is gone.')
   if (letter.version !== seen.version) {
     throw new RefusedRequest(409, 'This key has failed again. Refresh, and read the new letter.')
   }
+  return letter
 }
 
 /** @throws RefusedRequest; as a write */
 export async function discardLetter (letters: Cache, seen: SeenLetter): Promise<void> {
-  await assertUnchanged(letters, seen)
+  await readUnchanged(letters, seen)
   await deleteDeadLetter(letters, seen.key, seen.version)
 }
 
 /**
  * Has the group handle the key again, and waits a few seconds for the outcome.
- * @throws RefusedRequest if no consumer can take it; as a read
+ * @throws RefusedRequest if no consumer can take it, or there is no record to give; as a read
  */
 export async function replayLetter (
   cache: Cache,
   letters: Cache,
   seen: SeenLetter
 ): Promise<ReplayOutcome> {
-  await assertUnchanged(letters, seen)
-  await requestReplay(cache, letters.name, seen)
-  for (let waitedMs = 0; waitedMs < intervals.dashboardReplayWaitMs; waitedMs += CHECK_MS) {
+  const { version, isDelete } = await readUnchanged(letters, seen)
+  const askedMs = performance.now()
+  await requestReplay(cache, letters.name, seen, { version, isDelete })
+  while (performance.now() - askedMs < intervals.dashboardReplayWaitMs) {
     await sleep(CHECK_MS, undefined, { ref: false })
     const letter = await readLetter(letters, seen)
     if (letter === undefined) return { outcome: 'handled' }
     if (letter.version !== seen.version) return { outcome: 'failed', letter }
+    await assertNotSkipped(cache, seen, Math.ceil(performance.now() - askedMs))
   }
   return { outcome: 'pending' }
 }
 
-async function requestReplay (cache: Cache, deadLetters: string, seen: SeenLetter): Promise<void> {
-  const { group: consumerGroup, key, version } = seen
+/** @throws RefusedRequest if a replica has lately had no record to give to the consumer */
+async function assertNotSkipped (cache: Cache, seen: SeenLetter, withinMs: number): Promise<void> {
+  const { router, requests } = readersOf(cache)
+  const request = { cache: cache.name, consumerGroup: seen.group, key: seen.key, withinMs }
+  const call = requests.begin({ timeoutMs: intervals.dashboardPollMs })
+  const reasons = await Promise.all(
+    router.nodes.map(node => requests.ask(node, 'skippedReplay', request, call).catch(() => null))
+  )
+  const reason = reasons.find(it => it !== null)
+  if (reason !== undefined) throw new RefusedRequest(409, SKIPPED[reason])
+}
+
+async function requestReplay (
+  cache: Cache,
+  deadLetters: string,
+  { group: consumerGroup, key }: SeenLetter,
+  letter: ReplayedLetter
+): Promise<void> {
   const readers = readersOf(cache)
   if (await pausedShardsOf(readers, consumerGroup, {}) > 0) {
     throw new RefusedRequest(409, 'The group is paused. Resume it first.')
@@ -125,7 +156,7 @@ async function requestReplay (cache: Cache, deadLetters: string, seen: SeenLette
   if (coordinator === undefined || members === null) {
     throw new UnavailableError('the coordinator of the group does not answer')
   }
-  const request = { cache: cache.name, consumerGroup, deadLetters, key, version }
+  const request = { cache: cache.name, consumerGroup, deadLetters, key, letter }
   const isTaken = members.some(({ isAway }) => !isAway) &&
     await readers.requests.ask(coordinator, 'replay', request)
   if (!isTaken) {

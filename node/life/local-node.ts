@@ -24,6 +24,7 @@ import { assertCacheName, Caches, type StatusOptions } from '../caches.js'
 import type { CheckedNodeConfig } from '../config.js'
 import type { MillpondEvent } from '../events.js'
 import type { Inside } from '../inside.js'
+import { shareDeadLetterCaches } from './dead-letter-sharing.js'
 import { Departures } from './departures.js'
 import { assertFits, listen } from './joining.js'
 import type { NodeContext } from '../node-context.js'
@@ -182,7 +183,8 @@ export class LocalNode implements MillpondNode {
       place: change => placing.change(change),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
-      deadLettersOf: cache => (replicas.get(cache) as CacheReplica).deadLetters,
+      deadLetterCachesOf: cache => (replicas.get(cache) as CacheReplica).deadLetterCaches,
+      replaysOf: cache => (replicas.get(cache) as CacheReplica).replays,
       heatOf: cache => (replicas.get(cache) as CacheReplica).heat.sample(),
       writerOf: (cache, id) => replicas.get(cache)?.writers.nameOf(id),
       forgetNode: named => this.#departures.forget(named),
@@ -247,6 +249,7 @@ export class LocalNode implements MillpondNode {
     })
     for (const replicator of this.#replicators.values()) replicator.start()
     this.#membership.start()
+    shareDeadLetterCaches(this.#membership, this.#replicas, this.#caches.requests)
     this.#readiness.look()
   }
 

@@ -12,7 +12,8 @@ import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
-import { DEAD_LETTER_CACHES, DeadLetterDesk } from '../../pubsub/groups/dead-letter-desk.js'
+import { DEAD_LETTER_CACHES, DeadLetterCaches } from '../../pubsub/groups/dead-letter-caches.js'
+import { ReplayQueue } from '../../pubsub/groups/replay-queue.js'
 import { HintPublisher } from '../../pubsub/hints/hints.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
@@ -61,7 +62,8 @@ export class CacheReplica {
   readonly replicator: Replicator
   readonly replicaChanges: ReplicaChanges
   readonly splits: Splits
-  readonly deadLetters: DeadLetterDesk
+  readonly deadLetterCaches: DeadLetterCaches
+  readonly replays: ReplayQueue
   readonly heat: ShardHeat
   readonly writers: WriterNames
   readonly #traffic: Traffic
@@ -181,7 +183,8 @@ export class CacheReplica {
       ports.clock,
       () => ({ writes: replicator.writes.taken, reads: replicator.keysRead })
     )
-    this.deadLetters = new DeadLetterDesk(kept(DEAD_LETTER_CACHES), topology, ports.clock, limits)
+    this.deadLetterCaches = new DeadLetterCaches(kept(DEAD_LETTER_CACHES), limits)
+    this.replays = new ReplayQueue(this.deadLetterCaches, topology, ports.clock, limits)
     this.heat = new ShardHeat(replicator, context)
     this.writers = new WriterNames(kept(WRITERS), ports.clock, limits)
     this.writers.addProcess(incarnation, self.id)

@@ -141,9 +141,9 @@ export class Consumer implements LiveConsumer {
     if (this.#member === undefined) {
       return this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
     }
-    this.#member.beats.onReplay = (key, version) => {
+    this.#member.beats.onReplay = (key, letter) => {
       this.#replays ??= new Replays(this.#scope, this.#options.filter)
-      this.#replays.add(key, version)
+      this.#replays.add(key, letter)
       this.#wake.now()
     }
     this.#member.beats.beat()

@@ -6,15 +6,21 @@
 import type { Change } from '../../engine/changes.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { ReplayedLetter } from '../groups/member-protocol.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { decodeChanges } from '../requests/change-bytes.js'
 import type { Filter } from '../requests/filter.js'
 
-/** For each batch that has replays: by key, the version of the letter. */
-export const replaysOfBatch = new WeakMap<object, ReadonlyMap<string, number>>()
+/** For each batch that has replays: the letters, by key. */
+export const replaysOfBatch = new WeakMap<object, ReadonlyMap<string, ReplayedLetter>>()
+
+/** A delete does not settle the letter of a record, because that letter now has the only copy. */
+export function settles ({ deleted }: Change, { isDelete }: ReplayedLetter): boolean {
+  return !deleted || isDelete
+}
 
 interface Replay {
-  readonly version: number
+  readonly letter: ReplayedLetter
   readonly untilMs: number
   dueMs: number
 }
@@ -28,11 +34,11 @@ export class Replays {
     private readonly filter: Filter | undefined
   ) {}
 
-  add (key: string, version: number): void {
+  add (key: string, letter: ReplayedLetter): void {
     const { ports: { clock }, limits } = this.scope.context
     if (this.#waiting.size >= limits.maxWaitingReplays) return
     const nowMs = clock.monotonicMs()
-    this.#waiting.set(key, { version, untilMs: nowMs + intervals.replayMs, dueMs: nowMs })
+    this.#waiting.set(key, { letter, untilMs: nowMs + intervals.replayMs, dueMs: nowMs })
   }
 
   /** The time until `read` has something to do; Infinity if nothing waits. */
@@ -53,14 +59,16 @@ export class Replays {
     if (key === undefined || replay === undefined) return []
     const changes = nowMs > replay.untilMs
       ? []
-      : await this.#request(key).catch((error: unknown) => mayBeAnswered(error) ? null : [])
+      : await this.#request(key, replay.letter).catch((error: unknown) =>
+        mayBeAnswered(error) ? null : []
+      )
     if (changes?.length === 0) this.#waiting.delete(key)
     replay.dueMs = clock.monotonicMs() + intervals.replayRetryMs
     return changes ?? []
   }
 
-  /** @returns null if the record cannot be given yet, and none if the filter leaves it out */
-  async #request (key: string): Promise<Change[] | null> {
+  /** @returns null if the record cannot be given yet, and none if it is gone or filtered out */
+  async #request (key: string, { isDelete }: ReplayedLetter): Promise<Change[] | null> {
     const { context: { router, requests, limits }, positions, consumerGroup, share, ending } =
       this.scope
     const { topology } = positions
@@ -73,6 +81,7 @@ export class Replays {
       shape: topology.shape,
       consumerGroup,
       key,
+      isDelete,
       cursor,
       filter
     }
@@ -87,14 +96,15 @@ export class Replays {
     return reply === null || !share.keeps(shard) ? null : decodeChanges(reply, shard, limits)
   }
 
-  /** Takes the replays that these changes fulfil. @returns the version of each letter, by key */
-  takeFulfilled (changes: readonly Change[]): Map<string, number> | undefined {
+  /** Takes the replays that these changes fulfil. @returns their letters, by key */
+  takeFulfilled (changes: readonly Change[]): Map<string, ReplayedLetter> | undefined {
     if (this.#waiting.size === 0) return undefined
-    const fulfilled = new Map<string, number>()
-    for (const { key, isPartial } of changes) {
-      const replay = this.#waiting.get(key)
-      if (replay === undefined || isPartial === true) continue
-      fulfilled.set(key, replay.version)
+    const fulfilled = new Map<string, ReplayedLetter>()
+    for (const change of changes) {
+      const { key, isPartial } = change
+      const letter = this.#waiting.get(key)?.letter
+      if (letter === undefined || isPartial === true || !settles(change, letter)) continue
+      fulfilled.set(key, letter)
       this.#waiting.delete(key)
     }
     return fulfilled

@@ -74,13 +74,17 @@ export type SentBeat = v.InferOutput<ReturnType<typeof beatWithin>>
 export type Claims = NonNullable<SentBeat['claims']>
 export type MemberBeat = Omit<SentBeat, 'claims'> & Claims
 
+/** A dead letter that is being replayed. `isDelete` if the change that failed was a delete. */
+export const ReplayedLetter = v.object({ version: v.count, isDelete: v.boolean() })
+export type ReplayedLetter = v.InferOutput<typeof ReplayedLetter>
+
 export const Assignment = v.object({
   /** It has to give up all others. Absent if they are exactly those that it holds. */
   slices: v.optional(v.array(v.tuple([v.count, v.count]))),
   /** Slices that it says it holds, with the later term under which they were granted since. */
   taken: v.optional(v.array(v.tuple([v.count, v.count]))),
-  /** Dead letters that it is to replay: each key, and the version of its letter. */
-  replays: v.optional(v.array(v.tuple([v.string(), v.count]))),
+  /** Dead letters that it is to replay: each key, and its letter. */
+  replays: v.optional(v.array(v.tuple([v.string(), ReplayedLetter]))),
   members: v.count,
   /**
    * `moving`: it may get more soon. `replaced`: a later process has its name. `undated`: the beat

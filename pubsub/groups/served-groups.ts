@@ -10,9 +10,9 @@ import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { RankHistory } from '../../replication/membership/rank-history.js'
 import { Coordinator } from './coordinator.js'
-import type { DeadLetterDesk } from './dead-letter-desk.js'
 import { greatestTerm, type Assignment, type MemberBeat, type NodeTime, type SeatedMember,
   type SentBeat, type SliceTerm } from './member-protocol.js'
+import type { ReplayQueue } from './replay-queue.js'
 
 export class ServedGroups {
   /** By the wall clock. It tells the lives of a node apart. */
@@ -31,7 +31,7 @@ export class ServedGroups {
   }
 
   /** @throws LimitError */
-  answer (consumerGroup: string, said: SentBeat, desk?: DeadLetterDesk): Assignment {
+  answer (consumerGroup: string, said: SentBeat, queue?: ReplayQueue): Assignment {
     this.#checkName(consumerGroup)
     const beat = this.#withClaims(consumerGroup, said)
     const nowMs = this.clock.monotonicMs()
@@ -45,7 +45,7 @@ export class ServedGroups {
     const held = new Map(beat.holds)
     const isAsHeld = slices.length === held.size &&
       slices.every(([slice, term]) => held.get(slice) === term)
-    const replays = desk?.onBeat(consumerGroup, beat, slices) ?? []
+    const replays = queue?.onBeat(consumerGroup, beat, slices) ?? []
     return { ...answer, ...!isAsHeld && { slices }, ...replays.length > 0 && { replays }, now }
   }
 

@@ -13,7 +13,7 @@ import { handlerBackoffMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
-import { replaysOfBatch } from '../consumer/replays.js'
+import { replaysOfBatch, settles } from '../consumer/replays.js'
 import { resetNoticeOf, type ResetNotice } from '../consumer/reset-notice.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
@@ -208,7 +208,8 @@ export class HandlerLoop implements Handling {
   }
 
   async #attempt (job: KeyedJob<OpenBatch>, attempt: number): Promise<JobOutcome> {
-    const { change, terms, letter } = job
+    const { change, terms } = job
+    const letter = job.letter && settles(change, job.letter) ? job.letter : undefined
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
     const turns = turnsOf(ports)
     if (turns.isOver()) await turns.next()
@@ -217,13 +218,15 @@ export class HandlerLoop implements Handling {
       this.#outages.forget(change.key)
       return 'done'
     }
-    const [isToBlame, call] = [this.#outages.isToBlame(change.key), this.#outages.begin()]
+    // A replayed record has failed before. That it fails again says nothing about the target.
+    const isToBlame = letter !== undefined || this.#outages.isToBlame(change.key)
+    const call = this.#outages.begin()
     try {
       await parts.handler(change, { attempt, signal: this.#signalFor(change.shard) })
       this.#outages.succeeded(change.key, call)
       if (letter !== undefined && parts.deadLetters !== undefined) {
         // If this fails, the letter stays and can be discarded. The cache reports the failed write.
-        await deleteDeadLetter(parts.deadLetters, change.key, letter).catch(() => {})
+        await deleteDeadLetter(parts.deadLetters, change.key, letter.version).catch(() => {})
       }
       return 'done'
     } catch (error) {
@@ -232,7 +235,7 @@ export class HandlerLoop implements Handling {
         this.#outages.forget(change.key)
         return 'done' // it was aborted, and the next member is given the key
       }
-      this.#outages.failed(change.key)
+      if (letter === undefined) this.#outages.failed(change.key)
       const outcome = await this.#afterFailure(change, attempt, error, isToBlame)
       if (outcome !== 'retry') this.#outages.forget(change.key)
       const of = { cache: router.cache, consumerGroup: group }

@@ -10,6 +10,7 @@
 import type { Change } from '../../engine/changes.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import type { Terms } from '../consumer-state/share.js'
+import type { ReplayedLetter } from '../groups/member-protocol.js'
 
 export interface KeyedJob<Ticket> {
   readonly change: Change
@@ -17,8 +18,8 @@ export interface KeyedJob<Ticket> {
   readonly terms: Terms | undefined
   /** That of the earliest change that it stands for. */
   readonly ticket: Ticket
-  /** For a replay: the version of the dead letter that goes if the job succeeds. */
-  readonly letter?: number | undefined
+  /** For a replay: the dead letter that goes if the job succeeds. */
+  readonly letter?: ReplayedLetter | undefined
 }
 
 interface KeyState<Ticket> {

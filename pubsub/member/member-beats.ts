@@ -12,7 +12,8 @@ import { rankFor } from '../../replication/membership/rank-history.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare, Terms } from '../consumer-state/share.js'
-import type { Assignment, Claims, NodeTime, SliceTerm } from '../groups/member-protocol.js'
+import type { Assignment, Claims, NodeTime, SliceTerm,
+  ReplayedLetter } from '../groups/member-protocol.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { CheckedMember } from './member-options.js'
 
@@ -35,7 +36,7 @@ export class MemberBeats {
   /** Hears of an error that ends the consumer, also while the program asks for no batch. */
   onFailure: ((error: unknown) => void) | undefined
   /** Is given each dead letter that the member is to replay. */
-  onReplay: ((key: string, version: number) => void) | undefined
+  onReplay: ((key: string, letter: ReplayedLetter) => void) | undefined
   /** Drawn for this member, as the first half of `life` is. */
   readonly id: number
   readonly #life: string

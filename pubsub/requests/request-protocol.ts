@@ -4,12 +4,14 @@
  * date, `beat` keeps a member in its group, and `forget` gives stores up.
  */
 import type { Change } from '../../engine/changes.js'
+import { isToken } from '../../engine/checks/names.js'
 import * as v from '../../engine/checks/schema.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
-import { Assignment, SeatedMember, beatWithin, termsWithin } from '../groups/member-protocol.js'
+import { Assignment, SeatedMember, beatWithin, termsWithin,
+  ReplayedLetter } from '../groups/member-protocol.js'
 import { HeatReply } from './heat-protocol.js'
 import { NodePlace, NodeStatus } from './status-protocol.js'
 import { ChangeTraces } from './change-traces.js'
@@ -108,8 +110,16 @@ export function requestWithin (limits: Limits) {
     /** A text that changes whenever a committed cursor here comes to a later generation. */
     v.object({ op: v.literal('starts'), cache, consumerGroup: v.string() }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
-    /** The caches that members of the group have named to this node for their dead letters. */
+    /** The caches that members of the group have named for their dead letters. */
     v.object({ op: v.literal('deadLetters'), cache, consumerGroup: v.string() }),
+    /** Another node passes one of these names on. */
+    v.object({
+      op: v.literal('addDeadLetters'),
+      cache,
+      consumerGroup: v.pipe(v.string(), v.maxLength(limits.maxConsumerGroupBytes)),
+      deadLetters: v.custom<string>(name => typeof name === 'string' && isToken(name)),
+      namedMs: v.number()
+    }),
     /** To the coordinator: the member that has the key is to handle it again. */
     v.object({
       op: v.literal('replay'),
@@ -117,13 +127,23 @@ export function requestWithin (limits: Limits) {
       consumerGroup: v.string(),
       deadLetters: v.string(),
       key,
-      version: v.count
+      letter: ReplayedLetter
+    }),
+    /** Why this node had no record to give for a replay, within the last `withinMs`. */
+    v.object({
+      op: v.literal('skippedReplay'),
+      cache,
+      consumerGroup: v.string(),
+      key,
+      withinMs: v.count
     }),
     /** The record of a replay, for a member that stands at this cursor in its shard. */
     v.object({
       op: v.literal('redeliver'),
       ...ofConsumers,
       key,
+      /** Of the letter. */
+      isDelete: v.boolean(),
       cursor: v.bytes,
       filter: v.unknown()
     }),
@@ -281,8 +301,10 @@ export const ReadReplies = {
   beat: Assignment,
   members: v.array(SeatedMember),
   deadLetters: v.array(v.string()),
+  addDeadLetters: v.null(),
   /** False if no member runs that uses this cache for its dead letters. */
   replay: v.boolean(),
+  skippedReplay: v.nullable(v.picklist(['gone', 'filtered'])),
   /** As `changes` of a poll. Null if the record cannot be given yet. */
   redeliver: v.nullable(v.bytes),
   beginning: v.count,

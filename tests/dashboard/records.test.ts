@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
+import { readersOf } from '../../dashboard/readers.js'
 import type { BrowsedPage, ListedRecord } from '../../dashboard/records/browse.js'
 import type { DetailedRecord } from '../../dashboard/records/one-record.js'
 import { limits, type Cache } from '../../index.js'
@@ -142,6 +143,10 @@ function handleAll (t: ExecutionContext, cache: Cache, deadLetters: Cache) {
   return state
 }
 
+function untilMember (cache: Cache): Promise<unknown> {
+  return waitFor(async () => (await cache.describeGroup('g'))?.members?.length === 1, 'a member')
+}
+
 test('a group knows the cache of its letters, also after a restart (SPEC W8)', async t => {
   const caches = { c: { replicas: 1 }, 'dead-letters': { replicas: 1 }, failed: { replicas: 1 } }
   const { viewer, open } = await served(
@@ -186,6 +191,63 @@ test('a replay goes to one group, and changes nothing in the record (SPEC W8)', 
   t.deepEqual(await record(), before)
   t.like(await cache.describeGroup('other'), { lag: { keys: 0 } })
   t.deepEqual([await letters.has('k'), await letters.has('no letter')], [false, true])
+})
+
+test('replays that fail again are given up, and are no outage (SPEC C29, W8)', async t => {
+  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
+  const letters = node.cache('letters')
+  const keys = ['k1', 'k2', 'k3']
+  for (const key of keys) {
+    await cache.put(key, { n: 1 })
+    await failAll(cache, letters, 'first')
+  }
+  const options = { group: 'g', attempts: 2, backoffMs: 1, deadLetters: letters }
+  const handling = cache.handle(options, () => {
+    throw new Error('again')
+  })
+  await untilMember(cache)
+  for (const key of keys) {
+    t.like(await settle(admin, 'replay', key), {
+      body: { outcome: 'failed', letter: { reason: 'again', attempts: 2 } }
+    })
+  }
+  await handling.drain()
+})
+
+test('a letter stays whose record has expired, or that a filter skips (SPEC W8)', async t => {
+  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
+  const letters = node.cache('letters')
+  for (const key of ['brief', 'other']) {
+    await cache.put(key, { n: 1 })
+    await failAll(cache, letters, 'refused')
+  }
+  await cache.put('brief', { n: 2 }, { ttlMs: 1 })
+  await waitFor(async () => !await cache.has('brief'), 'the expiry')
+  const options = { group: 'g', deadLetters: letters, filter: { prefix: 'brief' } }
+  const handling = cache.handle(options, () => {})
+  t.teardown(() => handling.drain())
+  await untilMember(cache)
+  t.regex(String((await settle(admin, 'replay', 'brief')).body['error']), /expired .* only copy/)
+  t.regex(String((await settle(admin, 'replay', 'other')).body['error']), /filter .* skips/)
+  for (const key of ['brief', 'other']) t.like(await letters.get(key), { record: { n: 1 } })
+})
+
+test('the cache of the letters is known after all nodes were replaced (SPEC W8)', async t => {
+  const caches = { c: { replicas: 1 }, failed: { replicas: 1 } }
+  const { viewer, open } = await served(
+    t,
+    { show: 'records' },
+    { caches: { other: { replicas: 1 } } }
+  )
+  const b = await open('b', { caches })
+  await b.cache('c').put('k', { n: 1 })
+  await failAll(b.cache('c'), b.cache('failed'), 'refused')
+  const { requests } = readersOf((await open('d', { caches })).cache('c'))
+  const known = () => requests.ask('d', 'deadLetters', { cache: 'c', consumerGroup: 'g' })
+  await waitFor(async () => (await known()).length > 0, 'd to be told')
+  await b.close()
+  await viewer.overviewWhen('d', it => it.nodes.length === 2 && it.nodes[1]?.name === 'd')
+  t.deepEqual(await viewer.get('letter-caches', { cache: 'c', group: 'g' }), ['failed'])
 })
 
 test('a replay is refused while the group is paused or has no consumer (SPEC W8)', async t => {

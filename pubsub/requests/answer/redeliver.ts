@@ -4,6 +4,8 @@
  * A consumer is never given an older state of a key after a newer one. So the replica must have
  * seen all that the consumer has, and the record is given only if the consumer's cursor covers all
  * of it. A record with a later write comes with an ordinary poll instead.
+ *
+ * A record that is gone is not given as a delete: its letter has the only copy, and has to stay.
  */
 import { EMPTY_VECTOR } from '../../../engine/base/state-vector.js'
 import { changeOf, type ChangedRecord } from '../../../engine/changes.js'
@@ -13,6 +15,7 @@ import { isSetIn } from '../../../engine/record/reading.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Replicator } from '../../../replication/replicator.js'
+import type { ReplayQueue } from '../../groups/replay-queue.js'
 import { encodeChanges } from '../change-bytes.js'
 import { checkFilter, filtering } from '../filter.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
@@ -24,7 +27,8 @@ type Reply = ReadReply<'redeliver'>
 /** @throws UnavailableError, GroupPausedError, CursorError */
 export function redeliver (
   replicator: Replicator,
-  { consumerGroup, key, cursor, filter }: Asked<'redeliver'>,
+  { consumerGroup, key, isDelete, cursor, filter }: Asked<'redeliver'>,
+  replays: ReplayQueue,
   limits: Limits
 ): Reply | Promise<Reply> {
   const { shards, topology } = replicator
@@ -42,7 +46,12 @@ export function redeliver (
     const change: ChangedRecord = found === undefined || head === undefined
       ? { key, deleted: true, row: NO_ROW, changed: [], version: 0 }
       : changeOf(found, head, EMPTY_VECTOR)
-    // Under `changedOnly` too it comes whole, as after a replacement.
-    return encodeChanges(wanted([change], () => true, (_, field) => isSetIn(head, field)))
+    // Under `changedOnly` too it comes whole, as after a replacement. A filter may give a delete.
+    const changes = wanted([change], () => true, (_, field) => isSetIn(head, field))
+      .filter(({ deleted }) => !deleted || isDelete)
+    if (changes.length === 0) {
+      replays.skip({ consumerGroup, key }, change.deleted && !isDelete ? 'gone' : 'filtered')
+    }
+    return encodeChanges(changes)
   })
 }

@@ -18,7 +18,8 @@ import { fencedPages, poll } from './poll.js'
 import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
 import { redeliver } from './redeliver.js'
-import type { DeadLetterDesk } from '../../groups/dead-letter-desk.js'
+import type { DeadLetterCaches } from '../../groups/dead-letter-caches.js'
+import type { ReplayQueue } from '../../groups/replay-queue.js'
 import { lagOfShards } from './lag.js'
 import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
@@ -35,7 +36,8 @@ export interface RequestServerOptions extends PageContext {
   /** Of a cache that `replicatorOf` knows. */
   readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
-  readonly deadLettersOf: (cache: string) => DeadLetterDesk
+  readonly deadLetterCachesOf: (cache: string) => DeadLetterCaches
+  readonly replaysOf: (cache: string) => ReplayQueue
   readonly heatOf: (cache: string) => Promise<ReadReply<'heat'>>
   readonly writerOf: (cache: string, id: number) => string | undefined
   /** Stops listing a node that has left. @returns its stores of caches that no node runs */
@@ -135,15 +137,23 @@ export class RequestServer {
         admitAnnounced(replicator, request, clock)
         return null
       case 'beat': {
-        const desk = this.#options.deadLettersOf(request.cache)
-        return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat, desk)
+        const replays = this.#options.replaysOf(request.cache)
+        return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat, replays)
       }
       case 'deadLetters':
-        return this.#options.deadLettersOf(request.cache).cachesOf(request.consumerGroup)
+        return this.#options.deadLetterCachesOf(request.cache).of(request.consumerGroup)
+      case 'addDeadLetters': {
+        const { cache, consumerGroup, deadLetters } = request
+        const namedMs = Math.min(request.namedMs, clock.wallMs())
+        this.#options.deadLetterCachesOf(cache).add({ consumerGroup, deadLetters, namedMs })
+        return null
+      }
       case 'replay':
-        return this.#options.deadLettersOf(request.cache).replay(request)
+        return this.#options.replaysOf(request.cache).add(request)
+      case 'skippedReplay':
+        return this.#options.replaysOf(request.cache).skipReason(request, request.withinMs)
       case 'redeliver':
-        return redeliver(replicator, request, limits)
+        return redeliver(replicator, request, this.#options.replaysOf(request.cache), limits)
       case 'groups':
         return consumerGroupsIn(replicator, request)
       case 'export':

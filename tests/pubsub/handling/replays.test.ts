@@ -34,7 +34,9 @@ async function start (t: ExecutionContext, options: Partial<HandleOptions> = {},
   const replay = async (key: string): Promise<boolean> => {
     const { router, requests } = (consumerPartsOf.get(cache) as ConsumerParts).readers
     const version = await versionOf(key) ?? 0
-    const request = { cache: CACHE, consumerGroup: 'g', deadLetters: 'letters', key, version }
+    const isDelete = (await time.wait(letters.get(key)))?.['deleted'] === true
+    const letter = { version, isDelete }
+    const request = { cache: CACHE, consumerGroup: 'g', deadLetters: 'letters', key, letter }
     return await time.wait(requests.ask(coordinatorsOf(router, 'g')[0] ?? '', 'replay', request))
   }
   return { cluster, time, cache, state, versionOf, replay }
@@ -107,9 +109,27 @@ test('a record with a write above the cursor is left to an ordinary poll (SPEC W
   await time.wait(cache.put('k', { n: 1 }))
   const ends = requests.askHolder(router, group, 'ends', { cache: CACHE, shape, shards })
   const cursor = (await time.wait(ends))[0]?.[1] as Uint8Array
-  const request = { cache: CACHE, shape, consumerGroup: 'g', key: 'k', cursor, filter: {} }
+  const asked = { key: 'k', isDelete: false, cursor, filter: {} }
+  const request = { cache: CACHE, shape, consumerGroup: 'g', ...asked }
   const redeliver = () => time.wait(requests.askHolder(router, group, 'redeliver', request))
   t.not(await redeliver(), null)
   await time.wait(cache.put('k', { n: 2 }))
   t.is(await redeliver(), null)
+})
+
+test('a delete that overtakes a replay leaves the letter of the record (SPEC W8)', async t => {
+  const { time, cache, state, versionOf, replay } = await start(t, { attempts: 2, backoffMs: 2000 })
+  await time.wait(cache.put('k', { n: 1 }))
+  await time.advance(5000)
+  const version = await versionOf('k')
+  state.given.length = 0
+  t.true(await replay('k'))
+  await time.until(() => state.given.length === 1, 'the first attempt')
+  await time.wait(cache.delete('k'))
+  await time.advance(200)
+  state.isFailing = false
+  await time.advance(5000)
+  t.like(state.given, [{ deleted: false }, { deleted: true }, undefined])
+  t.not(version, undefined)
+  t.is(await versionOf('k'), version)
 })
