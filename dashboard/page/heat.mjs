@@ -154,7 +154,7 @@ const rateCell = (rate, all) =>
 function HotKeys ({ cache, total }) {
   const { value = [], error } = use('hot-keys', { cache }, EVERY_MS)
   const rows = value.map(({ key, shard, writesPerSecond }) => [
-    html`<a class="value" href=${address('records', { cache, key })}>${key}</a>`,
+    html`<a class="value narrow" href=${address('records', { cache, key })}>${key}</a>`,
     shard,
     rateCell(writesPerSecond, total)
   ])

@@ -5,7 +5,7 @@ import { Badge, Card, Choice, Failure, html, instant, NoRecords, Note, submitted
   Table } from './parts.mjs'
 import { changesBetween } from './record-changes.mjs'
 
-const NO_MATCH = 'No record matches. A text of digits needs quotes: zip = "75001".'
+const NO_MATCH = 'No record matches. A number never matches a text: "20" and 020 are texts.'
 const MAX_CHANGES = 50
 
 const Fields = ({ of: { fields, unlisted } }) =>

@@ -3,7 +3,7 @@
  *
  *   query       condition, with "and" or a comma between two
  *   condition   field (= == < <= > >= contains) value, or field in (value, value, ...)
- *   value       a text in single or double quotes, a number, true, false, null, or bare words
+ *   value       a text in single or double quotes, a number, true, false, null, or one bare word
  *
  * Anything else is refused. Taken as part of a value, it would find no record and hide the mistake.
  */
@@ -14,10 +14,11 @@ import { RefusedRequest } from '../refusal.js'
 const OPERATORS = new Map(
   Object.entries({ '=': 'eq', '==': 'eq', '<': 'lt', '<=': 'lte', '>': 'gt', '>=': 'gte' })
 )
-const KEYWORDS = new Set(['and', 'or', 'not', 'in', 'contains', 'like', 'between', 'is'])
 /** A quoted text, signs, punctuation, a word, or a quote that is never closed. */
 const TOKEN = /"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'|[<>=!&|]+|[,();]|[^\s<>=!&|,();"'“”‘’]+|\S/gs
 const NUMBER = /^[+-]?(?:(?:0|[1-9]\d*)(?:\.\d+)?|\.\d+)(?:e[+-]?\d+)?$/i
+/** A text that needs no quotes. It has no wildcards, units or other kinds of quotes. */
+const PLAIN_WORD = /^[\p{L}\p{M}\p{N}_.:/@+-]+$/u
 const EXAMPLE = "price < 20 and country = 'FR'"
 
 /** @throws RefusedRequest on a syntax error */
@@ -40,7 +41,10 @@ export function parseQuery (text: string): Where {
   if (accept(tokens, 'or') || accept(tokens, '||')) {
     throw syntaxError('"or" is not supported. For one of several values, write country in (FR, DE)')
   }
-  if (tokens.length > 0) throw unexpected(tokens, '"and" or the end of the query')
+  if (tokens.length > 0) {
+    const hint = isWord(tokens.at(-1)) ? '. Quote a text that has spaces' : ''
+    throw syntaxError(`expected "and" or the end of the query, but found ${tokens.at(-1)}${hint}`)
+  }
   return Object.fromEntries(where) as Where
 }
 
@@ -63,7 +67,16 @@ function takeCondition (tokens: Tokens, field: string, operators: Record<string,
   }
   if (operator in operators) throw syntaxError(`${field} has two conditions with ${sign}`)
   tokens.pop()
-  operators[operator] = operator === 'in' ? takeList(tokens) : takeValue(tokens)
+  if (operator === 'in') operators[operator] = takeList(tokens)
+  else operators[operator] = operator === 'eq' ? takeValue(tokens) : takeBound(tokens)
+}
+
+/** A bare word in a range is more likely a mistyped number than a text. */
+function takeBound (tokens: Tokens): Scalar {
+  const token = tokens.at(-1)
+  const value = takeValue(tokens)
+  if (typeof value === 'number' || isQuoted(token)) return value
+  throw syntaxError(`${token} is not a number. To compare texts, quote it`)
 }
 
 function takeList (tokens: Tokens): Scalar[] {
@@ -80,21 +93,19 @@ const isWord = (token = ''): boolean => /^[^<>=!&|,();"'“”‘’]/.test(toke
 function takeValue (tokens: Tokens): Scalar {
   if (isQuoted(tokens.at(-1))) return takeText(tokens, 'a value')
   const text = takeText(tokens, 'a value')
-  if (/^\S*\d /.test(text)) throw syntaxError(`${text} is not one value. If it is a text, quote it`)
+  if (!PLAIN_WORD.test(text)) {
+    throw syntaxError(`${text} has special characters. To find exactly this text, quote it`)
+  }
   // A number that JavaScript would round is stored as a text.
   if (NUMBER.test(text) && readsBackInDump(text)) return Number(text)
   return ['true', 'false', 'null'].includes(text) ? JSON.parse(text) as Scalar : text
 }
 
-/** A quoted text, or the words up to the next keyword or sign. The first may be any, as in IN. */
+/** A quoted text, or one word. That may be a keyword, as the country IN is. */
 function takeText (tokens: Tokens, what: string): string {
   if (isQuoted(tokens.at(-1))) return unquoted(tokens.pop() as string)
   if (!isWord(tokens.at(-1))) throw unexpected(tokens, what)
-  const words = [tokens.pop()]
-  while (isWord(tokens.at(-1)) && !KEYWORDS.has(tokens.at(-1)?.toLowerCase() ?? '')) {
-    words.push(tokens.pop())
-  }
-  return words.join(' ')
+  return tokens.pop() as string
 }
 
 function unquoted (token: string): string {

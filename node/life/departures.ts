@@ -3,17 +3,23 @@
  * node at once, and with it any cache that only this node ran.
  *
  * A node is listed until it returns or is forgotten. After an hour it is dropped, unless one of its
- * caches still has fewer nodes than replicas.
+ * caches still has fewer nodes than replicas. A node that starts adopts the list of a peer, so that
+ * it outlasts a rolling restart.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import type { DepartedNode } from '../../pubsub/requests/status-protocol.js'
+import type { DepartedNode, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { Member } from '../../replication/membership/heartbeat.js'
 import type { Membership } from '../../replication/membership/membership.js'
+import { UNNAMED_STORES } from '../../replication/roster/known-store.js'
+
+type Description = Omit<DepartedNode, 'state' | 'agoMs'>
 
 interface Departure {
-  readonly member: Member
+  readonly described: Description
+  /** The id of its store, by cache. Empty if a peer has reported it. */
+  readonly stores: ReadonlyMap<string, string>
   readonly saidGoodbye: boolean
   readonly atMs: number
 }
@@ -23,8 +29,6 @@ interface Departure {
  * itself. So a silent peer counts as down only after this many more heartbeats.
  */
 const BEATS_OF_DOUBT = 1.5
-
-type Description = Omit<DepartedNode, 'state' | 'agoMs'>
 
 /** What a status says of a node that has left, by its last heartbeat. */
 export function describeMember ({ id, incarnation, caches }: Member): Description {
@@ -48,25 +52,53 @@ export class Departures {
     private readonly membership: Membership,
     private readonly runs: (cache: string) => boolean,
     private readonly clock: Clock,
-    { maxStatusItems }: Limits
+    private readonly limits: Limits
   ) {
+    membership.onBeat(({ id }) => void this.#departures.delete(id))
+    membership.onLeft((member, why) =>
+      this.#add({
+        described: describeMember(member),
+        stores: new Map(Object.entries(member.caches).map(([cache, it]) => [cache, it.store.id])),
+        saidGoodbye: why === 'goodbye',
+        atMs: clock.monotonicMs()
+      })
+    )
+  }
+
+  #add (departure: Departure): void {
     const all = this.#departures
-    membership.onBeat(({ id }) => void all.delete(id))
-    membership.onLeft((member, why) => {
-      all.set(member.id, { member, saidGoodbye: why === 'goodbye', atMs: clock.monotonicMs() })
-      if (all.size > maxStatusItems) all.delete(all.keys().next().value as string)
-    })
+    all.set(departure.described.node, departure)
+    if (all.size > this.limits.maxStatusItems) all.delete(all.keys().next().value as string)
+  }
+
+  /**
+   * Adopts the list of the first peer that answers, beginning with the one that has run longest.
+   * It never rejects.
+   */
+  async adopt (self: string, statusOf: (node: string) => Promise<NodeStatus>): Promise<void> {
+    const { members } = this.membership
+    for (const { id } of [...members.values()].sort((a, b) => a.beganMs - b.beganMs)) {
+      const status = await statusOf(id).catch(() => undefined)
+      if (status === undefined) continue
+      for (const { state, agoMs, ...described } of status.departed ?? []) {
+        const { node } = described
+        if (node === self || members.has(node) || this.#departures.has(node)) continue
+        const atMs = this.clock.monotonicMs() - agoMs
+        this.#add({ described, stores: new Map(), saidGoodbye: state === 'stopped', atMs })
+      }
+      return
+    }
   }
 
   list (): DepartedNode[] {
     const nowMs = this.clock.monotonicMs()
-    for (const [name, { member, atMs }] of this.#departures) {
+    for (const [name, { described, atMs }] of this.#departures) {
       const isOld = nowMs - atMs > intervals.departedNodeMs
-      if (isOld && !this.#isMissed(member)) this.#departures.delete(name)
+      if (isOld && !this.#isMissed(described)) this.#departures.delete(name)
     }
-    return Array.from(this.#departures.values(), ({ member, saidGoodbye, atMs }) => ({
-      ...describeMember(member),
-      state: saidGoodbye ? 'stopped' : this.#isInDoubt(member, nowMs - atMs) ? 'unknown' : 'down',
+    return Array.from(this.#departures, ([name, { described, saidGoodbye, atMs }]) => ({
+      ...described,
+      state: saidGoodbye ? 'stopped' : this.#isInDoubt(name, nowMs - atMs) ? 'unknown' : 'down',
       agoMs: Math.round(nowMs - atMs)
     }))
   }
@@ -77,23 +109,22 @@ export class Departures {
    * @returns its stores of the caches that no node runs any more, which no roster could give up
    */
   forget (named: string): Array<{ cache: string, id: string, node: string }> {
-    const { member } = this.#departures.get(named) ??
-      this.#departures.values().find(it =>
-        Object.values(it.member.caches).some(({ store }) => store.id === named)
-      ) ?? {}
-    if (member === undefined) return []
-    this.#departures.delete(member.id)
-    return Object.entries(member.caches).filter(([cache]) => this.#nodesOf(cache) === 0)
-      .map(([cache, { store }]) => ({ cache, id: store.id, node: member.id }))
+    const departure = this.#departures.get(named) ??
+      this.#departures.values().find(({ stores }) => stores.values().some(id => id === named))
+    if (departure === undefined) return []
+    const { described: { node, caches }, stores } = departure
+    this.#departures.delete(node)
+    return Object.keys(caches).filter(cache => this.#nodesOf(cache) === 0)
+      .map(cache => ({ cache, id: stores.get(cache) ?? UNNAMED_STORES.id, node }))
   }
 
-  #isInDoubt ({ id }: Member, agoMs: number): boolean {
+  #isInDoubt (node: string, agoMs: number): boolean {
     const { membership } = this
-    return membership.isCutOff || membership.isAwaited(id) ||
+    return membership.isCutOff || membership.isAwaited(node) ||
       agoMs < BEATS_OF_DOUBT * membership.pace.heartbeatMs
   }
 
-  #isMissed ({ caches }: Member): boolean {
+  #isMissed ({ caches }: Description): boolean {
     return Object.entries(caches).some(([cache, { replicas }]) => this.#nodesOf(cache) < replicas)
   }
 

@@ -250,6 +250,8 @@ export class LocalNode implements MillpondNode {
     for (const replicator of this.#replicators.values()) replicator.start()
     this.#membership.start()
     shareDeadLetterCaches(this.#membership, this.#replicas, this.#caches.requests)
+    const anyCount = { maxCountAgeMs: Number.MAX_SAFE_INTEGER }
+    void this.#departures.adopt(this.name, peer => this.#caches.statusOf(peer, anyCount))
     this.#readiness.look()
   }
 

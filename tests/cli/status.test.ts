@@ -171,3 +171,28 @@ test('placement groups without an in-sync replica are a problem (SPEC I4)', asyn
     /^\d of 8 placement groups of prices have no in-sync replica/
   )
 })
+
+test('a cache without nodes stays a problem through a rolling restart (SPEC I4)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'])
+  await cluster.startNode('d', { caches: { lone: { shards: 2, replicas: 1 } } })
+  const [client, { time }] = [await cluster.connect('client'), cluster]
+  await time.advance(2000)
+  cluster.kill('d')
+  await time.advance(60_000)
+  const restartAll = async (): Promise<void> => {
+    for (const name of ['a', 'b', 'c']) {
+      await cluster.close(name)
+      await cluster.start(name)
+      await cluster.untilSettled()
+    }
+    await time.advance(2000)
+  }
+  await restartAll()
+  const status = await time.wait(ask(client))
+  t.deepEqual(statusProblems(status), ['cache lone is unreachable: start d'])
+  t.like(status.departed, [{ node: 'd', state: 'down', hasDisk: true }, undefined])
+  t.true(Number(status.departed?.[0]?.agoMs) > 55_000)
+  t.like(await time.wait(client.forget('d')), [{ cache: 'lone', node: 'd' }, undefined])
+  await restartAll()
+  t.deepEqual(statusProblems(await time.wait(ask(client))), [])
+})

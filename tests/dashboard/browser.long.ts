@@ -262,6 +262,21 @@ test.serial('on a phone, a tap on a shard or a chart shows its values (SPEC W1)'
   t.deepEqual(faults, [])
 })
 
+test.serial('a long hot key stays inside its box (SPEC W6)', async t => {
+  const { url, cache } = await cluster(t, { show: 'records' })
+  const key = 'y'.repeat(200)
+  const writer = setInterval(() => void cache.put(key, { n: 1 }).catch(() => {}), 20)
+  t.teardown(() => clearInterval(writer))
+  const { page, faults } = await opened(t, `${url}#nodes`, {
+    viewport: { width: 1000, height: 800 }
+  })
+  await link(page, key).waitFor()
+  const box = page.locator('.scroll', { has: link(page, key) })
+  type Widths = { scrollWidth: number, clientWidth: number }
+  t.is(await box.evaluate((it: Widths) => it.scrollWidth - it.clientWidth), 0)
+  t.deepEqual(faults, [])
+})
+
 test.serial('a query is run or refused, and has all its pages (SPEC W2)', async t => {
   const { url, cache } = await cluster(t, { show: 'records' })
   await cache.putMany(

@@ -8,7 +8,7 @@ import type { MillpondClient } from '../../../node/client.js'
 import type { PlaceChange } from '../../../pubsub/requests/place-protocol.js'
 import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
-import { CommandError, EXIT } from '../../failure.js'
+import { CommandError, EXIT, failureOf } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
 import { assertIsUndisputed, LOOK, reasonsToWait, tellingOnce } from './obstacles.js'
@@ -25,9 +25,26 @@ export async function runDrain (node: string, flags: DrainFlags): Promise<number
     }
     const place = await placeAt(client, node, { isDrained: flags.undo !== true })
     if (!place.isDrained) return await writeNdjson([place])
-    assertIsSpare(await untilEmpty(client, node), (await askMembers(client, LOOK)).nodes)
+    try {
+      assertIsSpare(await untilEmpty(client, node), (await askMembers(client, LOOK)).nodes)
+    } catch (error) {
+      throw withDrainState(error, node)
+    }
   })
   return EXIT.ok
+}
+
+class DrainUndone extends CommandError {}
+
+/** A command that fails does not undo the drain, and its message has to say so. */
+function withDrainState (error: unknown, node: string): unknown {
+  const { line, status } = failureOf(error)
+  if (error instanceof DrainUndone || status === EXIT.internal) return error
+  return new CommandError(
+    status,
+    `${line}. ${node} stays drained until you run millpond drain ${node} --undo`,
+    error
+  )
 }
 
 async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
@@ -71,7 +88,7 @@ function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly Nod
     throw new CommandError(
       EXIT.no,
       `${other} is drained but must keep placement groups of ${cache}, because too few other ` +
-        `nodes can take them. ${node} stays drained. Start another node, or give --undo`
+        'nodes can take them. Start another node'
     )
   }
 }
@@ -90,7 +107,7 @@ export async function placeAt (client: MillpondClient, node: string, change: Pla
 /** By cache. @throws CommandError where waiting does not help */
 export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<string, number> {
   if (isDrained !== true) {
-    throw new CommandError(
+    throw new DrainUndone(
       EXIT.no,
       `${node} is no longer drained. The drain was undone, or the node restarted without a ` +
         'data directory'
@@ -103,8 +120,8 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
       throw new CommandError(
         EXIT.no,
         `${node} keeps ${kept} placement groups of ${cache}, because it reaches too few ` +
-          `other nodes for ${replicas} replicas, so drained nodes are assigned data again. It ` +
-          'stays drained. Start another node, or give --undo'
+          `other nodes for ${replicas} replicas, so drained nodes are assigned data again. ` +
+          'Start another node'
       )
     })
   )
