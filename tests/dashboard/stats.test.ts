@@ -80,7 +80,7 @@ test('no flood of events pushes an incident or damage out of the log (SPEC W5)',
 })
 
 const CACHE = { name: 'c', state: 'ok', groups: 4, replicas: 2, nodes: ['a', 'b'], unavailable: 0 }
-const NODE = { name: 'b', state: 'ready', failingStores: [], status: {} }
+const NODE = { name: 'b', state: 'ready', failingStores: [], missingStores: [], status: {} }
 const WELL = {
   atMs: 1e7,
   isCutOff: false,
