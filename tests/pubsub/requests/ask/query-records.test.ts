@@ -50,7 +50,10 @@ async function open (
       setReplicas: () => {},
       heatOf: () => Promise.reject(new Error('nobody asks')),
       writerOf: () => undefined,
-      deadLettersOf: () => {
+      deadLetterCachesOf: () => {
+        throw new Error('nobody asks')
+      },
+      replaysOf: () => {
         throw new Error('nobody asks')
       },
       forgetNode: () => [],
@@ -333,7 +336,10 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     setReplicas: () => {},
     heatOf: () => Promise.reject(new Error('nobody asks')),
     writerOf: () => undefined,
-    deadLettersOf: () => {
+    deadLetterCachesOf: () => {
+      throw new Error('nobody asks')
+    },
+    replaysOf: () => {
       throw new Error('nobody asks')
     },
     forgetNode: () => [],
@@ -400,7 +406,10 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     setReplicas: () => {},
     heatOf: () => Promise.reject(new Error('nobody asks')),
     writerOf: () => undefined,
-    deadLettersOf: () => {
+    deadLetterCachesOf: () => {
+      throw new Error('nobody asks')
+    },
+    replaysOf: () => {
       throw new Error('nobody asks')
     },
     forgetNode: () => [],
