@@ -18,9 +18,9 @@ export interface FileSourceOptions extends ReadOptions {
 const NEED_KEY = ['at', 'atFormat', 'atZone', 'fields'] as const
 
 /**
- * Reads a CSV or NDJSON file. It fails with ConfigError if the file cannot be opened or its header
- * is unusable, and otherwise with the code INPUT_UNREADABLE. It emits 'warning' with a message
- * about how a column is read.
+ * Reads a CSV or NDJSON file. It fails with ConfigError if the file cannot be opened, its header is
+ * unusable or its first rows leave a type ambiguous, and otherwise with the code INPUT_UNREADABLE.
+ * It emits 'warning' with a message about how a column is read.
  */
 export class FileSource extends Readable {
   readonly counts = { read: 0, failed: 0 }
