@@ -1,6 +1,7 @@
 /**
  * Queries over all shards of a cache, from a node or from a client that holds nothing: placement
- * group by placement group, each answered by one of its holders from its indexes, in pages.
+ * group by placement group, each answered by one of its holders from its indexes, in pages. Where
+ * matches are few, many placement groups are read at once (query-ahead.ts).
  *
  * Within a shard records come in the order of their keys; shards come group by group. So a position
  * is a shard and a key, the same for every replica, and a reader goes on with any holder, later or
@@ -19,6 +20,7 @@ import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
 import { NamedReplica } from './named-replica.js'
+import { QueryAhead } from './query-ahead.js'
 import { isGiven, positionNow, positionOf, unlessSplit } from '../across-splits.js'
 
 /**
@@ -78,7 +80,12 @@ export async function readQueryPage (
   const records: FoundRecord[] = []
   let bytes = 0
   let looked = 0
-  let position: QueryPosition | null = after ?? firstOf(0, router.topology)
+  const start = after ?? { shard: router.topology.shardAt(0), after: null }
+  let position: QueryPosition | null = start
+  const ahead = part === undefined && replica === undefined
+    ? new QueryAhead({ router, requests, ports, limits }, where, call)
+    : undefined
+  const firstGroup = router.topology.groupOf(positionNow(start, router.topology).shard)
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
     const { topology } = router
     const now: QueryPosition = positionNow(position, topology)
@@ -87,6 +94,21 @@ export async function readQueryPage (
     if (held?.has(group) === false) {
       position = firstOf(group + 1, topology)
       continue
+    }
+    // The page has gone through whole placement groups, which tell how many matches to expect.
+    if (ahead !== undefined && group > firstGroup && isStartOf(group, now, topology)) {
+      const room = limit - records.length
+      const expected = records.length / (group - firstGroup) * (topology.shape.groups - group)
+      if (ahead.matchesOf(group) === undefined && expected <= room) {
+        await ahead.readFrom(group, room)
+      }
+      const matches = ahead.matchesOf(group)
+      if (matches !== undefined && matches.records.length <= room) {
+        records.push(...matches.records)
+        bytes += matches.bytes
+        position = firstOf(group + 1, topology)
+        continue
+      }
     }
     const left = topology.shardsOf(group).filter(shard => shard >= from)
     const shards = left.slice(0, now.parent === undefined ? limits.maxItemsPerRequest : 1)
@@ -176,6 +198,11 @@ function following (
 function firstOf (group: number, topology: Topology): QueryPosition | null {
   const [shard] = topology.shardsOf(group)
   return shard === undefined ? null : { shard, after: null }
+}
+
+function isStartOf (group: number, position: QueryPosition, topology: Topology): boolean {
+  const { shard, after, parent } = position
+  return shard === topology.shardsOf(group)[0] && after === null && parent === undefined
 }
 
 /** A holder that answers with a position that is not ahead would have us ask for ever. */

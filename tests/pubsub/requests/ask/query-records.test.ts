@@ -467,6 +467,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
   const asked: number[][] = []
   const requests = {
     begin: () => ({}),
+    silentIn: () => [],
     askHolder: async (
       _router: Router,
       _group: number,
@@ -478,7 +479,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
     }
   } as unknown as RequestClient
   const source = {
-    router: { cache: CACHE, topology: new Topology(shape) } as Router,
+    router: { cache: CACHE, topology: new Topology(shape), holders: () => [] } as unknown as Router,
     requests,
     ports: new VirtualTime(1).ports('reader'),
     limits
@@ -496,11 +497,12 @@ test('the time of a page is one time, over however many placement groups (SPEC K
   let begun = 0
   const asked: unknown[] = []
   const context = {
-    router: { topology, cache: CACHE },
+    router: { topology, cache: CACHE, holders: () => [] },
     ports: new VirtualTime(1).ports('reader'),
     limits,
     requests: {
       begin: () => ++begun,
+      silentIn: () => [],
       askHolder: (...question: unknown[]) => {
         asked.push(question.at(-1))
         return Promise.resolve({ records: encodeRecords([]), next: null, looked: 0 })

@@ -1,0 +1,84 @@
+/**
+ * Reads the remaining placement groups of a query page with one request to each node, all at once.
+ * A query with few matches would otherwise take a round trip for every placement group.
+ *
+ * It only saves time. A placement group that it has no complete answer for is asked for by itself,
+ * with the usual retries and errors.
+ */
+import { groupedBy } from '../../../engine/base/grouped.js'
+import type { Call } from '../../../engine/calls/call.js'
+import type { Where } from '../../../engine/query/query.js'
+import type { Topology } from '../../../engine/topology/topology.js'
+import type { ReadContext } from '../../context.js'
+import { decodeRecords, type FoundRecord } from '../record-bytes.js'
+import { BEFORE_OTHERS, mayBeAnswered } from './request-client.js'
+
+/** All matches in one placement group, and their share of the reply's size. */
+export interface GroupMatches {
+  readonly records: readonly FoundRecord[]
+  readonly bytes: number
+}
+
+export class QueryAhead {
+  readonly #topology: Topology
+  readonly #matches = new Map<number, GroupMatches>()
+  /** Nodes that failed, or that completed no placement group. */
+  readonly #skipped = new Set<string>()
+
+  constructor (
+    private readonly context: ReadContext,
+    private readonly where: Where,
+    private readonly call: Call
+  ) {
+    this.#topology = context.router.topology
+  }
+
+  /** Undefined if the placement group was not read, or its shards were split since. */
+  matchesOf (group: number): GroupMatches | undefined {
+    return this.context.router.topology === this.#topology ? this.#matches.get(group) : undefined
+  }
+
+  /** @param limit the most records of each node */
+  async readFrom (first: number, limit: number): Promise<void> {
+    const { router, requests } = this.context
+    const isWanted = (group: number): boolean => group >= first && !this.#matches.has(group)
+    const byNode = groupedBy(
+      [...this.#topology.allGroups()].filter(isWanted),
+      group => router.holders(group).find(node => router.isProvenAt(node, group))
+    )
+    const avoided = new Set([...this.#skipped, ...requests.silentIn(this.call)])
+    await Promise.all(
+      [...byNode].map(async ([node, groups]) => {
+        if (node === undefined || avoided.has(node) || router.topology !== this.#topology) return
+        if (!await this.#ask(node, groups, limit)) this.#skipped.add(node)
+      })
+    )
+  }
+
+  /** @returns whether a placement group was completed */
+  async #ask (node: string, wanted: readonly number[], limit: number): Promise<boolean> {
+    const { context: { router: { cache }, requests, limits }, where, call } = this
+    const topology = this.#topology
+    const all = wanted.flatMap(group => topology.shardsOf(group))
+    const shards = all.slice(0, limits.maxItemsPerRequest)
+    const request = { cache, shape: topology.shape, where, shards, after: null, limit }
+    const reply = await requests.ask(node, 'find', request, call, BEFORE_OTHERS).catch(
+      (error: unknown) => {
+        if (!mayBeAnswered(error)) throw error
+      }
+    )
+    if (reply === undefined) return false
+    const unread = reply.next?.shard ?? all[shards.length]
+    const complete = wanted.filter(group =>
+      unread === undefined || group < topology.groupOf(unread)
+    )
+    const found = decodeRecords(reply.records, limit, limits)
+    const byGroup = groupedBy(found, ({ key }) => topology.groupOf(topology.shardOf(key)))
+    for (const group of complete) {
+      const records = byGroup.get(group) ?? []
+      const bytes = reply.records.length * records.length / Math.max(1, found.length)
+      this.#matches.set(group, { records, bytes })
+    }
+    return complete.length > 0
+  }
+}
