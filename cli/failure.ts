@@ -24,10 +24,10 @@ export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as 
 export const EXIT_HELP = `
 Exit status:
   ${EXIT.ok}         done
-  ${EXIT.no}         the command ran, and the answer is no; or it broke off on the way
-  ${EXIT.unusable}         it could not start: a wrong flag, no cluster or permission, a bad store
+  ${EXIT.no}         a negative result, such as no record, or a failure part way
+  ${EXIT.unusable}         refused: a wrong flag or value, no cluster or permission, a bad store
   ${EXIT.replaced}         another process took the name of this node
-  ${EXIT.internal}        a mistake in Millpond, with a stack trace
+  ${EXIT.internal}        a bug in Millpond, with a stack trace
   130, 143  ended at once by SIGINT or SIGTERM`
 
 /** Ends a command with a status, and a line on standard error that says why. */

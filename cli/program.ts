@@ -122,7 +122,8 @@ export function createProgram (end: (status: number) => void): Command {
   withCluster(
     program.command('forget')
       .description(
-        'stop waiting for a node that is permanently lost; data that only it had is lost'
+        'stop waiting for a lost node, or accept the damage on a running one; data that only it ' +
+          'had is lost'
       )
       .argument('<store>', 'the id of its store, or the name of the node', storeArgument)
   )

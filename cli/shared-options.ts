@@ -18,7 +18,7 @@ export function withConnection (command: Command): Command {
     .option(
       '--name <id>',
       'the name of this process, as in its NATS permissions; for a node, unique and the same ' +
-        'across restarts (default: random)'
+        'across restarts (default: the last name in --data, or random)'
     )
     .option(
       '--zone <zone>',
@@ -112,7 +112,7 @@ export const logLevelOption = (usual: LogLevel): Option =>
 export const ifForgottenOption = (): Option =>
   new Option(
     '--if-forgotten <what>',
-    'what to do with rows that may be older than a delete whose tombstone was purged'
+    'what to do with rows that may be older than a delete that the shard has forgotten'
   )
     .choices(IF_FORGOTTEN).default('refuse')
 

@@ -405,7 +405,7 @@ export class PermissionError extends MillpondError {
     readonly subject: string,
     changed: Changed = 'no',
     reason = 'the NATS user lacks this permission. Grant the output of millpond permissions for ' +
-      "this process's name and consumer groups"
+      "this process's role, name and consumer groups, and start it with that name"
   ) {
     super(
       'PERMISSION_DENIED',

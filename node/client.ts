@@ -53,9 +53,9 @@ export interface MillpondClient {
   statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
    * Declares that a node's store will not come back. Placement groups that were waiting for it
-   * continue without it, and data that only this store had is lost (event `data-lost`). The store
-   * of a running node is not affected. If the store does come back, its data is merged and it
-   * counts as a replica again.
+   * continue without it, and data that only this store had is lost (event `data-lost`). For a
+   * running node it only accepts the loss of damaged data. If the store does come back, its data is
+   * merged and it counts as a replica again.
    * @param store the id of the store, or the name of its node
    * @returns the stores that were given up. Empty if nothing was waiting for such a store
    * @throws TypeError at once. Rejects with TimeoutError or UnavailableError if a node did not

@@ -45,7 +45,7 @@ const cacheConfig = (limits: Limits) =>
     /**
      * The number of placement groups, which are bundles of shards that are placed and replicated
      * together. From 1 to `limits.maxGroups` (1,024), and at most `shards`. It cannot be changed
-     * later. More groups spread the data evenly over more nodes, and each costs 40 bytes in every
+     * later. More groups spread the data evenly over more nodes, and each adds to every
      * heartbeat. Default: one per shard, at most 64.
      */
     groups: v.optional(wholeNumber(1, limits.maxGroups)),
@@ -175,8 +175,8 @@ export const nodeConfig = (limits: Limits) =>
      */
     weight: v.optional(weightWithin(limits), 1),
     /**
-     * How many nodes must run a cache, including this one, before a placement group that no known
-     * store has ever had is created empty. From 1 to `limits.maxMembers` (512).
+     * How many nodes must run a cache, including this one, before a new cache starts.
+     * From 1 to `limits.maxMembers` (512).
      *
      * Set it to the number of nodes that run the cache. A new node then does not start an empty
      * cache while all others are down, and a cache added by a rolling restart starts with the last

@@ -57,7 +57,8 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
    * Removes a consumer group. Its cursors no longer keep tombstones from being purged, and its name
    * can be reused. Stop its consumers first: while one runs, the call rejects with GroupInUseError.
    * A later consumer of that name starts from the beginning, with every non-empty shard in
-   * `resets`. Removing a paused group needs the role `admin`.
+   * `resets`, so it ends with DeletesMissedError unless it handles them. To read everything again,
+   * use `resetGroup` instead. Removing a paused group needs the role `admin`.
    * @returns whether the group existed. It returns false only after an in-sync replica of every
    *   placement group has answered
    * @throws TypeError, ConfigError, LimitError or ValueError at once, and FutureVersionError if the

@@ -33,7 +33,7 @@ import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/reco
 export interface ReadOptions extends CallOptions {
   /**
    * Reads only from the node of this name, for comparing replicas. It covers the shards that the
-   * node had when the read started, except `stray` ones. A page fails if the node is down, is still
+   * node served when the read started. A page fails if the node is down, is still
    * fetching the shard, or has handed it over. Default: any replica of each shard, which covers all
    * records.
    */

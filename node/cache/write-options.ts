@@ -24,11 +24,6 @@ export interface AckOptions {
    * has a replica of the record and there is nothing to wait for. Default: the failure timeout plus
    * 5 s, so 8000. The default does not count time spent queued behind earlier writes that are
    * succeeding.
-   *
-   * A replica that does not reply gets this time divided by the number of replicas, at most
-   * `timing.requestTimeoutMs`, before the next one is tried. That doubles in each further round.
-   * Writes that wait for other replicas, increments without an `id` and durable operations stay
-   * with the same replica until the failure timeout.
    */
   readonly timeoutMs?: number
   /** Aborts the call with AbortedError. A write that was already sent may still take effect. */

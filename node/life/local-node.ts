@@ -55,15 +55,13 @@ export interface MillpondNode {
   /** The status of a node. @throws TypeError; rejects with TimeoutError, UnavailableError */
   statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
-   * Resolves when this node has fetched and stored all data that it should hold, and the replica
-   * that it fetched from has the data that this node recovered from its own disk. Until then it may
-   * refuse reads and operations, which other nodes then answer. In a rolling restart, wait for it
-   * before you stop the next node. A node that had to fetch data does not become ready while its
+   * Resolves when this node and the other replicas have exchanged what each lacked, and it has
+   * stored its share. Until then, other nodes answer in its place. In a rolling restart, wait for
+   * it before you stop the next node. A node that had to fetch data does not become ready while its
    * disk is full.
    *
-   * It does not wait for a cache that needs running nodes to be restarted with it, as when you add
-   * or restore a cache by a rolling restart. `waitsFor` in the status of that cache says so, and
-   * reads of it are refused until then.
+   * While you add or restore a cache by a rolling restart, it does not wait for that cache. Reads
+   * of the cache are refused until the other nodes have restarted (see `waitsFor` in its status).
    * @param options by default there is no timeout
    * @throws TypeError; rejects with TimeoutError (which says what is missing), AbortedError or
    *   ClosedError

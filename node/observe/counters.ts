@@ -97,10 +97,14 @@ export const COUNTERS = {
     'entries of ended node processes that were rewritten to keep cursors short',
     ['cache']
   ],
-  millpond_eras_closed_total: ['summaries of retired writers that were created', ['cache']],
-  millpond_incarnations_retired_total: ['ended node processes removed from state vectors', [
-    'cache'
-  ]],
+  millpond_eras_closed_total: [
+    'times that a shard merged its list of ended node processes into one',
+    ['cache']
+  ],
+  millpond_incarnations_retired_total: ['ended node processes that cursors no longer have to name',
+    [
+      'cache'
+    ]],
   millpond_compacted_entries_total: [
     'overwritten entries removed from the logs of shards in memory',
     ['cache']

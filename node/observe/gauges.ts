@@ -49,7 +49,7 @@ export const GAUGES = {
     ['cache', 'state']
   ],
   millpond_memory_bytes: ['the estimated part of the memory budget that the cache uses', ['cache']],
-  millpond_memory_budget_bytes: ['memoryBudgetBytes', []],
+  millpond_memory_budget_bytes: ['the memory for records, beyond which shards go cold', []],
   millpond_memory_pressure: ['1 while writers are slowed or refused for lack of memory', ['cache']],
   millpond_counts_exact: [
     '1 if the counts of records and live entries are exact, 0 if they are upper bounds',

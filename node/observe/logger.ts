@@ -10,6 +10,7 @@
  *   trace   routine that comes many times a second: commits of the store
  */
 import pino from 'pino'
+import { MillpondError } from '../../engine/errors.js'
 import type { MillpondEvent } from '../events.js'
 
 export const LOG_LEVELS = ['silent', 'error', 'warn', 'info', 'debug', 'trace'] as const
@@ -41,7 +42,7 @@ export function createLogger ({ level, facts = {}, stream }: LoggerOptions): Log
     base: facts,
     timestamp: pino.stdTimeFunctions.isoTime,
     formatters: { level: name => ({ level: name }) },
-    serializers: { error: pino.stdSerializers.err }
+    serializers: { error: serializeError }
   }, stream ?? pino.destination({ dest: 2, sync: true }))
   return {
     onEvent (event) {
@@ -53,6 +54,13 @@ export function createLogger ({ level, facts = {}, stream }: LoggerOptions): Log
     warn: (more, message) => unlessFull(() => log.warn(more, message)),
     error: (more, message) => unlessFull(() => log.error(more, message))
   }
+}
+
+/** The stack of an outage says nothing, and would bury the message once a second. */
+function serializeError (error: Error): object {
+  const serialized = pino.stdSerializers.err(error)
+  if (!(error instanceof MillpondError) || !error.retryable) return serialized
+  return { ...serialized, stack: undefined }
 }
 
 /** The disk of a log may be full. That must not keep a node from leaving in good order. */

@@ -21,7 +21,7 @@ export interface DescribedGroup {
    * some if a pause or resume failed halfway.
    */
   readonly pausedShards: number
-  /** The members, sorted by name. Null if the group's coordinator does not answer. */
+  /** The members, sorted by name. Null if the node that assigns their shards does not answer. */
   readonly members: readonly SeatedMember[] | null
   /** What the group has yet to read, counted from its committed cursors. */
   readonly lag: GroupLag

@@ -30,7 +30,7 @@ export interface ConsumeOptions {
   /**
    * Where to start. `'earliest'`, `'latest'` and a time apply only to shards in which the group has
    * no committed cursor, so a service that restarts misses nothing. To apply them again, call
-   * `forgetGroup` first.
+   * `resetGroup` first.
    *
    * - `'earliest'` (default): all records.
    * - `'latest'`: records that are written after this call.
@@ -85,11 +85,9 @@ export interface ConsumeOptions {
    * time that your program spends on a batch counts. Choose a value above the longest pause of the
    * writers. Default: never.
    *
-   * The iteration does not end while the group's cursors cannot be fetched, or while a shard waits
-   * to be reset because every replica is behind the group's cursor. If no replica answers for a
-   * shard that has changes, it ends after two failure timeouts (6 s) at the earliest, which gives
-   * another replica time to take over; the `consumer-ended` event then says `stalled`. A consumer
-   * that is cut off before it learns of a change ends as `idle`.
+   * It does not end while it is still looking for its position. If changes wait in a shard that has
+   * no reachable replica, it ends after 6 s at the earliest, and the `consumer-ended` event says
+   * `stalled`.
    */
   readonly stopWhenIdleMs?: number
   /**

@@ -214,7 +214,7 @@ export class MemberBeats {
     if (node === undefined) {
       throw new UnavailableError(
         `no node that runs ${router.cache} is reachable to assign shards to this consumer. ` +
-          'Check that the nodes are running'
+          (router.isCutOff ? 'Check the connection to NATS' : 'Check that the nodes are running')
       )
     }
     this.#coordinator = { node, silentSinceMs: node === last && !isSilent ? silentSinceMs : nowMs }

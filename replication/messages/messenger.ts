@@ -167,7 +167,7 @@ export class Messenger {
       if (!publish(value)) {
         const why = this.transport.connected
           ? 'the send buffer of the connection is full'
-          : 'not connected'
+          : 'this process has lost its connection to NATS'
         this.#pending.reject(token, ({ what }) => new UnavailableError(`${what}: ${why}`))
       }
     } catch (error) {

@@ -75,8 +75,8 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * Returns a cursor for `getAfter` that covers everything a `get` of these keys would show in this
-   * process now.
+   * Returns a cursor for `getAfter`, with which another process reads at least what this one has
+   * written or seen of these keys.
    * @throws the errors of `getMany`
    */
   cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {

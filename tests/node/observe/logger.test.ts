@@ -1,5 +1,6 @@
 /** Events as log lines: one JSON object each, at a level that fits, with errors spelled out. */
 import test from 'ava'
+import { UnavailableError } from '../../../engine/errors.js'
 import { createLogger, type LogLevel } from '../../../node/observe/logger.js'
 
 function logged (
@@ -33,6 +34,12 @@ test('a line says when, where, how bad and what', t => {
     msg: 'member-left'
   })
   t.regex(String(line?.['time']), /^\d{4}-\d\d-\d\dT/)
+})
+
+test('an error of an outage comes without its stack', t => {
+  const error = new UnavailableError('no node')
+  const [line] = logged('info', logger => logger.warn({ error }, 'retrying'))
+  t.like(line?.['error'], { code: 'UNAVAILABLE', message: 'no node', stack: undefined })
 })
 
 test('errors come with their message and their code', t => {
