@@ -26,7 +26,6 @@ export function describeCache (cache: string, nodes: readonly Replica[]): string
     String(status.held.length),
     String(status.held.filter(({ phase }) => phase !== 'ready').length),
     String(status.lag),
-    String(status.held.reduce((sum, { sequence }) => sum + sequence, 0)),
     String(status.unstoredBytes)
   ])
   const placements = new Map<string, number>()
@@ -41,7 +40,7 @@ export function describeCache (cache: string, nodes: readonly Replica[]): string
     describeSpread(nodes),
     table(
       ['node', 'nodes seen', 'records', 'writes/s', 'reads/s', 'placement groups', 'not ready',
-        'lag', 'batches sent', 'unstored bytes'],
+        'lag', 'bytes not on disk'],
       rows
     ),
     '\n',
@@ -87,7 +86,11 @@ function warnings (nodes: readonly Replica[]): string[] {
   const lost = new Set(nodes.flatMap(({ status }) => status.lostGroups)).size
   return [
     ...length < (nodes[0]?.status.replicas ?? 0)
-      ? [`too few nodes for all replicas: only ${length}\n`]
+      ? [
+        `too few nodes: ${
+          nodes[0]?.status.replicas
+        } replicas need as many, and ${length} answered\n`
+      ]
       : [],
     ...lost > 0 ?
       [`data may be lost: ${lost} placement groups went on without a node that had their ` +
@@ -148,7 +151,9 @@ function unreadable (
 function ownersOf (nodes: readonly Replica[]): Map<number, string> {
   return new Map(
     nodes.flatMap(({ status }) =>
-      status.held.map(({ group, owners }): [number, string] => [group, owners.join(', ')])
+      status.held.map((
+        { group, owners }
+      ): [number, string] => [group, owners.toSorted().join(', ')])
     )
   )
 }

@@ -62,7 +62,7 @@ export function describeConsumerGroups (
   return [
     '\n',
     table(
-      ['consumer group', 'shards with a committed cursor'],
+      ['consumer group', 'shards with a commit, on each node'],
       [...byName].sort(([a], [b]) => a < b ? -1 : 1).map(([name, held]) => [name, held.join(', ')])
     ),
     ...nodes.map(({ node, status }) => more(status.unlistedConsumerGroups, `on ${node}`))

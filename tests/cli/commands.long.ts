@@ -295,13 +295,13 @@ test.serial('status tells of every node, for people and for programs', async t =
   t.is(blank, '')
   t.is(cache, 'cache offers: 4 shards in 2 placement groups, 2 replicas; replicas are identical')
   t.regex(text, /\ntotal: 3 records, /)
-  t.regex(text, /(?:\nn[12] +2 +3 +[\d.]+ +[\d.]+ +2 +0 +0 +\d+ +0){2}\n/)
+  t.regex(text, /(?:\nn[12] +2 +3 +[\d.]+ +[\d.]+ +2 +0 +0 +0){2}\n/)
   t.notRegex(text, /consumer/)
   await output(t, ['consume', '--commit', '--group', 'repricer', '--until-idle', '200',
     ...where.cache])
   t.regex(
     await output(t, ['status', ...where.cache]),
-    /\nconsumer group +shards with a committed cursor\nrepricer +n1 4, n2 4\n$/
+    /\nconsumer group +shards with a commit, on each node\nrepricer +n1 4, n2 4\n$/
   )
 })
 

@@ -93,7 +93,7 @@ test('replicas are not called identical while a node lacks something (SPEC R24)'
 test('too few nodes and a loss stand right below the line of the cache', t => {
   t.regex(
     text({ replicas: 2, lostGroups: [1, 3] }),
-    /identical\ntoo few nodes for all replicas: only 1\ndata may be lost: 2 placement groups/
+    /identical\ntoo few nodes: 2 replicas need as many, and 1 answered\ndata may be lost: 2 /
   )
   t.notRegex(text({ replicas: 1 }), /too few nodes|may be lost/)
 })

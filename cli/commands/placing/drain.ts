@@ -119,9 +119,8 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
       if (kept === 0) return [cache, held.length]
       throw new CommandError(
         EXIT.no,
-        `${node} keeps ${kept} placement groups of ${cache}, because it reaches too few ` +
-          `other nodes for ${replicas} replicas, so drained nodes are assigned data again. ` +
-          'Start another node'
+        `${node} keeps ${kept} placement groups of ${cache}, because ${replicas} replicas need ` +
+          `${replicas} reachable nodes that are not drained. Start another node`
       )
     })
   )

@@ -38,7 +38,7 @@ test('the only node stays drained, keeps its data, and says so (SPEC R45)', asyn
   await startNode(t, [...where, '--shards', '8', '--name', 'a'])
   const { status, stderr } = await millpond(t, ['drain', 'a', ...where])
   t.is(status, 1)
-  t.regex(stderr, /a keeps 8 placement groups of default, because it reaches too few other nodes/)
+  t.regex(stderr, /a keeps 8 placement groups of default, because 2 replicas need 2 reachable/)
   t.regex(stderr, /a stays drained until you run millpond drain a --undo\n/)
   t.regex((await millpond(t, ['drain', 'a', '--undo', ...where])).stdout, /"isDrained":false/)
 })
