@@ -98,7 +98,10 @@ function takeValue (tokens: Tokens): Scalar {
   }
   // A number that JavaScript would round is stored as a text.
   if (NUMBER.test(text) && readsBackInDump(text)) return Number(text)
-  return ['true', 'false', 'null'].includes(text) ? JSON.parse(text) as Scalar : text
+  const lower = text.toLowerCase()
+  if (!['true', 'false', 'null'].includes(lower)) return text
+  if (text !== lower) throw syntaxError(`write ${lower} in lower case, or quote ${text} as a text`)
+  return JSON.parse(text) as Scalar
 }
 
 /** A quoted text, or one word. That may be a keyword, as the country IN is. */

@@ -12,14 +12,16 @@ import { capitalized, counted, listOfNames, named } from './wording.js'
 /** The absent nodes that explain something. A node that handed its data over explains nothing. */
 export function missingNodesOf ({ absent, caches }: ClusterView): AbsentNode[] {
   const down = absent.filter(({ state }) => state === 'down')
-  const lacksNodes = ({ name, state, nodes, replicas }: CacheView): boolean =>
-    state !== 'unknown' && nodes.length < replicas && !down.some(it => it.caches.includes(name))
-  const isMissed = (node: AbsentNode): boolean =>
-    caches.some(cache =>
-      node.caches.includes(cache.name) &&
-      (lacksNodes(cache) || (node.neededFor.includes(cache.name) && cache.state !== 'ok'))
-    )
-  return [...down, ...absent.filter(node => node.state === 'stopped' && isMissed(node))]
+  const stopped = absent.filter(({ state }) => state === 'stopped')
+  const latestFirst = stopped.toSorted((a, b) => (b.sinceMs ?? 0) - (a.sinceMs ?? 0))
+  const missed = new Set(caches.flatMap(({ name, state, nodes, replicas }) => {
+    const ran = latestFirst.filter(it => it.caches.includes(name))
+    const isExplained = state === 'unknown' || down.some(it => it.caches.includes(name))
+    // Only the last ones to stop have left a gap. Earlier ones were replaced, as in a deploy.
+    const gaps = isExplained ? 0 : replicas - nodes.length
+    return ran.filter((it, n) => n < gaps || (it.neededFor.includes(name) && state !== 'ok'))
+  }))
+  return [...down, ...stopped.filter(node => missed.has(node))]
 }
 
 /**

@@ -156,6 +156,22 @@ test('a node that was replaced is not blamed when NATS returns (SPEC W7)', async
   }
 })
 
+test('nodes that a deploy has replaced under new names are not missed (SPEC W7)', async t => {
+  const cluster = new Cluster(t)
+  await cluster.start('a1', 'b1')
+  for (const name of ['a', 'b']) {
+    await cluster.start(`${name}2`)
+    await cluster.untilSettled()
+    await cluster.close(`${name}1`)
+    await cluster.time.advance(3000)
+  }
+  await cluster.close('b2')
+  t.like((await watch(cluster, 'a2').after(10_000)).alerts, [
+    { title: 'Node b2 was stopped', action: 'Start node b2 again.' },
+    undefined
+  ])
+})
+
 test('the data of nodes without a disk is not said to be on one (SPEC W7)', async t => {
   const { cluster, after } = await threeNodes(t, { inMemory: true })
   for (const name of ['b', 'c']) cluster.kill(name)

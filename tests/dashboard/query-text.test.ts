@@ -39,6 +39,8 @@ test('anything else is a syntax error that says what is wrong (SPEC W2)', t => {
     'country=`FR`': /`FR` has special characters/,
     'price < abc': /abc is not a number. To compare texts, quote it/,
     'price<020': /020 is not a number/,
+    'sold = True': /write true in lower case, or quote True/,
+    'note in (NULL)': /write null in lower case/,
     'price<20€': /20€ has special characters/,
     "country='FR": /the quote ' is not closed/,
     'country=“FR”': /expected a value, but found “/,
