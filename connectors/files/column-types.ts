@@ -122,7 +122,7 @@ export class ColumnTypes {
     const number = fraction ?? integer
     const [holds, asText] = [`column '${column}' holds`, `--types ${column}=string`]
     if (version === undefined) { // beside 2.0.1, 1.10 is no number
-      if (formatted !== undefined) {
+      if (formatted && !text) {
         return `${holds} ${formatted}, which is ambiguous or not a plain number. For numbers, ` +
           `give --types ${column}=number, with --decimal . or --decimal , if they have ` +
           `separators, and remove units and brackets. For text, give ${asText}`
@@ -141,7 +141,7 @@ export class ColumnTypes {
       return `${holds} numbers such as ${number}, and now ${word}: give ${asText} and read the ` +
         `earlier rows again, or --types ${column}=number`
     }
-    if (number && word) {
+    if ((number ?? formatted) && word) {
       const advice = `give ${asText} or ${column}=number`
       this.warn(`column '${column}' is read as text, as it holds ${word}; ${advice}`)
     }

@@ -410,6 +410,30 @@ test.serial('ingest interrupted while it waits for more says how far it came', a
   t.is(stderr, 'millpond: interrupted after 4 rows\n')
 })
 
+test.serial('an interrupted ingest writes the rows that waited for their types', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const args = ['ingest', '-', '--format', 'csv', '--key', 'sku', ...where.cache]
+  const ingest = startMillpond(t, args)
+  let said = ''
+  ingest.child.stderr.on('data', text => said += text)
+  ingest.child.stdin.write('sku,price\na,1.5\nb,2.5\nc,3.5\nd,4')
+  await waitFor(() => said.includes('the rows wait'), 'the notice')
+  const { status, stdout } = await ingest.end('SIGTERM')
+  t.is(status, 1)
+  t.like(JSON.parse(stdout), { read: 3, written: 3 })
+  t.is(await output(t, ['get', 'c', ...where.cache]), '{"price":3.5}\n')
+})
+
+test.serial('ingest takes --missing several times', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const args = ['ingest', '-', '--format', 'csv', '--key', 'sku', ...where.cache]
+  const csv = 'sku,price,stock\na,n/a,1\nb,2.5,NULL\n'
+  await output(t, [...args, '--missing', 'n/a', '--missing', 'NULL'], csv)
+  t.is(await output(t, ['get', 'a', ...where.cache]), '{"stock":1}\n')
+})
+
 test.serial('dump and consume end quietly with a reader, committing what it got', async t => {
   const where = place()
   await oneNode(t, where)

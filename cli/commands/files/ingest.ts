@@ -61,7 +61,7 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
       for (const [name, value] of await storedValuesOf(client.cache(flags.cache), onWarning)) {
         stored.set(name, value)
       }
-      return await ingest.run(events, interrupt.signal)
+      return await ingest.run(events, interrupt.signal, file === '-')
     })
   } finally {
     interrupt.end()
@@ -98,7 +98,15 @@ class Ingest {
     this.#isDated = at !== undefined
   }
 
-  async run (events: AsyncIterable<LineEvent>, signal: AbortSignal): Promise<number> {
+  /**
+   * @param isStdin an interrupt closes it. The rows that were taken from it cannot be read again,
+   *   so they are still written
+   */
+  async run (
+    events: AsyncIterable<LineEvent>,
+    signal: AbortSignal,
+    isStdin: boolean
+  ): Promise<number> {
     const startMs = performance.now()
     let broken: Error | undefined
     try {
@@ -107,11 +115,11 @@ class Ingest {
         if ('problem' in event) this.#reject(line, event.problem)
         else await this.#put(line, event)
         this.#progress.update(this.#read)
-        if (this.#failure !== undefined || signal.aborted) break
+        if (this.#failure !== undefined || (signal.aborted && !isStdin)) break
       }
     } catch (error) {
       // the rows before it are on their way, and count
-      if (!signal.aborted) broken = asError(error)
+      if (!signal.aborted || error instanceof ConfigError) broken = asError(error)
     }
     await this.#fewerThan(1)
     this.#progress.stop()

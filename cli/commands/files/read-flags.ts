@@ -55,7 +55,7 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
     .option(
       '--missing <a,b>',
       'values that count as an empty cell, such as NA',
-      list('--missing', 'NA,n/a')
+      missing
     )
     .option(
       '--empty-cells <what>',
@@ -63,6 +63,11 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
         "null or '' (default: skip)",
       oneOf('--empty-cells', EMPTY_CELLS)
     )
+}
+
+/** The flag may be repeated, because each message names it for one text. */
+function missing (text: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, ...list('--missing', 'NA,n/a')(text)]
 }
 
 /** The flag may be repeated, because each message names it for one column. */

@@ -62,6 +62,20 @@ test('numbers never become text because of other cells (SPEC I1)', async t => {
   t.regex(problems.join('\n'), /^3: .*give --missing NaN\n4: .*such as -1234.5$/)
 })
 
+test('a column of text may have cells such as 10% or $5', async t => {
+  for (const cell of ['10%', '$5', '(1)', '1,2', '9.', '612 345 678']) {
+    const { values, warnings } = await column([cell, 'thanks'])
+    t.deepEqual(values, [cell, 'thanks'])
+    t.regex(warnings.join(), /read as text.*--types a=string/)
+    t.deepEqual((await column([cell], { stored: new Map([['a', 'thanks']]) })).values, [cell])
+    await t.throwsAsync(column([cell, 'n/a']), { message: /not a plain number/ })
+    await t.throwsAsync(column([cell, 'thanks', '2.5']), { message: /the number "2.5"/ })
+    await t.throwsAsync(column([cell, 'thanks'], { stored: new Map([['a', 1]]) }), {
+      message: /in the cache/
+    })
+  }
+})
+
 test('a cell after the sample stops the file if it would have changed the type', async t => {
   const late = (early: string, ...cells: string[]) =>
     ingested(
@@ -79,6 +93,7 @@ test('a cell after the sample stops the file if it would have changed the type',
   ) await t.throwsAsync(late(early, cell), { code: 'INPUT_UNREADABLE', message })
   t.deepEqual((await late('', '2.5')).fields.at(-1), { a: 2.5 })
   t.deepEqual((await late('A1', '2')).fields.at(-1), { a: '2' })
+  t.deepEqual((await late('thanks', '10%')).fields.at(-1), { a: '10%' })
 })
 
 test('a slow pipe gives the same types, and says what it waits for (SPEC I1)', async t => {
