@@ -15,6 +15,7 @@ export async function startRedis (
   const server = spawn(path, ['--bind', '127.0.0.1', '--port', String(port), '--save', '', ...more])
   const stop = (): void => void server.kill('SIGKILL')
   process.once('exit', stop)
+  server.once('exit', () => process.off('exit', stop))
   let log = ''
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject).once('exit', () => reject(new Error(`redis-server ended: ${log}`)))
