@@ -181,7 +181,7 @@ export const TimingConfig = v.strictObject({
   /**
    * How long a node may take to answer one request, or to accept a write that another replica could
    * take, from 10 to 3,600,000. Then the next replica is tried, or the same one with twice the
-   * time. It is also the default `timeoutMs` of a read, commit or status call, with all its
+   * time. It is also the default `timeoutMs` of a read or status call, with all its
    * attempts. A shorter time fails over sooner, and a longer one allows large replies over slow
    * links; 500 to 30,000 is sensible. Default: 3000.
    */

@@ -14,8 +14,8 @@ export interface CallOptions {
   /**
    * How long the call may take with all its attempts, in milliseconds from 0 to 3,600,000. A long
    * timeout can outlast the restart of a node or NATS server. With 0, only this process can answer.
-   * Default: `timing.requestTimeoutMs` (3000); for writes, see `AckOptions`. A commit and
-   * `forgetGroup` get that default once for every 2,048 shards.
+   * Default: `timing.requestTimeoutMs` (3000); for writes, see `AckOptions`. `forgetGroup` gets
+   * that default once for every 2,048 shards, and the commit of a batch has no limit.
    */
   readonly timeoutMs?: number
   /** Aborts the call, which then rejects with AbortedError. */
