@@ -74,6 +74,8 @@ async function deliverAll (
   signal: AbortSignal
 ): Promise<void> {
   const outage = untilIdle === undefined ? undefined : new Outage(client, untilIdle)
+  // A job has to end, but a service waits through an outage.
+  const patienceMs = untilIdle === undefined ? Infinity : commitPatienceMs(client.timing)
   const batches = client.cache(cache).consume({
     group,
     from,
@@ -88,7 +90,7 @@ async function deliverAll (
     for await (const batch of batches) {
       outage?.end()
       if (!await output.deliver(batch)) return
-      if (output.commits) await commitWithin(batch, commitPatienceMs(client.timing), signal)
+      if (output.commits) await commitWithin(batch, patienceMs, signal)
       outage?.begin()
     }
   } finally {

@@ -30,6 +30,7 @@ import type { StreamCallback } from '../common/stage.js'
 import { transactionsOf, type Transactions } from '../common/transactions.js'
 import { Marks } from './marks.js'
 import { checkSourceOptions, type SourceOptions } from './source-options.js'
+import { strayWritesEnded } from './stray-writes.js'
 import { Watermark } from './watermark.js'
 
 export type SourceCounts = Readonly<
@@ -58,6 +59,8 @@ export class Source<S extends Schema = Schema> extends Readable {
   #consuming: CheckedOptions
   #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
   #member: GroupMember | undefined
+  /** Their keys are delivered again once they have ended, as for any late work. */
+  #strayWrites: Promise<void> | undefined
   #tick: Timer | undefined
   #stopListening: (() => void) | undefined
   /** The last one. They end in their order. */
@@ -172,6 +175,9 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   /** The pipeline has failed, or was aborted. A write of its end may still be under way. */
   #giveUp (): void {
+    if (this.#member?.isAtWork() === true) {
+      this.#strayWrites ??= strayWritesEnded(this.#member.handOverMs)
+    }
     this.#member?.quit()
     this.#marks.giveUp()
   }
@@ -222,7 +228,7 @@ export class Source<S extends Schema = Schema> extends Readable {
       onStalled: () => this.#fail(new UnavailableError(STALLED)),
       onMember: member => {
         this.#member = member
-        member.finishing = () => this.#drained()
+        member.finishing = () => this.#drained().then(() => this.#strayWrites)
       }
     }
   }

@@ -70,6 +70,10 @@ export class GroupMember {
     scope.positions.readOnly(this.share)
   }
 
+  get handOverMs (): number {
+    return this.options.handOverMs
+  }
+
   /**
    * For a batch that is made now.
    * @param before the positions before it, of the shards that have changes in it
@@ -173,16 +177,13 @@ export class GroupMember {
 
   /** Its consumer has ended. It keeps its shards while the program finishes, up to the deadline. */
   end (closing: AbortSignal): void {
-    const close = (): void => {
-      this.#lateWork.isClosed = true
-      this.quit()
-    }
-    if (closing.aborted) return close()
+    this.#lateWork.isClosed = () => closing.aborted
+    if (closing.aborted) return this.quit()
     const deadline = this.scope.context.ports.timers.after(this.options.handOverMs, () => {
       for (const slice of this.share.held.keys()) this.share.lose(slice)
       this.#leaveNow()
     })
-    const stopListening = onAbort(closing, close)
+    const stopListening = onAbort(closing, () => this.quit())
     this.#stopWaiting = () => {
       deadline.cancel()
       stopListening()

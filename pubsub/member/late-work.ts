@@ -44,7 +44,7 @@ interface OpenWork {
 
 export class LateWork {
   /** Whether its node or client has closed, so that going back needs a connection of its own. */
-  isClosed = false
+  isClosed = (): boolean => false
   readonly #open = new Map<number, OpenWork>()
 
   constructor (
@@ -115,10 +115,10 @@ export class LateWork {
     const untilMs = clock.monotonicMs() + intervals.handOverMs
     const attempt = async (): Promise<void> => {
       try {
-        await (this.isClosed ? context.withNewClient?.(goBack) : goBack(context))
+        await (this.isClosed() ? context.withNewClient?.(goBack) : goBack(context))
       } catch (error) {
         const shards = late.map(([shard]) => shard)
-        if (this.isClosed || !mayBeAnswered(error) || clock.monotonicMs() >= untilMs) {
+        if (this.isClosed() || !mayBeAnswered(error) || clock.monotonicMs() >= untilMs) {
           return this.scope.report.commitFailed(shards, error)
         }
         this.scope.report.goesOnAfter(error, shards)
