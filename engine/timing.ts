@@ -483,7 +483,7 @@ export function ingestTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return Math.max(20_000, failureTimeoutMs * 3)
 }
 
-/** How long `consume` tries to commit where no holder answers, while nodes come and go. */
+/** How long `consume --until-idle` tries to commit while no replica answers. */
 export function commitPatienceMs ({ failureTimeoutMs }: Pace): number {
   return Math.max(10_000, failureTimeoutMs * 3)
 }

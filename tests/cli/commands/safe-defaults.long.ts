@@ -1,8 +1,10 @@
 /** With default flags, commands lose no line, hide no failure, and write private files. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { parseLines, startMillpond } from '../../support/millpond-process.js'
+import { waitFor } from '../../../testing/wait-for.js'
+import { parseLines, startMillpond, startNode } from '../../support/millpond-process.js'
 import { newPlace, newServer, nodeWithRecord } from '../settings/places.js'
 
 const RECORDS = 200
@@ -97,4 +99,22 @@ test.serial('ingest ends with status 1 if any row is rejected (SPEC I4)', async 
   t.like(parseLines(stdout), [{ read: 3, written: 2, rejected: 1 }])
   t.regex(stderr, /line 2: .*\n.*1 of 3 rows were rejected/)
   t.is(status, 1)
+})
+
+test.serial('consume waits through an outage that meets its commit (SPEC I5)', async t => {
+  const [{ folder }, { url }] = [newPlace(t), await newServer(t, '')]
+  const start = () =>
+    startNode(t, ['--nats', url, '--name', 'a', '--data', join(folder, 'a'), '--replicas', '1'])
+  const put = (key: string) => startMillpond(t, ['put', key, '{"n":1}', '--nats', url]).ended
+  const node = await start()
+  await put('before')
+  const killed = join(folder, 'killed')
+  const exec = `cat; test -e ${killed} || { touch ${killed}; kill -9 ${node.child.pid}; }`
+  const consumer = startMillpond(t, ['consume', '--group', 'g', '--nats', url, '--exec', exec])
+  await node.ended
+  await sleep(15_000) // longer than a job would try
+  await start()
+  await put('after')
+  await waitFor(() => consumer.stdout.includes('after'), 'a change after the outage')
+  t.like(await consumer.end('SIGTERM'), { status: 0 })
 })

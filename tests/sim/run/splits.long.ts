@@ -11,7 +11,7 @@ test.after.always(() => pool.close())
 const FINDS: ReadonlyArray<readonly [seed: number, mutants: readonly string[]]> = [
   [FIRST_SPLIT_SEED, ['future-believed-early', 'position-for-one-child']],
   [FIRST_SPLIT_SEED + 1, ['parent-cursor-for-one-child', 'straggler-write-lost']],
-  [FIRST_MERGE_SEED + 1, ['siblings-share-dots']]
+  [FIRST_MERGE_SEED + 3, ['siblings-share-dots']]
 ]
 
 test.serial('consumers go on where the stores were lost with their splits (SPEC R67)', async t => {
