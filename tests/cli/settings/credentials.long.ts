@@ -153,21 +153,21 @@ function argsOf ({ tls, authenticator, ...rest }: Access, url: string, place: Pl
 
 /** For each trial, the words that name the cause when the credential is wrong. */
 const CAUSES: Record<string, string[]> = {
-  none: ['refused the login', 'it asks for one'],
+  none: ['refused the login', 'it requires a login'],
   'user and password': ['refused the login', 'check'],
   'password in a file': ['does not exist'],
   token: ['refused the login', 'check'],
   'token in a file': ['cannot be read (EISDIR)'],
-  nkey: ['has no seed of a user'],
+  nkey: ['has no user seed'],
   creds: ['refused the login', 'expired at'],
-  'own authenticator': ['authenticator has thrown'],
+  'own authenticator': ['authenticator threw an error'],
   TLS: ['does not offer TLS'],
-  'own authority': ['of an unknown authority'],
+  'own authority': ['from an unknown authority'],
   "the server's certificate": ['certificate has expired'],
-  "the server's address": ['of another host name'],
-  'client certificate': ['demands a client certificate'],
+  "the server's address": ['for another host name'],
+  'client certificate': ['requires a client certificate'],
   'its date': ['expired at'],
-  'its authority': ['does not trust the authority'],
+  'its authority': ['does not trust the certificate authority'],
   'its key': ['is not the unencrypted key of'],
   permissions: ['NATS refused subscribing to _INBOX_mp.']
 }

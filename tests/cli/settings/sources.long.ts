@@ -120,7 +120,7 @@ const WRONG: ReadonlyArray<readonly [file: string | object, told: RegExp, ...var
     [{}, /MILLPOND_WEIGHT "x": give a number/, 'MILLPOND_WEIGHT=x'],
     [{}, /expectNodes must be .*\(from MILLPOND_EXPECT_NODES\)/, 'MILLPOND_EXPECT_NODES=0'],
     [{}, /MILLPOND_CACHES: .* give JSON/, 'MILLPOND_CACHES=a'],
-    [{}, /write MILLPOND_NATS_TLS_CA_FILE/, 'MILLPOND_NATS_TLS_CAFILE=x'],
+    [{}, /did you mean MILLPOND_NATS_TLS_CA_FILE/, 'MILLPOND_NATS_TLS_CAFILE=x'],
     [{ nats: { servers: 'wss://a' } }, /not a NATS server URL/],
     [{ nats: { servers: 'u:hush,x/y@a' } }, /URL are not supported \(\*\*\*@a\)/],
     [{ nats: 'nats://u:hush@a' }, /nats must be an object .* got a string/],

@@ -265,11 +265,10 @@ test('a server that is asked for with tls:// is not talked to in the clear', asy
 })
 
 test('an unreachable server is an error that names it and the fix', async t => {
-  const port = await freePort()
-  const error = await t.throwsAsync(() => connectFor(t, `nats://127.0.0.1:${port}`), {
-    code: 'CONNECTION'
-  })
-  t.true(error.message.includes(`nats://127.0.0.1:${port}`))
+  // On 127.0.0.1, the server of another test may take the port meanwhile.
+  const url = `nats://127.0.0.3:${await freePort()}`
+  const error = await t.throwsAsync(() => connectFor(t, url), { code: 'CONNECTION' })
+  t.true(error.message.includes(url))
   t.regex(error.message, /start nats-server/)
 })
 
