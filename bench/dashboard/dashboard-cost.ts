@@ -87,7 +87,7 @@ async function putCostsOf (node: LocalNode, records: number, rounds: number): Pr
     const begunMs = cpuMs()
     for (let at = 0; at < count; at += PUTS) {
       const batch = Array.from({ length: PUTS }, (_, i) => [`key-${at + i}`, { n: round }] as const)
-      if (isCounted) void heat.sample() // as a viewer does; it is made anew once a second
+      if (isCounted) void heat.sample() // as a viewer does; most calls get the cached sample
       await cache.putMany(batch, { ack: 'buffered', timeoutMs: 120_000 })
     }
     micros[isCounted ? 1 : 0].push((cpuMs() - begunMs) * 1000 / count)

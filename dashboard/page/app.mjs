@@ -68,7 +68,7 @@ function App () {
   const { view, key: name, ...parameters } = route()
   const { id, title, View } = VIEWS.find(it => it.id === view) ?? VIEWS[0]
   const [asked, { value: rights }] = [use('overview'), use('access', {}, 5 * TICK_MS)]
-  if (asked.value) last = asked // a new token asks anew, and the page keeps its data meanwhile
+  if (asked.value) last = asked // a new token reloads, and the page keeps its data meanwhile
   const { value: overview, atMs } = last
   const freshness = freshnessOf(asked.error, atMs)
   const isStale = freshness === 'stale'

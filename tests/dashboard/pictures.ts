@@ -1,5 +1,5 @@
 /**
- * Takes the pictures of docs/images anew, from clusters that it starts itself. It takes a few
+ * Retakes the pictures of docs/images, from clusters that it starts itself. It takes a few
  * minutes: `node scripts/run.mjs tests/dashboard/pictures.ts`.
  */
 import { join } from 'node:path'
