@@ -223,7 +223,7 @@ export function changesSince (
         }
         visited++
         if (isMet) return true
-        const head = isFlat ? entry : shard.index.get(entry.key) as Entry
+        const head = isFlat ? entry : shard.index.headOf(entry)
         if (round !== undefined && bringsNothing(head, entry, cursor.seen, round, given)) {
           passed++
           return true

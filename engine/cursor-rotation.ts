@@ -101,7 +101,7 @@ export function dueAhead (
   const isOrdered = waitsBetween(shard, seen, witness)
   const earned = isOrdered ? Math.floor(rotation.walked / WALKED_PER_AHEAD) : limit
   if (earned < Math.min(limit, Math.max(1, rotation.size))) return NONE_AHEAD
-  const waiting = [...waitingRecords(shard, seen, chance)]
+  const waiting = [...waitingRecords(shard, seen, chance).values()]
   const isOfNewest = isOrdered && rotation.turn === 1 && !covers(witness, shard.stateVector)
   const of = isOfNewest ? 'newest' : 'all'
   const newest = Math.min(waiting.length, shard.limits.maxRotatedEntries) / WAITING_PER_NEWEST
@@ -121,9 +121,9 @@ function placeOf ({ key }: Entry): number {
  * The newest first. Where too many entries wait, those of the newest ones, and of as many from some
  * place: of records that are written in one order again and again, each has its chance.
  */
-function waitingRecords (shard: Shard, seen: StateVector, chance: number): Set<Entry> {
+function waitingRecords (shard: Shard, seen: StateVector, chance: number): Map<string, Entry> {
   const { log, index, stateVector, limits: { maxRotatedEntries } } = shard
-  const heads = new Set<Entry>()
+  const heads = new Map<string, Entry>()
   const spans = [...stateVector]
     .map(([incarnation, end]) => ({ incarnation, from: seen.get(incarnation) ?? 0, end }))
     .filter(({ from, end }) => from < end)
@@ -133,7 +133,7 @@ function waitingRecords (shard: Shard, seen: StateVector, chance: number): Set<E
     walks = walks.filter(walk => {
       const next = walk.next()
       if (next.done === true) return false
-      heads.add(index.get(next.value.key) as Entry)
+      heads.set(next.value.key, index.headOf(next.value))
       left--
       return true
     })
@@ -142,8 +142,8 @@ function waitingRecords (shard: Shard, seen: StateVector, chance: number): Set<E
   if (walks.length === 0 || span === undefined) return heads
   const { incarnation, from, end } = span
   left = maxRotatedEntries
-  log.eachLive(incarnation, from + hash53(`${chance}`) % (end - from), ({ key }) => {
-    heads.add(index.get(key) as Entry)
+  log.eachLive(incarnation, from + hash53(`${chance}`) % (end - from), entry => {
+    heads.set(entry.key, index.headOf(entry))
     return --left > 0
   })
   return heads

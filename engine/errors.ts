@@ -236,10 +236,7 @@ export class NewerReleaseError extends UpdateRefusedError {
   }
 }
 
-/**
- * Yjs threw an error, and threw again after the shard's log was rebuilt. Buffered writes wait for
- * the next flush, and nothing else changed.
- */
+/** Entries could not be copied from one shard to another. This is a bug. */
 export class LogError extends MillpondError {
   constructor (message: string, cause: unknown) {
     super('LOG_FAILED', message, { changed: 'no', retryable: true, cause })

@@ -31,10 +31,6 @@ export type EngineEvent =
     readonly updates: number
   }
   /**
-   * Yjs threw an error, which is a bug. The log was rebuilt from the records, and nothing was lost.
-   */
-  | { readonly type: 'log-rebuilt', readonly shard: number, readonly error: unknown }
-  /**
    * Another node has entries under this process's incarnation id that this process never wrote, so
    * two processes use the same id.
    */

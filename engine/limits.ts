@@ -60,13 +60,6 @@ const usual = Object.freeze({
    */
   maxRecentOperations: 65_536,
   /**
-   * Flat records that one cache keeps decoded after a read: about 80 MB with ten fields each. If
-   * more are read in rotation, each read decodes again, which takes seven times as long.
-   */
-  maxDecodedRecords: 131_072,
-  /** Bytes of values of such a record: a larger one is decoded each time. */
-  maxDecodedBytes: 1024,
-  /**
    * Increment ids that one replica remembers for a counter. Each is stored separately, and compared
    * with all others of the counter.
    */
@@ -120,7 +113,7 @@ const usual = Object.freeze({
    */
   maxSlotsPerChunk: 1024,
   /**
-   * A chunk is packed when more than this share of its slots are holes of 10 bytes each. So for
+   * A chunk is packed when more than this share of its slots are holes of 8 bytes each. So for
    * each hole three entries are copied ...
    */
   maxHoleShare: 0.25,
@@ -132,11 +125,11 @@ const usual = Object.freeze({
    */
   warnRecordsPerShard: 131_072,
   /**
-   * Keys in the first hash table of an index. V8 rebuilds it in about 20 ms. Further keys take two
+   * Keys in the first hash table of a secondary index. V8 rebuilds it in about 20 ms. Further keys take two
    * lookups.
    */
   maxKeysPerTable: 131_072,
-  /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
+  /** Shards per cache. Each costs about 2 KB in memory, beside its records. */
   maxShards: 65_536,
   /**
    * Merges in the lifetime of a cache. Each doubles the ids that a state vector can have for one

@@ -9,26 +9,24 @@
  *   invariants   an entry of the index is live, and is either in the log or pending; liveEntries
  *                counts the entries of the index
  */
+import { ownText } from './base/own-text.js'
 import type { Claim } from './fields/kinds.js'
+import { ShardLog } from './log/log.js'
 import type { Entry } from './record/entry.js'
 import { keepOf } from './row/row.js'
 import type { NewerForm, NewerReleaseError } from './errors.js'
 import type { EngineEvent } from './events.js'
-import { Expiries } from './garbage/expiries.js'
 import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
-import { LastingLog, type LogOwner } from './log/lasting-log.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
-import { lastOf } from './record/crowds.js'
-import { DecodedRecords } from './record/decoded-records.js'
-import { admit, claimsOf, moveLast, replacedBy, takeOut, type AdmitSinks,
-  type Index } from './record/record.js'
+import { admit, claimsOf, takeOut, type AdmitSinks } from './record/record.js'
 import type { Run } from './log/run.js'
-import { LargeMap } from './large-map.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
+import { RecordTable, type PartSink } from './table/record-table.js'
 import { PendingEntries } from './write/pending.js'
 import { RecentOperations } from './write/recent-operations.js'
 import { KeyOrder } from './query/key-order.js'
+import { ShardRecords } from './write/shard-records.js'
 
 export interface ShardOptions {
   readonly limits: Limits
@@ -49,8 +47,6 @@ export interface ShardOptions {
   readonly recent?: RecentOperations
   /** Whether a key belongs into a shard. Give it with `recent`. Default: each key does. */
   readonly belongs?: (key: string, shard: number) => boolean
-  /** The records that were read last, of all shards of a cache. Default: of this shard alone. */
-  readonly decoded?: DecodedRecords
   /** A record may have changed, by a write that is perhaps still pending, a merge or an expiry. */
   readonly onRecord?: ((key: string) => void) | undefined
   /** The shard has its first entry that expires. */
@@ -60,7 +56,7 @@ export interface ShardOptions {
 const NEVER = (): number => 0
 const ALWAYS = (): boolean => true
 
-export class ShardState implements AdmitSinks, LogOwner {
+export class ShardState implements AdmitSinks, PartSink {
   readonly limits: Limits
   readonly shard: number
   readonly incarnation: number
@@ -69,14 +65,18 @@ export class ShardState implements AdmitSinks, LogOwner {
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
   readonly onRecord: ((key: string) => void) | undefined
-  readonly index: Index
+  /** For readers, who may get copies. */
+  readonly table: RecordTable
+  /** For the merge rules, which change the objects. */
+  readonly index: ShardRecords
   readonly pending: PendingEntries
   readonly recent: RecentOperations
   readonly belongs: (key: string, shard: number) => boolean
-  readonly decoded: DecodedRecords
-  readonly log: LastingLog
+  readonly log: ShardLog
+  /** Whether it has ever had an entry that expires. */
+  hasExpiring = false
+
   readonly #onExpiring: ShardOptions['onExpiring']
-  #expiries: Expiries | undefined
   #order: KeyOrder | undefined
   #floor: Floor = NO_FLOOR
   #newer: NewerForms | undefined
@@ -86,9 +86,12 @@ export class ShardState implements AdmitSinks, LogOwner {
   #digest: string | null = null
   /** Where our own incarnation ended when it left the log: its era may be forgotten. */
   #ownEnd = 0
+  /** Holes that were taken out of the log since the last report. */
+  #compacted = 0
+  #hasReplacedPending = false
 
   constructor (options: ShardOptions) {
-    const { limits, shard, incarnation, now, onDelta, onEvent, onRecord, recent, decoded } = options
+    const { limits, shard, incarnation, now, onDelta, onEvent, onRecord, recent } = options
     this.limits = limits
     this.shard = shard
     this.incarnation = incarnation
@@ -97,109 +100,91 @@ export class ShardState implements AdmitSinks, LogOwner {
     this.onDelta = onDelta
     this.report = onEvent
     this.onRecord = onRecord
-    this.index = new LargeMap(limits.maxKeysPerTable)
+    this.table = new RecordTable(limits, incarnation)
+    this.log = new ShardLog(limits, this.table)
     this.pending = new PendingEntries(limits)
+    this.index = new ShardRecords(this.table, this.log, this.pending)
     this.recent = recent ?? new RecentOperations(limits)
     this.belongs = options.belongs ?? ALWAYS
-    this.decoded = decoded ?? new DecodedRecords(limits)
     this.#onExpiring = options.onExpiring
     this.#largeAt = limits.warnRecordsPerShard
-    this.log = new LastingLog(this)
-  }
-
-  onCompacted (dropped: number): void {
-    this.report({ type: 'compacted', shard: this.shard, live: this.#liveEntries, dropped })
-  }
-
-  onRebuilt (error: unknown): void {
-    this.report({ type: 'log-rebuilt', shard: this.shard, error })
-  }
-
-  /** The entries of the index that are in the log. */
-  *logged (): Generator<Entry, void, undefined> {
-    for (const head of this.index.values()) {
-      for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-        if (entry.incarnation !== 0) yield entry
-      }
-    }
   }
 
   get liveEntries (): number {
     return this.#liveEntries
   }
 
-  /**
-   * Places an entry that was not live before.
-   * @param isFirst whether its record is known to be new, and its key to need no copy
-   */
-  admit (entry: Entry, isFirst = false): void {
+  /** Places an entry that was not live before, as an object. */
+  admit (entry: Entry): void {
+    const { size } = this.table
     this.#liveEntries++
     this.became(entry)
-    const { size } = this.index
-    if (isFirst) this.index.set(entry.key, entry)
-    else admit(this.index, entry, this)
-    if (this.index.size > size) this.#keyChanged(entry.key)
-    if (this.index.size > this.#largeAt) this.#tellLarge()
+    admit(this.index, entry, this)
+    if (this.table.size > size) this.#keyAdded(entry.key)
   }
 
   /**
-   * As admit, for an entry that is in the log already, and whose object the caller needs no more.
-   * Where it only replaces another entry, it takes that one's object: its own dies young.
+   * Merges an entry into its packed record, and logs it or makes it pending.
+   * @returns false if the general rules have to decide (nothing changed)
    */
-  admitLogged (entry: Entry): void {
-    const { shape, clears } = entry
-    const head = entry.hasClaims ? undefined : this.index.get(entry.key)
-    const old = head && replacedBy(head, entry, shape, clears)
-    if (head === undefined) return this.admit(entry, !entry.hasClaims)
-    if (old === undefined) return this.admit(entry)
-    // A reset looks at copies again, by their objects (merge/late-copies.ts).
-    if (entry.copied !== null || old.copied !== null) return this.admit(entry)
-    this.leaving(old)
-    old.becomeTwinOf(entry)
-    this.became(old)
-    moveLast(this.index, head, old)
-    this.log.current.replace(old)
+  admitPacked (entry: Entry): boolean {
+    const { size } = this.table
+    this.#hasReplacedPending = false
+    const id = this.table.put(entry, this)
+    if (id === 0) return false
+    if (entry.incarnation !== 0) this.log.push(entry, id)
+    else if (!this.#hasReplacedPending) this.pending.addPacked(id)
+    this.#liveEntries++
+    this.became(entry)
+    if (this.table.size > size) this.#keyAdded(entry.key)
+    return true
   }
 
   /** Begins one where there is none. Undefined for a shard that is too small to need it. */
   keyOrder (): KeyOrder | undefined {
-    if (this.index.size <= this.limits.maxKeysPerPage) return this.#order = undefined
-    return this.#order ??= new KeyOrder(this.index, this.limits)
+    if (this.table.size <= this.limits.maxKeysPerPage) return this.#order = undefined
+    return this.#order ??= new KeyOrder(this.table, this.limits)
   }
 
   #keyChanged (key: string): void {
-    if (this.#order?.changed(key, this.index.has(key)) === false) this.#order = undefined
+    if (this.#order?.changed(ownText(key), this.table.has(key)) === false) this.#order = undefined
   }
 
-  #tellLarge (): void {
+  #keyAdded (key: string): void {
+    this.#keyChanged(key)
+    if (this.table.size <= this.#largeAt) return
     this.#largeAt *= 2
-    this.report({ type: 'shard-large', shard: this.shard, records: this.index.size })
+    this.report({ type: 'shard-large', shard: this.shard, records: this.table.size })
   }
 
   /** An entry's object is about to become another entry of the same record. */
-  leaving (entry: Entry): void {
-    if (entry.extra !== null) this.#expiries?.delete(entry)
-    if (entry.incarnation !== 0) this.log.bury(entry)
+  leaving ({ incarnation, clock }: Entry): void {
+    if (incarnation !== 0) this.#compacted += this.log.bury(incarnation, clock)
   }
 
-  became (entry: Entry): void {
-    if (entry.extra === null || entry.extra.expires === 0) return
-    if (this.#expiries === undefined) this.#onExpiring?.(this.shard)
-    this.#expiries ??= new Expiries(this.limits)
-    this.#expiries.add(entry)
-  }
-
-  /** As Expiries.due. */
-  dueEntries (): Entry[] {
-    return this.#expiries?.due(this.now()) ?? []
+  became ({ extra }: Entry): void {
+    if (this.hasExpiring || extra === null || extra.expires === 0) return
+    this.hasExpiring = true
+    this.#onExpiring?.(this.shard)
   }
 
   /** An entry is not live any more. */
   onDead (entry: Entry): void {
     this.#liveEntries--
-    if (entry.extra !== null) this.#expiries?.delete(entry)
     if (entry.incarnation === 0) this.pending.died()
-    else this.log.bury(entry)
+    else this.leaving(entry)
+  }
+
+  onSuperseded (incarnation: number, clock: number): void {
+    this.#liveEntries--
+    if (incarnation === 0) this.#hasReplacedPending = true
+    else this.#compacted += this.log.bury(incarnation, clock)
+  }
+
+  /** Takes all holes out of the log. */
+  compact (): void {
+    this.#compacted += this.log.pack()
+    this.settle()
   }
 
   onKindConflict (key: string, field: string): void {
@@ -208,12 +193,12 @@ export class ShardState implements AdmitSinks, LogOwner {
 
   /** Takes an entry out of its record for good. */
   drop (entry: Entry): void {
-    takeOut(this.index, entry, this)
+    takeOut(this.index, this.index.objectOf(entry), this)
     this.#keyChanged(entry.key)
     this.onRecord?.(entry.key)
   }
 
-  /** Takes from an entry the fields and claims not to be kept. @returns whether anything is left */
+  /** Takes from an object the fields and claims not to be kept. @returns whether any is left */
   keepOnly (
     entry: Entry,
     keepsField: (name: string) => boolean,
@@ -225,10 +210,7 @@ export class ShardState implements AdmitSinks, LogOwner {
     const isWhole = kept === row && claims.length === claimsOf(entry).length
     entry.row = kept
     if (extra !== null && claims.length < extra.claims.length) extra.claims = claims
-    if (!isWhole) {
-      lastOf(this.index.get(entry.key) ?? entry).decoded = null
-      this.onRecord?.(entry.key)
-    }
+    if (!isWhole) this.onRecord?.(entry.key)
     return entry.clears || kept.shape.names.length > 0 || claims.length > 0
   }
 
@@ -246,7 +228,9 @@ export class ShardState implements AdmitSinks, LogOwner {
 
   /** A flush, a merge or a collection is done. */
   settle (): void {
-    this.log.report()
+    const [dropped, { shard }] = [this.#compacted, this]
+    this.#compacted = 0
+    if (dropped > 0) this.report({ type: 'compacted', shard, live: this.#liveEntries, dropped })
   }
 
   get floor (): Floor {
@@ -288,7 +272,7 @@ export class ShardState implements AdmitSinks, LogOwner {
   /** Takes incarnations that own nothing live out of the log. The floor has to lie above them. */
   forget (incarnations: readonly number[]): void {
     this.#ownEnd = Math.max(this.#ownEnd, this.log.end(this.incarnation))
-    this.log.forget(incarnations)
+    for (const incarnation of incarnations) this.log.forget(incarnation)
     this.moved()
   }
 

@@ -24,16 +24,16 @@
 import { collectTombstones, retireIncarnations, type Collected } from './collection/collecting.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
+import { RecordTable, type Records } from './table/record-table.js'
 import { flush } from './write/flushing.js'
-import { LogError, type NewerForm } from './errors.js'
+import { type NewerForm } from './errors.js'
 import { forgetting, joinFloors, shownVersion, NO_FLOOR, type Floor,
   type GraveMemory } from './garbage/floor.js'
 import type { Ages, CollectOptions } from './garbage/garbage.js'
-import type { ShardLog } from './log/log.js'
+import type { VisitEntry, ShardLog } from './log/log.js'
 import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf, type LargeRead } from './record/reading.js'
-import type { Index } from './record/record.js'
 import { renewRemovalsAbove } from './merge/old-removals.js'
 import { resetTo } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
@@ -56,14 +56,16 @@ export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 export class Shard {
   readonly shard: number
   readonly incarnation: number
-  readonly index: Index
+  readonly index: Records
   readonly #state: ShardState
+  /** Calls under way that hold objects of records. A listener may flush in the middle of one. */
+  #changing = 0
 
   constructor (options: ShardOptions) {
     this.#state = new ShardState(options)
     this.shard = options.shard
     this.incarnation = options.incarnation
-    this.index = this.#state.index
+    this.index = this.#state.table
   }
 
   /**
@@ -73,9 +75,7 @@ export class Shard {
   get (key: string, ofLarge?: LargeRead): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    return head.decoded ?? this.#state.decoded.read(head) ??
-      (crowdOf(head) && ofLarge?.(head, this.now)) ??
-      Object.freeze(fieldsOf(head, this.now))
+    return (crowdOf(head) && ofLarge?.(head, this.now)) ?? Object.freeze(fieldsOf(head, this.now))
   }
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */
@@ -99,6 +99,16 @@ export class Shard {
   get deadEntries (): number {
     return this.#state.log.holes
   }
+  /** The memory that it holds outside the heap, and what is left on it. */
+  get memory (): Pick<RecordTable, 'shapes'> & { packedBytes: number, objectEntries: number } {
+    const { table, log } = this.#state
+    return {
+      packedBytes: table.bytes + log.bytes,
+      objectEntries: log.objects,
+      shapes: table.shapes
+    }
+  }
+
   get pendingEntries (): number {
     return this.#state.pending.size
   }
@@ -130,17 +140,19 @@ export class Shard {
 
   /** The same in steps. A record that changes meanwhile may count as it was, or as it is. */
   *counting (): Steps<number> {
-    let count = 0
     const { now } = this
-    yield* eachInSteps(this.index.values(), this.#state.limits, head => {
+    const { table, hasExpiring, limits } = this.#state
+    // A packed record exists unless it has expired.
+    let count = hasExpiring ? 0 : table.packedRecords
+    yield* eachInSteps(hasExpiring ? table.values() : table.objects(), limits, head => {
       if (!isDeleted(head, now)) count++
     }, head => crowdOf(head)?.size ?? 1)
     return count
   }
 
   /** As eachLogged, without a flush. */
-  walking (visit: (entry: Entry) => boolean): Steps {
-    return eachLogged(this.#state.log, this.#state.limits, visit)
+  walking (visit: VisitEntry, which?: 'all' | 'objects'): Steps {
+    return eachLogged(this.#state.log, this.#state.limits, visit, which)
   }
 
   /** As ShardState.keyOrder. Ask again in each turn: an earlier one may be kept up no longer. */
@@ -154,12 +166,27 @@ export class Shard {
    *   that they hold it
    * @returns false when the write changed nothing here: it was older than the record, or a retry
    * @throws KindError when the write uses a field as another kind than it is, LimitError,
-   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError, LogError
+   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError
    *   (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
-    if (write.operations !== undefined) renewRemovalsAbove(this.#state, write, keepLoser)
-    return take(this.#state, write, keepLoser)
+    this.#changing++
+    try {
+      if (write.operations !== undefined) renewRemovalsAbove(this.#state, write, keepLoser)
+      return take(this.#state, write, keepLoser)
+    } finally {
+      this.#changing--
+    }
+  }
+
+  /** Runs a change, and then packs the records that it has touched. */
+  #change<T> (change: (state: ShardState) => T): T {
+    this.#changing++
+    try {
+      return change(this.#state)
+    } finally {
+      if (--this.#changing === 0 && this.#state.pending.size === 0) this.#state.index.pack()
+    }
   }
 
   /** The version of what would take something from a write here; 0 for nothing. */
@@ -177,15 +204,14 @@ export class Shard {
    * @returns how many entries it unset, at most limits.maxExpiredPerSweep
    */
   expire (): number {
-    return unsetExpired(this.#state)
+    return this.#change(unsetExpired)
   }
 
   /**
    * Logs pending entries and emits them as deltas of at most limits.maxDeltaBytes.
-   * @throws LogError: nothing was emitted, and the entries wait for the next flush
    */
   flush (): void {
-    flush(this.#state)
+    this.#change(flush)
   }
 
   /**
@@ -196,7 +222,7 @@ export class Shard {
    *   when the update first came
    */
   merge (update: UpdateOrRuns, isFromStore = false): MergeResult {
-    return mergeAny(this.#state, update, isFromStore)
+    return this.#change(state => mergeAny(state, update, isFromStore))
   }
 
   /**
@@ -207,7 +233,7 @@ export class Shard {
    */
   encode (since: StateVector = EMPTY_VECTOR): Uint8Array {
     this.flush()
-    return this.#state.log.current.encode(since)
+    return this.#state.log.encode(since)
   }
 
   /** The entries this replica has seen, buffered writes included: they are flushed. */
@@ -240,8 +266,7 @@ export class Shard {
    * replicas will see.
    */
   reset (snapshot: UpdateOrRuns, floor: Floor): MergeResult {
-    const runs = readUpdate(this.#state, snapshot)
-    return Array.isArray(runs) ? finish(resetTo(this.#state, runs, floor)) : runs
+    return finish(this.merging(snapshot, floor))
   }
 
   /**
@@ -250,14 +275,27 @@ export class Shard {
    */
   *merging (diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
     const state = this.#state
-    const runs = readUpdate(state, diff)
-    if (!Array.isArray(runs)) return runs
-    return yield* floor === null ? mergeUpdate(state, runs, false) : resetTo(state, runs, floor)
+    this.#changing++
+    try {
+      const runs = readUpdate(state, diff)
+      if (!Array.isArray(runs)) return runs
+      const steps = floor === null ? mergeUpdate(state, runs, false) : resetTo(state, runs, floor)
+      const result = yield* steps
+      while (state.pending.size === 0 && !state.index.pack(state.limits.maxItemsPerStep)) yield
+      return result
+    } finally {
+      this.#changing--
+    }
+  }
+
+  /** The first entry of a record as an object that is the shard's own, until the next flush. */
+  objectsOf (key: string): Entry | undefined {
+    return this.#state.index.get(key)
   }
 
   /** As mendRecords in scrub/mending.ts. */
   mend (mending: Mending): boolean {
-    return mendRecords(this.#state, mending)
+    return this.#change(state => mendRecords(state, mending))
   }
 
   /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
@@ -306,16 +344,9 @@ export class Shard {
     return this.#state.blockedBy
   }
 
-  /**
-   * Digest of all that the shard has seen, after a flush. Where the log takes no more, it is the
-   * digest of what was logged before.
-   */
+  /** Digest of all that the shard has seen, after a flush. */
   get digest (): string {
-    try {
-      this.flush()
-    } catch (error) {
-      if (!(error instanceof LogError)) throw error
-    }
+    this.flush()
     return this.#state.digest
   }
 
@@ -327,7 +358,7 @@ export class Shard {
   /** The log, flushed. */
   get log (): ShardLog {
     this.flush()
-    return this.#state.log.current
+    return this.#state.log
   }
 
   /**
@@ -336,6 +367,6 @@ export class Shard {
    */
   compact (): void {
     this.flush()
-    this.#state.log.compact()
+    this.#state.compact()
   }
 }

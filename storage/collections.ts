@@ -25,7 +25,7 @@ export interface CollectionParts {
 /**
  * It ends early where the shard leaves memory. A caller that leaves steps out has to call `return`.
  * @returns how many tombstones it dropped; 0 where it ended early
- * @throws LogError, ColdShardError
+ * @throws ColdShardError
  */
 export function* collection (
   { table, folds, persister }: CollectionParts,

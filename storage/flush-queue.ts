@@ -5,7 +5,6 @@
  * A shard becomes cold only with nothing buffered, so shards that are not in memory are passed over
  * here.
  */
-import { unlessLogFails } from '../engine/write/flushing.js'
 import type { Folds, FoldsOptions } from './folds.js'
 import { onlyIfResident } from './residency/residency.js'
 
@@ -27,15 +26,11 @@ export class FlushQueue {
     this.#pending.add(shard)
   }
 
-  /**
-   * Logs the buffered writes of one shard. @returns false when its log failed: then the writes wait
-   * there, and the other shards go on
-   */
-  log (shard: number): boolean {
-    if (!this.#pending.has(shard)) return true
-    if (!unlessLogFails(() => onlyIfResident(this.#options.table.at(shard))?.flush())) return false
+  /** Logs the buffered writes of one shard. */
+  log (shard: number): void {
+    if (!this.#pending.has(shard)) return
+    onlyIfResident(this.#options.table.at(shard))?.flush()
     this.#pending.delete(shard)
-    return true
   }
 
   /** Whether the shard has buffered something that no flush has logged yet. */
@@ -47,7 +42,7 @@ export class FlushQueue {
    * Logs all that is buffered, those that wait longest first, and then lets the folds go on, also
    * where the time is over: under load there is always more to log.
    * @param isOver asked after each shard: the rest is left to the next call. Default: never
-   * @returns whether everything was logged that can be, and no block is due
+   * @returns whether everything was logged, and no block is due
    */
   flush (isOver: () => boolean = () => false): boolean {
     const { folds, onPending } = this.#options

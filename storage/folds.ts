@@ -13,7 +13,6 @@
 import { ShardFold, folding } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
-import { unlessLogFails } from '../engine/write/flushing.js'
 import { onlyIfResident, ColdShardError } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
@@ -121,7 +120,7 @@ export class Folds {
     const { persister, limits } = this.#options
     const { shard } = found
     if (this.#options.table.isSpilled(shard)) throw new ColdShardError(shard) // an excerpt
-    this.#wanted.set(shard, undefined) // should the log fail, it stays wanted
+    this.#wanted.set(shard, undefined)
     const { snapshot, blocks } = yield* folding(found, limits)
     blocks.forEach((block, index) => persister.block(shard, index, block))
     persister.snapshot(shard, snapshot)
@@ -141,19 +140,18 @@ export class Folds {
     for (const shard of this.#wanted.keys()) {
       if (this.#paused.has(shard)) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
-      let isLogging = true
-      while (isLogging && this.#wanted.has(shard)) {
+      while (this.#wanted.has(shard)) {
         if (madeBytes > leastBytes && isOver()) return this.#dueBytes === 0
         const hasRoom = persister.takesBlocks && madeBytes < limits.maxCommitBytes
         if (this.#dueBytes === 0 && !hasRoom) return true
-        isLogging = unlessLogFails(() => madeBytes += this.#step(shard))
+        madeBytes += this.#step(shard)
       }
     }
     this.#dueBytes = 0
     return true
   }
 
-  /** @returns the bytes of the block. @throws LogError */
+  /** @returns the bytes of the block. */
   #step (shard: number): number {
     const { table, persister, limits } = this.#options
     const found = onlyIfResident(table.at(shard))

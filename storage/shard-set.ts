@@ -18,7 +18,6 @@ import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { GroupSketch } from '../engine/sketch/group-sketch.js'
-import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
 import type { Write } from '../engine/write/write.js'
 import { ClockFollowing } from './clock-following.js'
@@ -51,7 +50,6 @@ export class ShardSet extends ShardTable {
   protected readonly listener: ShardSetListener
   readonly digests: GroupDigests
   protected readonly queue: FlushQueue
-  protected readonly decoded: DecodedRecords
   protected readonly shared: SharedShardOptions
   readonly #clock: ClockFollowing
   /** Shards whose buffered writes the listener knows of: their next delta is no news. */
@@ -82,7 +80,6 @@ export class ShardSet extends ShardTable {
         persister.cursor(shard, consumerGroup, cursor)
       }
     })
-    this.decoded = new DecodedRecords(limits)
     this.shared = {
       limits,
       onEvent,
@@ -91,8 +88,7 @@ export class ShardSet extends ShardTable {
       onDelta: (shard, delta) => this.ownDelta(shard, delta),
       onExpiring: shard => this.expiring.add(shard),
       recent: new RecentOperations(limits),
-      belongs: (key, shard) => topology.generations.belongs(key, shard),
-      decoded: this.decoded
+      belongs: (key, shard) => topology.generations.belongs(key, shard)
     }
     const { onPending } = listener
     this.folds = new Folds({ table: this, persister, limits, onPending })
@@ -156,7 +152,7 @@ export class ShardSet extends ShardTable {
   /**
    * Buffers a write.
    * @param keepLoser as in Shard.write: for a write that replicas are to confirm
-   * @throws KindError, LimitError, CounterFullError, LogError, as Shard.write (nothing changed)
+   * @throws KindError, LimitError, CounterFullError, as Shard.write (nothing changed)
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
     this.context.clock.observe(write.stamp)
@@ -335,7 +331,6 @@ export class ShardSet extends ShardTable {
   drop (group: number): void {
     const incarnation = this.context.drawIncarnation()
     dropShards(this, group, shard => this.#forgetAll(shard, incarnation))
-    this.decoded.clear()
     this.digests.forget(group)
   }
 

@@ -15,7 +15,6 @@ import { planExpiry } from './oversize/expiry-chore.js'
 import { foldCold, foldMended, type ColdFoldParts } from './oversize/cold-fold.js'
 import type { ColdShard, Need, Visitor } from './residency/residency.js'
 import { ColdShards } from './spilling/cold-shards.js'
-import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { emptyShard, type SpillingOptions } from './spilling/spilling-context.js'
 
 import type { Entry } from '../engine/record/entry.js'
@@ -38,9 +37,6 @@ import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
 import { awaitedParent, hurryBirth, whenBorn } from './splitting/cold-births.js'
 import { assertRoomForHeirs, bytesWithHeirs } from './splitting/room-for-heirs.js'
 
-/** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
-const BUDGET_PER_DECODED = 8192
-
 export class SpillingShardSet extends ShardSet {
   readonly cold: ColdShards
   readonly #waiting = new WaitingDeltas(this)
@@ -51,8 +47,6 @@ export class SpillingShardSet extends ShardSet {
       listener.onChange(shard)
     }
     super(context, { ...listener, onChange })
-    this.decoded.keepAtMost(Math.ceil(options.budget.bytes / BUDGET_PER_DECODED))
-    const decoded = new DecodedRecords({ maxDecodedRecords: 1, maxDecodedBytes: 0 })
     this.cold = new ColdShards(
       { ...context, ...options, table: this, folds: this.folds },
       {
@@ -61,8 +55,7 @@ export class SpillingShardSet extends ShardSet {
         beginExcerpt: shard =>
           emptyShard(
             context,
-            onEvent =>
-              makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
+            onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent })
           ),
         discard: shard => this.indexes.drop(shard),
         log: shard => this.queue.log(shard),
@@ -72,7 +65,6 @@ export class SpillingShardSet extends ShardSet {
           this.digests.cursorMoved(shard)
         },
         foldCold: shard => this.#foldCold(shard),
-        decodedBytes: () => this.decoded.bytes,
         onLoss: shard => {
           this.merged(shard, 0)
           listener.onLoss?.(shard)

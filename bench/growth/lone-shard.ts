@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { HybridClock } from '../../engine/base/hlc.js'
 import type { Operation } from '../../engine/fields/kinds.js'
 import { limits } from '../../engine/limits.js'
-import { DecodedRecords } from '../../engine/record/decoded-records.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
 import { RecentOperations } from '../../engine/write/recent-operations.js'
@@ -15,7 +14,7 @@ import { finish, type Steps } from '../../engine/steps.js'
 
 const versions = new HybridClock(systemPorts.clock, limits)
 /** The shards of a cache share these. */
-const shared = { limits, recent: new RecentOperations(limits), decoded: new DecodedRecords(limits) }
+const shared = { limits, recent: new RecentOperations(limits) }
 let lastHeir = 1e9
 
 export class LoneShard {

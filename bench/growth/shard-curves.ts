@@ -1,6 +1,7 @@
 /** The costs of a shard that has many records, many tombstones, or nothing. */
 import assert from 'node:assert/strict'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
+import { RecordTable } from '../../engine/table/record-table.js'
 import { keyOf } from '../engine/records.js'
 import { heapBytes, pause } from '../measure.js'
 import { SHORT_TURNS, type Costs, type Curve } from './curve.js'
@@ -112,10 +113,13 @@ function plainMap (keys: number): Costs {
   )
 }
 
-/** The share of Yjs in two puts to each of so many new shards: a document, a transaction. */
+/** The share of the empty table and log in two puts to each of so many new shards. */
 function bareLogs (shards: number): Costs {
   const allMs = pause(() => {
-    const logs = Array.from({ length: shards }, () => new ShardLog(limits))
+    const logs = Array.from(
+      { length: shards },
+      () => new ShardLog(limits, new RecordTable(limits, 0))
+    )
     for (const clock of [0, 1]) {
       for (const log of logs) log.append([{ incarnation: 1, clock, length: 1, entries: null }])
     }

@@ -72,8 +72,8 @@ export function noteEntry (facts: FoldFacts, entry: Entry, { maxClaimedFields }:
 }
 
 /** Notes the record of an entry of the shard, and counts it at its first one. */
-export function noteRecord (facts: FoldFacts, entry: Entry, { index, liveEntries }: Shard): void {
-  const head = liveEntries === index.size ? entry : index.get(entry.key) as Entry
+export function noteRecord (facts: FoldFacts, entry: Entry, { index }: Shard): void {
+  const head = index.headOf(entry)
   if (head === entry && !isDeleted(entry)) facts.records++
   facts.recordBytes = Math.max(facts.recordBytes, mostBytesOfRecord(head))
 }

@@ -8,7 +8,7 @@ import { noteRecord, noteTombstone, withCounts, type FoldFacts } from './facts.j
 
 export interface FoldSource {
   readonly vectors: Pick<Shard, 'stateVector' | 'floor' | 'liveEntries'>
-  /** With all that is buffered. A fold asks for each entry once. @throws LogError */
+  /** With all that is buffered. A fold asks for each entry once. */
   log(): Pick<ShardLog, 'eachLive'>
   /** Whether the record of an entry has no other. */
   isAlone(entry: Entry): boolean
@@ -26,8 +26,7 @@ export class ResidentSource implements FoldSource {
   }
 
   isAlone (entry: Entry): boolean {
-    const { index, liveEntries } = this.vectors
-    return liveEntries === index.size || (entry.next === null && index.get(entry.key) === entry)
+    return entry.next === null && this.vectors.index.headOf(entry) === entry
   }
 
   note (facts: FoldFacts, entries: readonly Entry[], isLate: boolean): void {

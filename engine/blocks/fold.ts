@@ -48,14 +48,13 @@ export class ShardFold {
   #pagesMade = 0
   #blockBytes = 0
 
-  /** @throws LogError */
   constructor (shard: Shard | FoldSource, limits: Limits) {
     this.#source = 'vectors' in shard ? shard : new ResidentSource(shard)
     this.#limits = limits
     this.#began = new Map(this.#source.vectors.stateVector)
   }
 
-  /** After the last one, only where more was logged. @throws LogError: it can be tried again */
+  /** After the last one, only where more was logged. */
   step (): FoldStep {
     const { stateVector } = this.#source.vectors
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
@@ -140,12 +139,12 @@ export interface FoldedShard {
   readonly blocks: readonly Uint8Array[]
 }
 
-/** All steps at once. @throws LogError */
+/** All steps at once. */
 export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
   return finish(folding(shard, limits))
 }
 
-/** Keeps the blocks until the last step. @throws LogError */
+/** Keeps the blocks until the last step. */
 export function* folding (shard: Shard, limits: Limits): Steps<FoldedShard> {
   const fold = new ShardFold(shard, limits)
   const blocks: Uint8Array[] = []

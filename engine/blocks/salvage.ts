@@ -92,7 +92,7 @@ export class ShardRemains {
    * To be called once, and merged in the same turn.
    * @param index of the shard
    */
-  diff (index: Index): Run[] {
+  diff (index: Iterable<[string, Entry]>): Run[] {
     const all = [...this.#lives.values()].flatMap(liveIn)
       .filter(({ incarnation, clock }) => clock >= (this.#retired.get(incarnation) ?? 0))
     const kept = groupedBy(sparingClaims(all, index), ({ incarnation }) => incarnation)
@@ -107,7 +107,7 @@ export class ShardRemains {
  * shard has such operations, a reset first meets the other salvaged entries. Then it loses its
  * clear, and the fields of these operations.
  */
-function sparingClaims (entries: readonly Entry[], index: Index): Entry[] {
+function sparingClaims (entries: readonly Entry[], index: Iterable<[string, Entry]>): Entry[] {
   const claiming = new Map<string, Entry[]>()
   for (const [key, head] of index) {
     if (!head.isPlain) claiming.set(key, entriesOf(head).filter(({ hasClaims }) => hasClaims))

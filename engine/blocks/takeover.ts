@@ -32,7 +32,6 @@ export interface TakeoverOptions {
  * for a shard of few incarnations. Each has to be merged in the turn in which it is made. The shard
  * may change between them, and the rest may be left out.
  * @param ended the incarnations that may be taken over, with their ends. A mistake costs copies
- * @throws LogError
  */
 export function* takeOver (
   shard: Shard,

@@ -124,7 +124,6 @@ export function startOfBlocks (
 /**
  * The next blocks: until they have limits.maxDiffReplyBytes, or maxUpdateBytes for the rest.
  * @param upTo of an excerpt: how far it has the log. Default: all of it
- * @throws LogError
  */
 export function sendBlocks (
   { log, incarnation, known, floor }: Shard,

@@ -1,6 +1,7 @@
 /**
- * About what a shard takes of the heap (SPEC S17). The figures are those of V8 with pointers of 8
- * bytes. tests/storage/budget/account.long.ts holds them against the heap.
+ * Estimates of what a shard takes of the heap (SPEC S17). Its packed records are counted exactly,
+ * by their pages. The figures are those of V8 with pointers of 8 bytes.
+ * tests/storage/budget/account.long.ts compares them with the memory of a process.
  */
 import type { Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'
@@ -15,16 +16,19 @@ import { membersOf } from '../garbage/eras.js'
 import { claimsOf } from '../record/record.js'
 import { someFieldsIn } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
+import { heapOfShape } from '../table/shape-numbers.js'
 
-/** An empty shard with its document, and each incarnation in it. */
+/** An empty shard, and each incarnation in it. */
 const SHARD_BYTES = 1900
-const LIFE_HEAP_BYTES = 700
-/** The object, the head of its row, and its slot in a chunk. */
-const ENTRY_BYTES = 130
-/** The head of a key, and its place in the index. */
-const KEY_BYTES = 62
+const LIFE_HEAP_BYTES = 200
+/** A packed entry beside its stored bytes: its header, its slots, and unused room. */
+const PACKED_ENTRY_BYTES = 50
+const PACKED_PER_STORED = 1.2
+/** The object, the head of its row, and its handle. */
+const ENTRY_BYTES = 135
+/** The head of a key, and the handle of its record. */
+const KEY_BYTES = 32
 const EXTRA_BYTES = 64
-const EXPIRY_BYTES = 48
 const CLAIM_BYTES = 140
 /** The place of a claim or an entry in the index of a crowd. */
 const CROWDED_BYTES = 40
@@ -34,11 +38,6 @@ const INDEXED_BYTES = 90
 const ELEMENT_BYTES = 60
 const FLOOR_BYTES = 1200
 const MAPPED_BYTES = 56
-const HOLE_BYTES = 10
-
-/** A shape with its text, and each name in it beside its characters. */
-const SHAPE_BYTES = 230
-const NAME_BYTES = 16
 
 /** The shard that each shape counts for: most shapes are shared by all. */
 const payers = new WeakMap<Shape, number>()
@@ -46,7 +45,7 @@ const payers = new WeakMap<Shape, number>()
 export function heapOfEntry ({ bytes, extra, copied }: Entry): number {
   const plain = ENTRY_BYTES + bytes.length + (copied === null ? 0 : EXTRA_BYTES)
   if (extra === null) return plain
-  return plain + EXTRA_BYTES + (extra.expires > 0 ? EXPIRY_BYTES : 0) +
+  return plain + EXTRA_BYTES +
     extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims)
 }
 
@@ -75,6 +74,11 @@ function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {
 
 /** A guess for entries of which only their number and their bytes in the store are known. */
 export function heapOfStored (entries: number, storedBytes: number): number {
+  return Math.round(entries * PACKED_ENTRY_BYTES + storedBytes * PACKED_PER_STORED)
+}
+
+/** The same for entries that are objects, or are in secondary indexes. */
+export function heapOfObjects (entries: number, storedBytes: number): number {
   return entries * (ENTRY_BYTES + KEY_BYTES) + storedBytes
 }
 
@@ -88,31 +92,23 @@ export function heapOfRow (
 }
 
 /**
- * The shard may change between two steps.
+ * All but `memory.packedBytes`. The shard may change between two steps.
  * @param indexed the fields that have a secondary index
- * @throws LogError
  */
 export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<number> {
-  let [bytes, keyBytes, entries] = [0, 0, 0]
-  const shapes = new Set<Shape>()
+  let bytes = 0
+  const shapes = new Set(shard.memory.shapes)
   const indexedNames = new Set(indexed)
   yield* shard.walking(entry => {
-    const { shape } = entry
-    if (!shapes.has(shape) && (payers.get(shape) ?? shard.shard) === shard.shard) {
-      payers.set(shape, shard.shard)
-      bytes += SHAPE_BYTES + shape.names.length * NAME_BYTES + 2 * shape.nameBytes
-    }
-    shapes.add(shape)
-    entries++
-    bytes += heapOfEntry(entry)
-    keyBytes += heapOfKey(entry.key)
-    if (!entry.isPlain) bytes += (crowdOf(entry)?.size ?? 0) * CROWDED_BYTES
     if (indexed.length > 0) bytes += heapInIndexes(entry, indexedNames)
+    if (entry.first !== null) return true
+    shapes.add(entry.shape)
+    bytes += heapOfEntry(entry) + (entry.next === null ? heapOfKey(entry.key) : 0)
+    if (!entry.isPlain) bytes += (crowdOf(entry)?.size ?? 0) * CROWDED_BYTES
     return true
-  })
-  const { index, liveEntries, deadEntries, loggedIncarnations, floor } = shard
-  // Entries that were written meanwhile count as the mean of the others.
-  const ofRecords = (bytes * liveEntries + keyBytes * index.size) / Math.max(1, entries)
-  return Math.round(ofRecords) + SHARD_BYTES + loggedIncarnations * LIFE_HEAP_BYTES +
-    deadEntries * HOLE_BYTES + heapOfFloor(floor)
+  }, indexed.length > 0 ? 'all' : 'objects')
+  for (const shape of shapes) {
+    if (payers.getOrInsert(shape, shard.shard) === shard.shard) bytes += heapOfShape(shape)
+  }
+  return bytes + SHARD_BYTES + shard.loggedIncarnations * LIFE_HEAP_BYTES + heapOfFloor(shard.floor)
 }

@@ -71,7 +71,7 @@ export function rowAfter (row: ColdRow, runs: readonly Run[], limits: Limits): C
   return { stateVector, floor: row.floor, facts }
 }
 
-/** The row of a shard as it is at the last step. It may change between them. @throws LogError */
+/** The row of a shard as it is at the last step. It may change between them. */
 export function* rowOfShard (shard: Shard, limits: Limits): Steps<ShardRow> {
   const facts = noFacts()
   const [began, { floor }] = [new Map(shard.stateVector), shard]

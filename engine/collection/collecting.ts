@@ -20,7 +20,6 @@ export interface Collected extends Pick<Survey, 'liveBytes'> {
 /**
  * Drops tombstones. The shard may change between two steps, and the rest may be left out.
  * @param onBurial takes the bytes that a store needs of a step
- * @throws LogError
  */
 export function* collectTombstones (
   state: ShardState,
@@ -35,7 +34,7 @@ export function* collectTombstones (
       if (at > 0) yield
       flush(state)
       const [some, now]: [Entry[], number] = [[], state.now()]
-      const isIdle = idleCheck(state.index, options, now)
+      const isIdle = idleCheck(state.table, options, now)
       for (let left = state.limits.maxItemsPerStep; left > 0 && at < found.length; at++) {
         const entry = found[at] as Entry
         left -= weightOfEntry(entry)
@@ -80,7 +79,7 @@ export function retireIncarnations (
   const retired: number[] = []
   for (const [incarnation, end] of log.stateVector) {
     if (inUse.has(incarnation) || (stable.get(incarnation) ?? 0) < end) continue
-    if (log.current.hasLive(incarnation)) continue
+    if (log.hasLive(incarnation)) continue
     retired.push(incarnation)
   }
   if (retired.length === 0) return retired

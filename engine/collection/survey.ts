@@ -22,14 +22,13 @@ export interface Survey {
   readonly liveBytes: number
 }
 
-/** @throws LogError */
 export function* survey (state: ShardState, options: CollectOptions): Steps<Survey> {
-  const { log, index, limits } = state
+  const { log, table: index, limits } = state
   const { mayWait = Infinity, mayWaitPerRecord = 0 } = options
   const now = state.now()
   const isIdle = idleCheck(index, options, now)
   const [found, waiting, times]: [Entry[], Entry[], number[]] = [[], [], []]
-  let [records, liveBytes, { forcedBefore }] = [index.size, 0, options]
+  let [records, liveBytes, { forcedBefore }] = [index.size, index.packedBytes, options]
   yield* eachLogged(log, limits, entry => {
     if (isMute(entry) && index.get(entry.key) === entry && isDeleted(entry, now)) records--
     const mustWait = (): boolean => removesSequenced(entry) && !isStable(entry, options)
@@ -40,7 +39,7 @@ export function* survey (state: ShardState, options: CollectOptions): Steps<Surv
       times.push(writtenAt(entry, now))
     }
     return true
-  })
+  }, 'objects')
   const tooMany = waiting.length - Math.max(mayWait, records * mayWaitPerRecord)
   const goes = tooMany > 0 ? amongLeast(times, tooMany) : () => false
   yield* eachInSteps(waiting.entries(), limits, ([place, entry]) => {
@@ -59,13 +58,13 @@ function storedBytesOf (entry: Entry): number {
     (1 + claims.length) * ITEM_BYTES
 }
 
-/** Whether a logged tombstone is idle. @throws LogError */
+/** Whether a logged tombstone is idle. */
 export function* hasIdle (state: ShardState, ages: Ages): Steps<boolean> {
-  const isIdle = idleCheck(state.index, ages, state.now())
+  const isIdle = idleCheck(state.table, ages, state.now())
   let isFound = false
   yield* eachLogged(state.log, state.limits, entry => {
     isFound = isIdle(entry)
     return !isFound
-  })
+  }, 'objects')
   return isFound
 }

@@ -67,7 +67,7 @@ export type Ages = Pick<CollectOptions, 'before' | 'memory'>
  * @returns the check. It remembers what it saw, so it is exact only until the index changes
  */
 export function idleCheck (
-  index: Index,
+  index: Pick<Index, 'get'>,
   { before, memory }: Ages,
   now: number
 ): (entry: Entry) => boolean {

@@ -1,175 +1,191 @@
 /**
- * A chunk of an incarnation's log: some of its live entries in clock order, and the clock of each.
+ * A chunk of one incarnation's log: pairs of a clock and a reference, in clock order. A reference
+ * tells where the entry is (log.ts). It is 0 in a hole, which a superseded entry has left. Clocks
+ * are kept as offsets from the start of the chunk.
  *
- *   entries   a  b  -  c       '-' a hole, where an entry was superseded
- *   offsets   0  1  4  9   clocks from the chunk's start on; the clocks between them cost nothing
- *
- * An entry has its clock itself. But a search through the entries would fetch each entry it looks
- * at into the processor's cache, while the offsets lie side by side. An offset takes 2 bytes, or 4
- * once the clocks of the chunk span more than 65,536. While each offset is the number of its slot,
- * the chunk has none: the least typed array takes 200 bytes.
- *
- *   invariants   offsets ascend
+ * A chunk also indexes the entries that expire. It has the second of each, and the earliest one.
  */
-import type { Entry } from '../record/entry.js'
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { Limits } from '../limits.js'
 
-const MAX_OFFSET = 2 ** 32 - 1
-const MAX_SHORT_OFFSET = 2 ** 16 - 1
+const MAX_OFFSET = 2 ** 31 - 1
+const LAST_SECOND = 2 ** 32 - 1
+/** At most 64 bytes, which V8 allocates cheaply on its heap. */
+const MIN_SLOTS = 8
+/** The heap objects of a chunk. */
+const OVERHEAD_BYTES = 270
 
-type Offsets = Uint16Array | Uint32Array
+/** @returns false to end the walk */
+export type VisitSlot = (reference: number, clock: number) => boolean
+
+/** The second in which a version-time lies, counted from 1. */
+function secondOf (time: number): number {
+  return Math.min(LAST_SECOND, Math.floor(time / (1000 * VERSION_UNITS_PER_MS)) + 1)
+}
 
 export class Chunk {
   holes = 0
-  #entries: (Entry | null)[]
-  /** At least as long as the entries. */
-  #offsets: Offsets | null = null
+  #length = 0
+  #pairs: Int32Array
+  /** By slot; 0 for never. */
+  #expiries: Uint32Array | undefined
+  #firstExpiry = Infinity
 
-  /** @param entries at consecutive clocks from `start` on. The list becomes the chunk's */
-  constructor (readonly start: number, entries: Entry[]) {
-    this.#entries = entries
+  /** @param slots how many to make room for at once */
+  constructor (readonly start: number, slots = MIN_SLOTS) {
+    this.#pairs = new Int32Array(slots * 2)
   }
 
   get live (): number {
-    return this.#entries.length - this.holes
+    return this.#length - this.holes
+  }
+
+  get bytes (): number {
+    return OVERHEAD_BYTES + this.#pairs.byteLength + (this.#expiries?.byteLength ?? 0)
   }
 
   /** Whether there are enough holes to be worth packing. */
   isLoose ({ minHolesToPack, maxHoleShare }: Limits): boolean {
-    return this.holes >= minHolesToPack && this.holes > this.#entries.length * maxHoleShare
+    return this.holes >= minHolesToPack && this.holes > this.#length * maxHoleShare
   }
 
   /** Whether there is room for an entry at this clock. */
   takes (clock: number, { maxSlotsPerChunk }: Limits): boolean {
-    return this.#entries.length < maxSlotsPerChunk && clock - this.start <= MAX_OFFSET
+    return this.#length < maxSlotsPerChunk && clock - this.start <= MAX_OFFSET
   }
 
-  push (entry: Entry | null, clock: number): void {
-    const { length } = this.#entries
-    const offset = clock - this.start
-    if (this.#offsets !== null || offset !== length) {
-      let offsets = this.#spelledOut()
-      const isFull = length === offsets.length
-      if (isFull || (offset > MAX_SHORT_OFFSET && offsets instanceof Uint16Array)) {
-        const room = isFull ? Math.max(8, length * 2) : offsets.length
-        this.#offsets = offsets = resized(offsets, room, offset)
-      }
-      offsets[length] = offset
-    }
-    this.#entries.push(entry)
+  /** @param expires a version-time, or 0 */
+  push (clock: number, reference: number, expires: number): void {
+    this.#push(clock, reference, expires === 0 ? 0 : secondOf(expires))
   }
 
-  #spelledOut (): Offsets {
-    if (this.#offsets !== null) return this.#offsets
-    const { length } = this.#entries
-    const offsets = this.#offsets = offsetsFor(length, length - 1)
-    for (let slot = 0; slot < length; slot++) offsets[slot] = slot
-    return offsets
+  #push (clock: number, reference: number, second: number): void {
+    if (this.#length * 2 === this.#pairs.length) this.#resize(this.#length * 2)
+    const slot = this.#length++
+    this.#pairs[slot * 2] = clock - this.start
+    this.#pairs[slot * 2 + 1] = reference
+    if (second > 0) this.#firstExpiry = Math.min(this.#firstExpiry, second)
+    if (second > 0) this.#expiries ??= new Uint32Array(this.#pairs.length / 2)
+    if (this.#expiries !== undefined) this.#expiries[slot] = second
   }
 
-  #offsetOf (slot: number): number {
-    return this.#offsets === null ? slot : this.#offsets[slot] as number
+  #resize (wanted: number): void {
+    const [slots, pairs, expiries] = [Math.max(MIN_SLOTS, wanted), this.#pairs, this.#expiries]
+    this.#pairs = new Int32Array(slots * 2)
+    this.#pairs.set(pairs.length > slots * 2 ? pairs.subarray(0, slots * 2) : pairs)
+    if (expiries === undefined) return
+    this.#expiries = new Uint32Array(slots)
+    this.#expiries.set(expiries.subarray(0, slots))
   }
 
-  bury (clock: number): boolean {
+  /** Changes the reference of a live entry; 0 leaves a hole. @returns the old one, or 0 for none */
+  exchange (clock: number, reference: number): number {
     const slot = this.#slotFrom(clock)
-    if ((this.#entries[slot] ?? null) === null || this.#offsetOf(slot) !== clock - this.start) {
-      return false
-    }
-    this.#entries[slot] = null
-    this.holes++
-    return true
+    if (slot === this.#length || this.#clockAt(slot) !== clock) return 0
+    const old = this.#referenceAt(slot)
+    if (old === 0) return 0
+    this.#pairs[slot * 2 + 1] = reference
+    if (reference === 0) this.holes++
+    return old
   }
 
-  replace (entry: Entry): void {
-    this.#entries[this.#slotFrom(entry.clock)] = entry
-  }
-
-  each (clock: number, visit: (entry: Entry) => boolean): boolean {
-    for (let slot = this.#slotFrom(clock); slot < this.#entries.length; slot++) {
-      const entry = this.#entries[slot] as Entry | null
-      if (entry !== null && !visit(entry)) return false
+  /** @returns whether it came to the end */
+  each (clock: number, visit: VisitSlot): boolean {
+    for (let slot = this.#slotFrom(clock); slot < this.#length; slot++) {
+      const reference = this.#referenceAt(slot)
+      if (reference !== 0 && !visit(reference, this.#clockAt(slot))) return false
     }
     return true
   }
 
-  /** The live entries, from the last one down. */
-  *newestFirst (): Generator<Entry, void> {
-    for (let slot = this.#entries.length - 1; slot >= 0; slot--) {
-      const entry = this.#entries[slot] as Entry | null
-      if (entry !== null) yield entry
+  /** As each, for the entries that expire in the second of `now` or before. */
+  eachExpiring (now: number, visit: VisitSlot): boolean {
+    const [expiries, due] = [this.#expiries, secondOf(now)]
+    if (expiries === undefined || this.#firstExpiry > due) return true
+    let first = Infinity
+    for (let slot = 0; slot < this.#length; slot++) {
+      const [reference, second] = [this.#referenceAt(slot), expiries[slot] as number]
+      if (reference === 0 || second === 0) continue
+      if (second <= due && !visit(reference, this.#clockAt(slot))) return false
+      first = Math.min(first, second)
+    }
+    this.#firstExpiry = first
+    return true
+  }
+
+  *newestFirst (): Generator<[reference: number, clock: number], void> {
+    for (let slot = this.#length - 1; slot >= 0; slot--) {
+      if (this.#referenceAt(slot) !== 0) yield [this.#referenceAt(slot), this.#clockAt(slot)]
     }
   }
 
-  /** Takes the holes out, and frees the spare room. @returns how many holes there were */
+  /** Takes the holes out, and frees room that is mostly unused. @returns how many there were */
   pack (): number {
-    const { holes } = this
-    if (holes > 0) {
-      const offsets = this.#spelledOut()
-      let kept = 0
-      for (let slot = 0; slot < this.#entries.length; slot++) {
-        const entry = this.#entries[slot] as Entry | null
-        if (entry === null) continue
-        this.#entries[kept] = entry
-        offsets[kept++] = offsets[slot] as number
-      }
-      this.#entries.length = kept
-      this.holes = 0
+    const [{ holes }, pairs, expiries] = [this, this.#pairs, this.#expiries]
+    let kept = 0
+    for (let slot = 0; slot < this.#length; slot++) {
+      if (pairs[slot * 2 + 1] === 0) continue
+      pairs[kept * 2] = pairs[slot * 2] as number
+      pairs[kept * 2 + 1] = pairs[slot * 2 + 1] as number
+      if (expiries !== undefined) expiries[kept] = expiries[slot] as number
+      kept++
     }
-    this.trim()
+    this.#length = kept
+    this.holes = 0
+    if (pairs.length > (kept * 2 + MIN_SLOTS) * 2) this.#resize(kept + (kept >>> 3))
     return holes
-  }
-
-  /** Frees the spare room that arrays keep in order to grow. */
-  trim (): void {
-    this.#entries = this.#entries.slice()
-    // A new typed array takes long, and offsets are small.
-    if (this.#offsets === null || this.#offsets.length <= this.#entries.length * 2) return
-    this.#offsets = resized(this.#offsets, this.#entries.length, this.#lastOffset)
   }
 
   /** Whether both together fill at most half a chunk. */
   canJoin (right: Chunk, { maxSlotsPerChunk }: Limits): boolean {
     return this.live + right.live <= maxSlotsPerChunk / 2 &&
-      right.start + right.#lastOffset - this.start <= MAX_OFFSET
+      right.#clockAt(right.#length - 1) - this.start <= MAX_OFFSET
   }
 
   /** Takes over the live entries of another chunk. @returns how many holes were in both */
   join (right: Chunk): number {
-    right.#entries.forEach((entry, slot) => {
-      if (entry !== null) this.push(entry, right.start + right.#offsetOf(slot))
-    })
-    return right.holes + this.pack()
+    const holes = this.pack() + right.holes
+    this.#resize(this.live + right.live)
+    this.#pushFrom(right, 0)
+    return holes
   }
 
-  get #lastOffset (): number {
-    return this.#entries.length === 0 ? 0 : this.#offsetOf(this.#entries.length - 1)
+  /** Moves the live entries from a clock on into a new chunk that starts there. */
+  splitAt (clock: number): Chunk {
+    const [right, from] = [new Chunk(clock), this.#slotFrom(clock)]
+    right.#pushFrom(this, from)
+    this.holes -= this.#length - from - right.live
+    this.#length = from
+    return right
   }
 
-  /** The first slot at or above a clock. Without branches: half of them would be mispredicted. */
-  #slotFrom (clock: number): number {
-    const offset = clock - this.start
-    const offsets = this.#offsets
-    if (offsets === null) return Math.min(Math.max(0, offset), this.#entries.length)
-    // New entries stand at the end, one clock after the other.
-    const guess = this.#entries.length - 1 - (this.#lastOffset - offset)
-    if (guess >= 0 && guess < this.#entries.length && offsets[guess] === offset) return guess
-    let low = 0
-    for (let left = this.#entries.length; left > 0; left >>>= 1) {
-      const half = left >>> 1
-      low += (left - half) * Number((offsets[low + half] as number) < offset)
+  #pushFrom (other: Chunk, from: number): void {
+    for (let slot = from; slot < other.#length; slot++) {
+      const reference = other.#referenceAt(slot)
+      if (reference !== 0) this.#push(other.#clockAt(slot), reference, other.#expiries?.[slot] ?? 0)
     }
-    return low
   }
-}
 
-function offsetsFor (length: number, last: number): Offsets {
-  return last > MAX_SHORT_OFFSET ? new Uint32Array(length) : new Uint16Array(length)
-}
+  #clockAt (slot: number): number {
+    return this.start + (this.#pairs[slot * 2] as number)
+  }
 
-/** A copy with this much room, for offsets up to `last`. */
-function resized (offsets: Offsets, length: number, last: number): Offsets {
-  const copy = offsetsFor(length, last)
-  copy.set(length < offsets.length ? offsets.subarray(0, length) : offsets)
-  return copy
+  #referenceAt (slot: number): number {
+    return this.#pairs[slot * 2 + 1] as number
+  }
+
+  /**
+   * The first slot at or above a clock. Entries die evenly as a rule, so it starts from an
+   * interpolated guess: a binary search would miss the processor's cache at most of its steps.
+   */
+  #slotFrom (clock: number): number {
+    const [pairs, offset, last] = [this.#pairs, clock - this.start, this.#length - 1]
+    if (offset <= 0 || last < 0) return 0
+    const lastOffset = pairs[last * 2] as number
+    if (offset > lastOffset) return last + 1
+    let slot = offset / lastOffset * last | 0
+    while ((pairs[slot * 2] as number) < offset) slot++
+    while (slot > 0 && (pairs[slot * 2 - 2] as number) >= offset) slot--
+    return slot
+  }
 }

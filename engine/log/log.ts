@@ -1,97 +1,42 @@
 /**
- * The shard's log: a Y.Doc with one root Y.Array that is only ever appended to. Only this
- * file of the product imports Yjs.
+ * The log of a shard: its state vector, and the live entries of each incarnation in clock order.
+ * Superseded entries leave it, so it is never larger than the data.
  *
- * Each incarnation is one item, whose content is a sparse list of the live entries (slots.ts). The
- * first append of an incarnation makes its item, in a transaction. Later ones lengthen the item
- * where it stands. So a flush costs its own length, however many incarnations there are. Yjs only
- * knows how many clocks an item covers. Superseded entries leave the list, and the log is never
- * copied to be rid of them.
+ * The log holds references in typed arrays (slots.ts). A reference above 0 is the id of a packed
+ * record, and a walk gets a copy of the entry. One below 0 is the negated handle of an object.
  *
- *   invariants   clocks of an incarnation are contiguous from 0; an entry of the log is live;
- *                nothing is ever pending inside Yjs; the document's state vector equals
- *                `stateVector`; an incarnation has exactly one item
+ *   invariants   the clocks of an incarnation are contiguous from 0; an entry of the log is live
  */
-import * as Y from 'yjs'
+import { Handles } from '../base/handles.js'
+import type { StateVector } from '../base/state-vector.js'
+import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
+import type { RecordTable } from '../table/record-table.js'
 import { runsOf, type Run } from './run.js'
 import { Slots } from './slots.js'
 import { encodeUpdate } from './update.js'
-import type { StateVector } from '../base/state-vector.js'
-import type { Limits } from '../limits.js'
 
-/** The name of the array. */
-export const ROOT = 'log'
+/** @returns false to end the walk. It must not add or remove entries */
+export type VisitEntry = (entry: Entry) => boolean
 
-const NONE: never[] = []
-
-/** The content of an item: for a number of clocks, the entries that are live. */
-class EntryRun extends Y.ContentAny {
-  constructor (readonly slots: Slots, public length: number) {
-    super(NONE)
-  }
-
-  override getLength (): number {
-    return this.length
-  }
-
-  /** Yjs is given undefined for each superseded entry. */
-  override getContent (): unknown[] {
-    const content = new Array<unknown>(this.length)
-    this.slots.each(0, entry => {
-      content[entry.clock] = entry
-      return true
-    })
-    return content
-  }
-
-  override splice (): never {
-    throw new Error('the log is never split')
-  }
-  override write (): never {
-    throw new Error('the log is encoded by update.ts')
-  }
-}
-
-/** The parts of an array that serve keys and observers. A log has neither. */
-const UNUSED_OF_ROOT = { _map: new Map(), _eH: { l: NONE }, _dEH: { l: NONE } }
-
-/**
- * All that the documents of logs have in common. The constructor of Yjs draws a random id, and
- * makes listeners and promises for providers: that is most of the cost of a new shard.
- */
-const COMMON: Y.Doc = Object.assign(new Y.Doc({ guid: ROOT }), {
-  // Each transaction emits several events, and Yjs makes a Map for each that has no listener.
-  emit: () => {}
-})
-
-function newDoc (): Y.Doc {
-  const doc = Object.create(COMMON) as Y.Doc
-  doc.share = new Map()
-  doc.store = { clients: new Map(), pendingStructs: null, pendingDs: null }
-  doc._transaction = null
-  doc._transactionCleanups = []
-  return doc
-}
-
-type LogItem = Y.Item & { readonly content: EntryRun }
+/** Stands for the id of a record that is not packed. */
+export const AS_OBJECT = 0
 
 export class ShardLog {
   readonly #limits: Limits
-  readonly #doc: Y.Doc
-  readonly #root: Y.Array<Entry>
+  readonly #table: Pick<RecordTable, 'headAt'>
   readonly #stateVector = new Map<number, number>()
+  /** By incarnation as a signed number, which V8 does not box. */
+  readonly #slots = new Map<number, Slots>()
+  readonly #objects = new Handles<Entry>()
   #holes = 0
-  /** Entries that die together are mostly of one incarnation, and a Map is slow with such keys. */
-  #lastAsked: LogItem | undefined
 
-  constructor (limits: Limits) {
+  constructor (limits: Limits, table: Pick<RecordTable, 'headAt'>) {
     this.#limits = limits
-    this.#doc = newDoc()
-    this.#root = Object.assign(this.#doc.getArray<Entry>(ROOT), UNUSED_OF_ROOT)
+    this.#table = table
   }
 
-  get stateVector (): ReadonlyMap<number, number> {
+  get stateVector (): StateVector {
     return this.#stateVector
   }
 
@@ -100,29 +45,28 @@ export class ShardLog {
     return this.#holes
   }
 
+  /** The number of live entries that are objects. */
+  get objects (): number {
+    return this.#objects.size
+  }
+
+  /** The memory of its chunks. */
+  get bytes (): number {
+    let bytes = 0
+    for (const slots of this.#slots.values()) bytes += slots.bytes
+    return bytes
+  }
+
   /** The next clock of an incarnation. */
   end (incarnation: number): number {
     return this.#stateVector.get(incarnation) ?? 0
   }
 
   /**
-   * Appends runs. Each must start exactly at the end of its incarnation. If Yjs throws,
-   * `stateVector` stays as it was, but the state of the document is unknown: this log must not be
-   * used any more.
+   * Moves the state vector past runs. Their live entries follow by `push`.
+   * @throws unless each starts at the end of its incarnation (nothing changed)
    */
   append (runs: readonly Run[]): void {
-    this.#assertContinues(runs)
-    if (runs.some(({ clock }) => clock === 0)) this.#begin(runs)
-    for (const { incarnation, clock, length, entries } of runs) {
-      const item = this.#item(incarnation) as LogItem
-      if (entries !== null) item.content.slots.append(entries, clock)
-      this.#root._length += clock + length - item.length
-      item.length = item.content.length = clock + length
-    }
-    for (const run of runs) this.#stateVector.set(run.incarnation, run.clock + run.length)
-  }
-
-  #assertContinues (runs: readonly Run[]): void {
     const ends = runs.length > 1 ? new Map<number, number>() : undefined
     for (const { incarnation, clock, length } of runs) {
       const end = ends?.get(incarnation) ?? this.end(incarnation)
@@ -131,100 +75,94 @@ export class ShardLog {
       }
       ends?.set(incarnation, clock + length)
     }
+    for (const run of runs) this.#stateVector.set(run.incarnation, run.clock + run.length)
   }
 
-  /** One transaction for all new incarnations: each transaction goes through all that there are. */
-  #begin (runs: readonly Run[]): void {
-    const root = this.#root
-    this.#doc.transact(transaction => {
-      for (const { incarnation, clock, length } of runs) {
-        if (clock > 0) continue
-        const content = new EntryRun(new Slots(this.#limits), length)
-        // With the true right neighbour, Yjs does not have to search for conflicting items.
-        new Y.Item(Y.createID(incarnation, 0), null, null, root._start, null, root, null, content)
-          .integrate(transaction, 0)
-      }
-    })
+  /** Adds an entry above all others of its incarnation. @param id of its record, or AS_OBJECT */
+  push (entry: Entry, id: number): void {
+    this.#slotsFor(entry).push(entry.clock, this.#referenceTo(entry, id), expiryOf(entry))
+  }
+
+  /** Puts an object back at its dot, which has no live entry. Only the scrub's repair does. */
+  insert (entry: Entry): void {
+    const reference = this.#referenceTo(entry, AS_OBJECT)
+    this.#holes -= this.#slotsFor(entry).insert(entry.clock, reference, expiryOf(entry))
+  }
+
+  /** The record of a live entry was packed or unpacked. @param id as in push */
+  moved (entry: Entry, id: number): void {
+    this.#free(this.#slotsFor(entry).exchange(entry.clock, this.#referenceTo(entry, id)))
   }
 
   /** Leaves a hole where a superseded entry stood. @returns how many holes were taken out for it */
-  bury ({ incarnation, clock }: Entry): number {
-    const taken = this.#slots(incarnation).bury(clock)
+  bury (incarnation: number, clock: number): number {
+    const slots = this.#slots.get(incarnation | 0) as Slots
+    this.#free(slots.exchange(clock, 0))
+    const taken = slots.tidy()
     this.#holes += 1 - taken
     return taken
-  }
-
-  /** Puts an entry in the place of the live one that has its dot. */
-  replace (entry: Entry): void {
-    this.#slots(entry.incarnation).replace(entry)
-  }
-
-  /** Puts an entry back at its dot, which has no live one. Only a mend does (scrub/mending.ts). */
-  insert (entry: Entry): void {
-    this.#holes -= this.#slots(entry.incarnation).insert(entry)
   }
 
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0
-    for (const incarnation of this.#stateVector.keys()) taken += this.#slots(incarnation).pack()
+    for (const slots of this.#slots.values()) taken += slots.pack()
     this.#holes -= taken
     return taken
   }
 
-  /**
-   * Calls `visit` for each entry of an incarnation from `clock` on, in order, until it returns
-   * false.
-   */
-  eachLive (incarnation: number, clock: number, visit: (entry: Entry) => boolean): void {
-    if (clock < this.end(incarnation)) this.#slots(incarnation).each(clock, visit)
+  /** Visits the entries of an incarnation from `from` on, in order. */
+  eachLive (incarnation: number, from: number, visit: VisitEntry): void {
+    this.#slots.get(incarnation | 0)
+      ?.each(from, (reference, clock) => visit(this.#entryAt(reference, incarnation, clock)))
   }
 
-  /** The entries of an incarnation that the log has, from the last one down to `clock`. */
-  newestFirst (incarnation: number, clock: number): Iterator<Entry, void> {
-    return this.#slots(incarnation).newestFirst(clock)
+  /** As eachLive, without the entries of packed records. No tombstone is packed. */
+  eachObject (incarnation: number, from: number, visit: VisitEntry): void {
+    if (this.#objects.size === 0) return
+    this.#slots.get(incarnation | 0)
+      ?.each(from, reference => reference > 0 || visit(this.#objects.get(-reference)))
+  }
+
+  /** At most `most` entries whose values have expired by the version-time `now`. */
+  expired (now: number, most: number): Entry[] {
+    const due: Entry[] = []
+    for (const slots of this.#slots.values()) {
+      const goesOn = slots.eachExpiring(now, (reference, clock) => {
+        const entry = this.#entryAt(reference, slots.incarnation, clock)
+        const expires = expiryOf(entry)
+        return expires === 0 || expires > now || due.push(entry) < most
+      })
+      if (!goesOn) break
+    }
+    return due
+  }
+
+  /** The entries of an incarnation, from the last one down to `from`. */
+  *newestFirst (incarnation: number, from: number): Generator<Entry, void> {
+    for (const [reference, clock] of this.#slots.get(incarnation | 0)?.newestFirst(from) ?? []) {
+      yield this.#entryAt(reference, incarnation, clock)
+    }
   }
 
   hasLive (incarnation: number): boolean {
-    return this.#stateVector.has(incarnation) && !this.#slots(incarnation).isEmpty
+    return this.#stateVector.has(incarnation) && this.#slots.get(incarnation | 0)?.isEmpty === false
   }
 
   countLive (incarnation: number): number {
-    return this.#stateVector.has(incarnation) ? this.#slots(incarnation).live : 0
+    return this.#stateVector.has(incarnation) ? this.#slots.get(incarnation | 0)?.live ?? 0 : 0
   }
 
   /** The entries of an incarnation from `clock` on. */
   live (incarnation: number, clock: number): Entry[] {
     const found: Entry[] = []
-    this.eachLive(incarnation, clock, entry => found.push(entry) > 0)
+    if (clock < this.end(incarnation)) this.eachLive(incarnation, clock, it => found.push(it) > 0)
     return found
   }
 
-  /**
-   * Forgets an incarnation that owns nothing live. Its item leaves Yjs's list, in which only its
-   * neighbours refer to it.
-   */
+  /** Forgets an incarnation that owns nothing live. */
   forget (incarnation: number): void {
-    const item = this.#item(incarnation)
-    if (item === undefined) return
-    if (item.left === null) this.#root._start = item.right
-    else item.left.right = item.right
-    if (item.right !== null) item.right.left = item.left
-    this.#root._length -= item.length
-    this.#doc.store.clients.delete(incarnation)
-    this.#stateVector.delete(incarnation)
-    this.#lastAsked = undefined
-  }
-
-  #item (incarnation: number): LogItem | undefined {
-    const last = this.#lastAsked
-    // With `last?.`, V8 makes an object of each number to compare it.
-    if (last !== undefined && last.id.client === incarnation) return last
-    return this.#lastAsked = this.#doc.store.clients.get(incarnation)?.[0] as LogItem | undefined
-  }
-
-  #slots (incarnation: number): Slots {
-    return (this.#item(incarnation) as LogItem).content.slots
+    if (this.#stateVector.delete(incarnation)) this.#slots.delete(incarnation | 0)
   }
 
   /** All that is above `since`, in its canonical encoding. */
@@ -241,29 +179,31 @@ export class ShardLog {
     return encodeUpdate(runs)
   }
 
-  /** Frees the document. The log must not be used afterwards. */
-  destroy (): void {
-    this.#doc.destroy()
+  #slotsFor ({ incarnation }: Entry): Slots {
+    let slots = this.#slots.get(incarnation | 0)
+    if (slots === undefined) {
+      this.#slots.set(incarnation | 0, slots = new Slots(incarnation, this.#limits))
+    }
+    return slots
   }
 
-  /** Yjs's own view of the log, for tests that compare it with ours. */
-  get doc (): Y.Doc {
-    return this.#doc
+  #referenceTo (entry: Entry, id: number): number {
+    return id === AS_OBJECT ? -this.#objects.add(entry) : id
+  }
+
+  #free (reference: number): void {
+    if (reference < 0) this.#objects.delete(-reference)
+  }
+
+  #entryAt (reference: number, incarnation: number, clock: number): Entry {
+    if (reference < 0) return this.#objects.get(-reference)
+    let entry = this.#table.headAt(reference)
+    while (entry.clock !== clock || entry.incarnation !== incarnation) entry = entry.next as Entry
+    return entry
   }
 }
 
-/** A plain document of Yjs, once it was given an update in Yjs's own format: for checks. */
-export function readByYjs (
-  update: Uint8Array
-): { readonly isWhole: boolean, readonly live: number, readonly stateVector: StateVector } {
-  const doc = new Y.Doc()
-  Y.applyUpdate(doc, update)
-  const { pendingStructs, pendingDs } = doc.store
-  const read = {
-    isWhole: pendingStructs === null && pendingDs === null,
-    live: doc.getArray(ROOT).length,
-    stateVector: Y.decodeStateVector(Y.encodeStateVector(doc))
-  }
-  doc.destroy()
-  return read
+/** 0 unless the entry has values that expire. */
+function expiryOf ({ extra, shape }: Entry): number {
+  return extra === null || shape.set === 0 ? 0 : extra.expires
 }

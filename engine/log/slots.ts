@@ -8,15 +8,14 @@
  *
  *   invariants   no chunk is without a live entry; chunks are in clock order and do not overlap
  */
-import { Chunk } from './chunk.js'
-import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
+import { Chunk, type VisitSlot } from './chunk.js'
 
 export class Slots {
   readonly #limits: Limits
   #chunks: Chunk[] = []
 
-  constructor (limits: Limits) {
+  constructor (readonly incarnation: number, limits: Limits) {
     this.#limits = limits
   }
 
@@ -24,85 +23,80 @@ export class Slots {
   get holes (): number {
     return this.#chunks.reduce((sum, { holes }) => sum + holes, 0)
   }
+
   get live (): number {
     return this.#chunks.reduce((sum, { live }) => sum + live, 0)
   }
+
+  get bytes (): number {
+    return this.#chunks.reduce((sum, { bytes }) => sum + bytes, 0)
+  }
+
   get isEmpty (): boolean {
     return this.#chunks.length === 0
   }
 
-  /**
-   * Appends entries at consecutive clocks from `clock` on. The entries need not have their clocks
-   * yet.
-   */
-  append (entries: readonly Entry[], clock: number): void {
-    let last = this.#chunks.at(-1)
-    let i = 0
-    for (; i < entries.length && last?.takes(clock + i, this.#limits) === true; i++) {
-      last.push(entries[i] as Entry, clock + i)
+  /** Appends an entry above all others. @param expires a version-time, or 0 */
+  push (clock: number, reference: number, expires: number): void {
+    let last = this.#chunks[this.#chunks.length - 1]
+    if (last === undefined) this.#chunks = [last = new Chunk(clock)] // a push makes room for 17
+    else if (!last.takes(clock, this.#limits)) {
+      this.#chunks.push(last = new Chunk(clock, this.#limits.maxSlotsPerChunk))
     }
-    for (const { maxSlotsPerChunk } = this.#limits; i < entries.length; i += maxSlotsPerChunk) {
-      last?.trim()
-      last = new Chunk(clock + i, entries.slice(i, i + maxSlotsPerChunk))
-      if (this.isEmpty) this.#chunks = [last] // a push would make room for 17
-      else this.#chunks.push(last)
-    }
+    last.push(clock, reference, expires)
   }
 
-  /** Leaves a hole where a superseded entry stood. @returns how many holes were taken out for it */
-  bury (clock: number): number {
+  /** As push, at any clock that has no live entry. @returns how many holes were taken out for it */
+  insert (clock: number, reference: number, expires: number): number {
     const at = this.#chunkAt(clock)
-    const chunk = this.#chunks[at]
-    if (chunk === undefined || !chunk.bury(clock)) {
-      throw new Error(`no live entry stands at clock ${clock}`)
-    }
-    return chunk.live === 0 || chunk.isLoose(this.#limits) ? this.#tidy(at) : 0
+    const [old, single] = [this.#chunks[at], new Chunk(clock)]
+    const holes = old?.pack() ?? 0
+    single.push(clock, reference, expires)
+    const made = old === undefined ? [single] : [old, single, old.splitAt(clock + 1)]
+    this.#chunks.splice(Math.max(0, at), Number(at >= 0), ...made.filter(({ live }) => live > 0))
+    return holes
   }
 
-  /** Puts an entry in the place of the live one that has its clock. */
-  replace (entry: Entry): void {
-    this.#chunks[this.#chunkAt(entry.clock)]?.replace(entry)
+  /** As Chunk.exchange. After a hole, call `tidy`. @throws if no live entry has the clock */
+  exchange (clock: number, reference: number): number {
+    const old = this.#chunks[this.#exchangedAt = this.#chunkAt(clock)]?.exchange(clock, reference)
+    if (old === undefined || old === 0) throw new Error(`no live entry stands at clock ${clock}`)
+    return old
   }
 
-  /**
-   * Puts an entry at a clock whose entry was superseded, in a chunk that is made anew.
-   * @returns how many holes were taken out for it
-   */
-  insert (entry: Entry): number {
-    const at = this.#chunkAt(entry.clock)
-    const entries = [entry]
-    const old = this.#chunks[at]
-    old?.each(0, each => entries.push(each) > 0)
-    const made: Chunk[] = []
-    for (const each of entries.sort((a, b) => a.clock - b.clock)) {
-      const last = made.at(-1)
-      if (last?.takes(each.clock, this.#limits) === true) last.push(each, each.clock)
-      else made.push(new Chunk(each.clock, [each]))
-    }
-    this.#chunks.splice(Math.max(0, at), old === undefined ? 0 : 1, ...made)
-    return old?.holes ?? 0
+  #exchangedAt = 0
+
+  /** Packs the chunk of the last exchange if it is due. @returns how many holes were taken out */
+  tidy (): number {
+    const chunk = this.#chunks[this.#exchangedAt] as Chunk
+    return chunk.live === 0 || chunk.isLoose(this.#limits) ? this.#pack(this.#exchangedAt) : 0
   }
 
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0
-    for (let at = this.#chunks.length - 1; at >= 0; at--) taken += this.#tidy(at)
+    for (let at = this.#chunks.length - 1; at >= 0; at--) taken += this.#pack(at)
     return taken
   }
 
-  /** Calls `visit` for each live entry from `clock` on, in order, until it returns false. */
-  each (clock: number, visit: (entry: Entry) => boolean): void {
+  /** Visits the live entries from `clock` on, in order. */
+  each (clock: number, visit: VisitSlot): void {
     for (let i = Math.max(0, this.#chunkAt(clock)); i < this.#chunks.length; i++) {
       if (!(this.#chunks[i] as Chunk).each(clock, visit)) return
     }
   }
 
+  /** As Chunk.eachExpiring. */
+  eachExpiring (now: number, visit: VisitSlot): boolean {
+    return this.#chunks.every(chunk => chunk.eachExpiring(now, visit))
+  }
+
   /** The live entries, from the last one down to `clock`. */
-  *newestFirst (clock: number): Generator<Entry, void> {
+  *newestFirst (clock: number): Generator<[reference: number, clock: number], void> {
     for (let i = this.#chunks.length - 1; i >= 0; i--) {
-      for (const entry of (this.#chunks[i] as Chunk).newestFirst()) {
-        if (entry.clock < clock) return
-        yield entry
+      for (const slot of (this.#chunks[i] as Chunk).newestFirst()) {
+        if (slot[1] < clock) return
+        yield slot
       }
     }
   }
@@ -124,7 +118,7 @@ export class Slots {
    * Packs a chunk, and joins it with its neighbours where they are small.
    * @returns how many holes were taken out
    */
-  #tidy (at: number): number {
+  #pack (at: number): number {
     const chunk = this.#chunks[at] as Chunk
     if (chunk.live > 0) return chunk.pack() + this.#tryToJoin(at) + this.#tryToJoin(at - 1)
     this.#chunks.splice(at, 1)

@@ -2,7 +2,7 @@
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import type { Steps } from '../steps.js'
-import type { LastingLog } from './lasting-log.js'
+import type { ShardLog, VisitEntry } from './log.js'
 
 /** For how many items of a step an entry counts: a tombstone leaves a grave for each name. */
 export function weightOfEntry ({ extra, shape }: Entry): number {
@@ -11,18 +11,18 @@ export function weightOfEntry ({ extra, shape }: Entry): number {
 
 /**
  * Visits the live entries that were logged before the walk began.
- * @param visit must not change the log, and ends the walk with false
- * @throws LogError
+ * @param which 'objects' leaves out packed records, which have no tombstones
  */
 export function* eachLogged (
-  log: LastingLog,
+  log: ShardLog,
   { maxItemsPerStep }: Limits,
-  visit: (entry: Entry) => boolean
+  visit: VisitEntry,
+  which: 'all' | 'objects' = 'all'
 ): Steps {
   const walk = { left: maxItemsPerStep, goesOn: true }
   for (const [incarnation, end] of [...log.stateVector]) {
     for (let next = 0; next < end && walk.goesOn;) {
-      log.current.eachLive(incarnation, next, entry => {
+      log[which === 'all' ? 'eachLive' : 'eachObject'](incarnation, next, entry => {
         if (entry.clock >= end) return false
         next = entry.clock + 1
         walk.left -= weightOfEntry(entry)

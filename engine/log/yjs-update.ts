@@ -21,10 +21,12 @@ import { isIncarnation } from '../checks/decoded-values.js'
 import type { Entry } from '../record/entry.js'
 import { decodeEntry, encodeEntry } from '../record/entry-bytes.js'
 import { UpdateRefusedError } from '../errors.js'
-import { ROOT } from './log.js'
 import type { Run } from './run.js'
 import { decodeUpdate, encodeUpdate, MAX_CLOCK } from './update.js'
 import type { Limits } from '../limits.js'
+
+/** The name of the array. */
+export const ROOT = 'log'
 
 const CONTENT_DELETED = 1
 const CONTENT_ANY = 8

@@ -2,6 +2,7 @@
 import { kindOf } from '../fields/lookup.js'
 import { graveOf } from '../garbage/floor.js'
 import { LazyMap } from '../lazy-collections.js'
+import { AS_OBJECT } from '../log/log.js'
 import type { Run } from '../log/run.js'
 import { claimsOf } from '../record/crowds.js'
 import type { Entry } from '../record/entry.js'
@@ -28,7 +29,7 @@ export class Admission {
   #run = 0
   #place = 0
 
-  /** @param runs that are in the log already */
+  /** @param runs that the state vector covers already */
   constructor (state: ShardState, runs: readonly Run[], findings: Findings) {
     this.#state = state
     this.#runs = runs
@@ -61,8 +62,11 @@ export class Admission {
           removals?.arrives(entry)
           left -= claimsOf(entry).length
         }
-        if (late.size > 0) state.admit(entry) // those are looked at again, by their objects
-        else state.admitLogged(entry)
+        // Late entries are looked at again, by their objects.
+        if ((late.size > 0 && late.has(entry)) || !state.admitPacked(entry)) {
+          state.log.push(entry, AS_OBJECT)
+          state.admit(entry)
+        }
         onRecord?.(entry.key)
       }
       this.#place = place

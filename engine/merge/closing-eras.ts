@@ -37,7 +37,7 @@ export function closeEra (state: ShardState, members: StateVector): 'merged' | '
   const { known } = state
   if (state.end(era.id) > 0 && withoutMembers([era], known).size === known.size) return 'known'
   const left = [...members].flatMap(([incarnation, end]) =>
-    log.current.live(incarnation, 0).filter(({ clock }) => clock < end)
+    log.live(incarnation, 0).filter(({ clock }) => clock < end)
   )
   if (!left.every(idleCheck(index, ANY_AGE, state.now()))) return 'gap'
   if (left.length > 0) {

@@ -29,7 +29,7 @@ export function trimArriving (state: ShardState, runs: readonly Run[]): readonly
   let isTrimmed = false
   const stays = (entry: Entry): boolean => {
     if (!isCopy(entry) || !hasOriginal(seen, entry)) return true
-    const held = entriesMeeting(state.index, entry)
+    const held = entriesMeeting(state.table, entry)
       .filter(other => other.stamp === entry.stamp && originalOf(other) === originalOf(entry))
     const [shape, claims] = [entry.shape, claimsOf(entry)]
     const isLeft = trim(state, entry, contentOf(held))
@@ -47,13 +47,14 @@ export function trimArriving (state: ShardState, runs: readonly Run[]): readonly
  * @param runs its whole state, before it is merged; `seen` is all that it has seen
  */
 export function unseenCopies (
-  { log }: ShardState,
+  { log, index }: ShardState,
   runs: readonly Run[],
   seen: StateVector
 ): LateCopies {
   const copies = [...log.stateVector.keys()]
-    .flatMap(life => log.current.live(life, seen.get(life) ?? 0))
+    .flatMap(life => log.live(life, seen.get(life) ?? 0))
     .filter(entry => isCopy(entry) && hasOriginal(seen, entry))
+    .map(entry => index.objectOf(entry))
   if (copies.length === 0) return []
   const held = new Map(copies.map(copy => [originalOf(copy), [] as Entry[]]))
   for (const entry of entriesIn(runs)) held.get(originalOf(entry))?.push(entry)

@@ -3,12 +3,11 @@
  * what the shard has seen. Then it is either refused, which changes nothing, or appended and
  * admitted whole.
  *
- * The append comes before the admission: if the log does not take the update, no record has
- * changed. A merge has steps (steps.ts), and nothing else may use the shard between them.
+ * A merge has steps (steps.ts), and nothing else may use the shard between them.
  */
 import type { Entry } from '../record/entry.js'
 import { hasSeen } from '../garbage/floor.js'
-import { LogError, NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
+import { NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { flush } from '../write/flushing.js'
@@ -59,8 +58,7 @@ export function limitsOfStored (limits: Limits): Limits {
 }
 
 /**
- * The runs of an update, or why it is refused: it is malformed, or the buffered writes, which must
- * be logged before it, cannot be.
+ * The runs of an update, or why it is refused. Buffered writes are logged before it.
  * @param isFromStore whether this node stored it: then it is read whatever its size, because
  *   nothing else has the shard as it was
  */
@@ -183,11 +181,7 @@ export function* mergeRuns (
     return refuse(state, 'too-many-incarnations', `${unknown} more`)
   }
   const trimmed = trimArriving(state, fresh)
-  try {
-    state.log.append(trimmed)
-  } catch (error) {
-    return refusedFor(state, error)
-  }
+  state.log.append(trimmed)
   const admission = new Admission(state, trimmed, { ended, removals, late })
   while (!admission.step()) yield
   state.moved()
@@ -197,14 +191,13 @@ export function* mergeRuns (
   return trimmed === fresh ? result : { ...result, isTrimmed: true }
 }
 
-/** @throws the error, when neither the update nor the log is at fault */
+/** @throws the error, unless the update is at fault */
 function refusedFor (state: ShardState, error: unknown): MergeResult {
   if (error instanceof NewerReleaseError) {
     state.tooNew(error)
     return { outcome: 'refused', reason: error.reason, newer: error.form }
   }
   if (error instanceof UpdateRefusedError) return refuse(state, error.reason, error.message)
-  if (error instanceof LogError) return refuse(state, 'log-failed', error.message)
   throw error
 }
 

@@ -28,7 +28,7 @@ import { claimsOf, entriesMeeting, entriesTouchedBy } from '../record/record.js'
 import { shapeOf } from '../row/shape.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
-import { flush, unlessLogFails } from '../write/flushing.js'
+import { flush } from '../write/flushing.js'
 import { latestReset } from '../write/operations.js'
 import type { Write } from '../write/write.js'
 import { originalOf } from './late-copies.js'
@@ -45,7 +45,6 @@ interface KeptRemoval {
 /**
  * Call it before a write is taken, whose sequenced claims may be logged although they lose here.
  * @param keepLoser as in Shard.write
- * @throws LogError (no record changed)
  */
 export function renewRemovalsAbove (state: ShardState, write: Write, keepLoser: boolean): void {
   const { key, operations = [] } = write
@@ -56,7 +55,7 @@ export function renewRemovalsAbove (state: ShardState, write: Write, keepLoser: 
   }
   if (removals.isEmpty) return
   removals.writeAgain()
-  flush(state) // throws where writeAgain could not: the write must not share its entry
+  flush(state) // the write must not share its entry
 }
 
 /** Those of one update, or of one write. */
@@ -151,20 +150,13 @@ export class OldRemovals {
     this.#byKey.set(key, ofKey)
   }
 
-  /**
-   * Each keeps its date, so it takes back nothing more. Where the log fails, all wait in the
-   * buffer: no further update is merged until it is flushed.
-   * @throws LogError where a record needs more than one entry
-   */
+  /** Each keeps its date, so it takes back nothing more. */
   writeAgain (): void {
     const state = this.#state
-    let [isLogging, hasVersions] = [true, false]
+    let hasVersions = false
     for (const [key, kept] of this.#byKey) {
       for (const [given, some] of groupedBy(kept.values(), ({ version }) => version)) {
-        if (state.pending.withClaims(key) !== undefined) flush(state)
-        else if (isLogging && state.pending.needsFlush()) {
-          isLogging = unlessLogFails(() => flush(state))
-        }
+        if (state.pending.withClaims(key) !== undefined || state.pending.needsFlush()) flush(state)
         hasVersions ||= given !== undefined
         const head = state.index.get(key)
         const stamp = state.now()
@@ -178,7 +170,7 @@ export class OldRemovals {
       }
     }
     // An operation that shared their entry would raise its version.
-    if (hasVersions && isLogging) unlessLogFails(() => flush(state))
+    if (hasVersions) flush(state)
   }
 }
 

@@ -120,7 +120,7 @@ function forgetRetired (state: ShardState, { eras }: Floor): void {
   const others = withoutMembers(eras, log.stateVector)
   const retired = [...log.stateVector].filter(([incarnation, end]) =>
     (end < (below.get(incarnation) ?? 0) || !others.has(incarnation)) &&
-    !log.current.hasLive(incarnation)
+    !log.hasLive(incarnation)
   )
   state.forget(retired.map(([incarnation]) => incarnation))
 }
@@ -129,5 +129,9 @@ function forgetRetired (state: ShardState, { eras }: Floor): void {
 function keepAs (state: ShardState, entry: Entry, theirs: Entry): boolean {
   if (entry.shape === theirs.shape && !entry.hasClaims) return true
   const { fields, claims } = contentOf([theirs])
-  return state.keepOnly(entry, name => fields.has(name), claim => claims.has(nameOfClaim(claim)))
+  return state.keepOnly(
+    state.index.objectOf(entry),
+    name => fields.has(name),
+    claim => claims.has(nameOfClaim(claim))
+  )
 }

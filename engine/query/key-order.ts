@@ -30,7 +30,7 @@ export class KeyOrder {
   #left: number
   #unreadChanges = 0
 
-  constructor (index: Table<string, unknown>, limits: Limits) {
+  constructor (index: Pick<Table<string, unknown>, 'keys' | 'size'>, limits: Limits) {
     this.#limits = limits
     this.#source = index.keys()
     this.#left = index.size

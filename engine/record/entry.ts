@@ -15,7 +15,6 @@
  */
 import type { Dot, DottedClaim } from '../fields/kind.js'
 import type { Claim } from '../fields/kinds.js'
-import type { Fields } from '../base/values.js'
 import { fieldsIn, NO_ROW, type EntryFields, type Row } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 
@@ -41,14 +40,14 @@ export interface Lineage extends Dot {
 }
 
 /**
- * There are millions of entries, so an entry takes only 96 bytes. Large numbers are kept as halves
+ * There may be millions of tombstones, so an entry takes only 104 bytes. Large numbers are kept as halves
  * of 32 bits, which V8 stores in the object itself. A larger number would be an object of its own,
  * to be allocated, visited by the garbage collector and fetched for each comparison. The upper
  * halves have 21 bits, and share a property:
  *
  *   highs     versionHigh (21) | lag (6) | marks (5)
  *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered more than
- *             a day and a half after its event is FAR: its entry takes 136 bytes instead of 96
+ *             a day and a half after its event is FAR: its entry takes 40 bytes more
  */
 const HALF = 2 ** 32
 const VERSION_SHIFT = 11
@@ -59,10 +58,8 @@ const CLEARS = 1
 const DEAD = 2
 const HAS_EXTRA = 4
 const HAS_NEXT = 8
-const HAS_PLACE = 16
 const HAS_BOTH = HAS_EXTRA | HAS_NEXT
-const OF_OBJECT = DEAD | HAS_BOTH | HAS_PLACE
-const MARKS = CLEARS | OF_OBJECT
+const MARKS = CLEARS | DEAD | HAS_BOTH
 
 /** Hangs behind an entry that has an extra and a next entry. */
 interface Both {
@@ -72,18 +69,16 @@ interface Both {
 
 /** Its properties are only declared. Else they begin as undefined, and V8 forgets their types. */
 export class Entry {
-  /**
-   * The next entry of the record, or an extra, or both, as the marks say. An entry with neither may
-   * keep its decoded fields here. First, as the marks are next, to lie in one line of the
-   * processor's cache with the pointer to the object's class: a get needs no more.
-   */
-  declare private rest: Entry | Extra | Both | Fields | null
+  /** The next entry of the record, or an extra, or both, as the marks say. */
+  declare private rest: Entry | Extra | Both | null
   declare private highs: number
   declare shape: Shape
   /** The values of its registers (row.ts). */
   declare bytes: string
   /** All entries of a record share one string object: admit() gives it to each. */
   declare key: string
+  /** In a copy of a packed record (table/record-table.ts), its first entry. Otherwise null. */
+  declare first: Entry | null
   declare clock: number
   declare private dotIncarnation: number
   declare private versionLow: number
@@ -116,6 +111,7 @@ export class Entry {
     this.shape = row.shape
     this.bytes = row.bytes
     this.key = key
+    this.first = null
     this.clock = clock
     this.dotIncarnation = incarnation | 0
     this.versionLow = 0
@@ -131,23 +127,6 @@ export class Entry {
   set row ({ shape, bytes }: Row) {
     this.shape = shape
     this.bytes = bytes
-    this.decoded = null
-  }
-
-  /** The fields of its record, where they are kept on this last entry (decoded-records.ts). */
-  get decoded (): Fields | null {
-    return this.isPlain ? this.rest as Fields | null : null
-  }
-  set decoded (fields: Fields | null) {
-    if (this.isPlain) this.rest = fields
-  }
-
-  /** Whether it counts among the decoded records, also while it has no fields to keep. */
-  get hasPlace (): boolean {
-    return (this.highs & HAS_PLACE) !== 0
-  }
-  set hasPlace (hasPlace: boolean) {
-    this.mark(HAS_PLACE, hasPlace)
   }
 
   /** The registers it still wins, as a new object: unset ones are undefined. */
@@ -298,19 +277,6 @@ export class Entry {
     this.dotIncarnation = 0
     if (this.copied !== null) this.copied = null
     this.moveTo(version, stamp)
-  }
-
-  /** As become, for an entry that has its dot. Neither may be a copy. No large number is made. */
-  becomeTwinOf (other: Entry): void {
-    const { extra, stampHighIfFar } = other
-    this.row = other
-    if (extra !== this.extra) this.extra = extra
-    this.highs = other.highs & ~OF_OBJECT | this.highs & OF_OBJECT
-    this.clock = other.clock
-    this.dotIncarnation = other.dotIncarnation
-    this.versionLow = other.versionLow
-    this.stampLow = other.stampLow
-    if (stampHighIfFar !== this.stampHighIfFar) this.stampHighIfFar = stampHighIfFar
   }
 
   /**

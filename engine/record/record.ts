@@ -12,7 +12,6 @@
  *                is live iff it wins a field, has a live claim, or is the latest clear; at most one
  *                entry of a record clears; the outcome depends only on the set of entries admitted
  */
-import type { Table } from '../large-map.js'
 import { ownText } from '../base/own-text.js'
 import type { Claim, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, placeOfClaim, type Kind } from '../fields/lookup.js'
@@ -24,7 +23,12 @@ import { meetEntries, type ConflictSink } from './meeting.js'
 
 export { claimsOf } from './crowds.js'
 
-export type Index = Table<string, Entry>
+/** The first entry of each record, by key. */
+export interface Index {
+  get(key: string): Entry | undefined
+  set(key: string, head: Entry): unknown
+  delete(key: string): unknown
+}
 
 export interface AdmitSinks extends ConflictSink {
   /** Takes each entry that is dead from now on, the new one included. */
@@ -214,7 +218,7 @@ export function entriesTouchedBy (
 }
 
 /** The entries of its record that a new entry may have to do with, at least. */
-export function entriesMeeting (index: Index, entry: Entry): readonly Entry[] {
+export function entriesMeeting (index: Pick<Index, 'get'>, entry: Entry): readonly Entry[] {
   const head = index.get(entry.key)
   return crowdOf(head)?.meeting(entry) ?? entriesOf(head)
 }
@@ -280,7 +284,6 @@ function place (index: Index, crowd: Crowd): void {
   const first = crowd.settle()
   if (first === undefined) throw new Error('a record lost all its entries at once')
   index.set(first.key, first)
-  lastOf(first).decoded = null
 }
 
 /** Puts the entries of a record in order again, after one of them was given its dot. */

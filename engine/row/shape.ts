@@ -43,7 +43,7 @@ export class Shape {
   #searches = 0
   #pairs: WeakMap<Shape, { joined?: Shape } | null> | undefined
   #pairCount = 0
-  readonly #id = ++made
+  readonly id = ++made
   /** The last shape that it did not meet, by its id: the shape itself would stay in memory. */
   #lastApart = 0
   #wasCut = false
@@ -81,10 +81,10 @@ export class Shape {
 
   /** Whether it has some name of another one. */
   meets (other: Shape): boolean {
-    if (other.#id === this.#lastApart) return false
+    if (other.id === this.#lastApart) return false
     if (this.names.length === 1) return other.has(this.names[0] as string)
     if (this.#with(other) === null) return true
-    this.#lastApart = other.#id
+    this.#lastApart = other.id
     return false
   }
 
@@ -169,4 +169,35 @@ export function shapeOf (names: readonly string[], set = names.length): Shape {
     steps = 0
   }
   return shape
+}
+
+/** What is left of a row once another one has taken its fields. */
+export interface Cut {
+  /** The row's own shape if it loses nothing, and NO_NAMES if it loses everything. */
+  readonly shape: Shape
+  /** For each of the row's names. */
+  readonly keeps: readonly boolean[]
+}
+
+/** The feeds of a record bring the same pairs again and again. A collision replaces the older. */
+const cuts = new Array<Cut & { readonly loser: number, readonly winner: number } | undefined>(4096)
+  .fill(undefined)
+const LOSES_ALL: Cut = { shape: NO_NAMES, keeps: [] }
+
+/** @param loser has values for all its names */
+export function cutOf (loser: Shape, winner: Shape): Cut {
+  if (loser === winner) return LOSES_ALL
+  const at = (Math.imul(loser.id, 61) + winner.id) & cuts.length - 1
+  const known = cuts[at]
+  if (known?.loser === loser.id && known.winner === winner.id) return known
+  const keeps = loser.names.map(name => !winner.has(name))
+  const kept = loser.names.filter((_, place) => keeps[place])
+  const shape = kept.length === keeps.length
+    ? loser
+    : kept.length === 0
+    ? NO_NAMES
+    : loser.cutTo(kept, kept.length)
+  const cut = { shape, keeps, loser: loser.id, winner: winner.id }
+  // Wide shapes would keep too much memory alive.
+  return keeps.length > WIDE_NAMES * 4 ? cut : cuts[at] = cut
 }

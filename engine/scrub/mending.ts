@@ -25,7 +25,7 @@ export function dotOf ({ incarnation, clock }: Entry): string {
   return `${incarnation}:${clock}`
 }
 
-/** @returns false where the floor has risen above the cut (nothing changed). @throws LogError */
+/** @returns false where the floor has risen above the cut (nothing changed). */
 export function mendRecords (state: ShardState, { cut, records, below }: Mending): boolean {
   flush(state)
   if (!isComparable(state, cut)) return false
@@ -60,11 +60,11 @@ function revive (state: ShardState, entry: Entry): void {
   const retired = state.retiredPart(incarnation)
   if (retired.length > 0) state.log.append(retired)
   let other: Entry | undefined
-  state.log.current.eachLive(incarnation, clock, found => {
+  state.log.eachLive(incarnation, clock, found => {
     if (found.clock === clock) other = found
     return false
   })
   if (other !== undefined) state.drop(other) // its key is damaged
-  state.log.current.insert(entry)
+  state.log.insert(entry)
   state.admit(entry)
 }

@@ -17,7 +17,6 @@ import type { Shard } from '../shard.js'
 /**
  * They have to be merged in their order, and in this turn.
  * @param heir a new incarnation. There are no deltas where it was drawn before
- * @throws LogError
  */
 export function redeliveries (found: Shard, keys: readonly string[], heir: number): Uint8Array[] {
   const { log, index, floor, limits } = found

@@ -13,7 +13,7 @@ import { isAboveCut, isComparable } from './tally.js'
 /** A step counts entries. One of more bytes counts for several. */
 const ITEM_BYTES = 256
 
-/** @returns false where the shard cannot be compared at this cut. @throws LogError */
+/** @returns false where the shard cannot be compared at this cut. */
 export function* passResident (
   found: Shard,
   cut: StateVector,

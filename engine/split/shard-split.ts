@@ -83,7 +83,7 @@ export class ShardSplit {
     ])
   }
 
-  /** @returns whether it was the last. @throws LogError: it has to begin anew */
+  /** @returns whether it was the last. */
   step (): boolean {
     let blocks = 0
     for (const it of this.#parents) {

@@ -47,7 +47,7 @@ export function countLag (
   /** A record may have thousands of entries, each of which is met. */
   const firsts = new Map<Entry, Entry | null>()
   const firstOf = (head: Entry): Entry | null => {
-    if (head.next === null) return firstAbove(head)
+    if (head.next === null || head.first !== null) return firstAbove(head)
     if (!firsts.has(head)) firsts.set(head, firstAbove(head))
     return firsts.get(head) ?? null
   }
@@ -61,7 +61,7 @@ export function countLag (
         page.passed.set(life, entry.clock)
         return false
       }
-      const head = index.get(entry.key) as Entry
+      const head = index.headOf(entry)
       const first = firstOf(head)
       if (first?.incarnation === life && first.clock === entry.clock) {
         page.keys++

@@ -1,9 +1,8 @@
 /**
  * Registers in the write buffer: puts, unsets, deletes and replacements.
  *
- * Nearly every write replaces one entry: the whole record, or the share of its feed. Then the
- * object of the entry that dies becomes the new entry: the garbage collector has moved that object
- * to the old generation already.
+ * These are the general rules, for records as objects. A write that replaces exactly one entry takes
+ * over its object, which the garbage collector may have moved to the old generation already.
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import { crowdOf } from '../record/crowds.js'
@@ -47,7 +46,7 @@ export function bufferFields (
     return true
   }
   state.pending.add(entry)
-  state.admit(entry, head === undefined && write.hasOwnKey === true)
+  state.admit(entry)
   if (keepLoser && (!entry.live || entry.shape !== row.shape)) {
     keepWhatLost(state, write, row, clears)
   }

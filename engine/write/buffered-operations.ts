@@ -8,7 +8,6 @@
  *   invariants   a record has at most one pending entry with claims
  */
 import { piecesOf } from '../base/pieces.js'
-import { LogError, MillpondError } from '../errors.js'
 import type { Claim } from '../fields/kinds.js'
 import { Entry } from '../record/entry.js'
 import { NO_ROW } from '../row/row.js'
@@ -27,8 +26,7 @@ type DatedKey = Pick<Write, 'key' | 'version' | 'stamp'>
 /**
  * @param keepLoser log also what an earlier write beats
  * @returns whether it changed anything
- * @throws KindError, LimitError, CounterFullError, LogError (nothing changed); code LOG_FAILED,
- *   changed 'maybe', where only a part of a large removal was buffered
+ * @throws KindError, LimitError, CounterFullError (nothing changed)
  */
 export function bufferOperations (
   state: ShardState,
@@ -78,7 +76,7 @@ export function bufferInPieces (
   const { maxClaimsPerEntry } = state.limits
   if (claims.length <= maxClaimsPerEntry) return bufferClaims(state, write, claims, keepLoser)
   const changed = piecesOf(claims, maxClaimsPerEntry).map((piece, i) => {
-    if (i > 0) flushBetween(state)
+    if (i > 0) flush(state)
     return bufferClaims(state, write, piece, keepLoser)
   })
   return changed.includes(true)
@@ -101,17 +99,6 @@ function remember (
     const taken = write.again?.map(each => ({ ...each, claims })) ??
       [{ write: kept, operations: operations.filter(({ field }) => field === name), claims }]
     state.recent.add({ key, field: name, taken }, now)
-  }
-}
-
-/** @throws MillpondError: the claims so far are buffered, the others are not */
-function flushBetween (state: ShardState): void {
-  try {
-    flush(state)
-  } catch (error) {
-    if (!(error instanceof LogError)) throw error
-    const { code, message, retryable } = error
-    throw new MillpondError(code, message, { changed: 'maybe', retryable, cause: error })
   }
 }
 

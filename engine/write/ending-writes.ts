@@ -3,6 +3,7 @@
  * that a dropped tombstone would have hidden. They are writes like any other, so every replica and
  * every consumer hears of the end.
  */
+import { flush } from './flushing.js'
 import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
 import { unsetting, type Write } from './write.js'
@@ -26,8 +27,10 @@ function rightAfter (stamp: number): number {
  * @returns how many entries it unset, at most limits.maxExpiredPerSweep
  */
 export function unsetExpired (state: ShardState): number {
+  if (!state.hasExpiring) return 0
+  flush(state)
   // All are made before the first is buffered: that may flush, and a flush changes entries.
-  const unsets = state.dueEntries().map(unsetOf)
+  const unsets = state.log.expired(state.now(), state.limits.maxExpiredPerSweep).map(unsetOf)
   for (const unset of unsets) bufferWrite(state, unset)
   return unsets.length
 }

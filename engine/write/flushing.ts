@@ -1,37 +1,39 @@
 /**
  * How buffered writes come into the log and leave as deltas.
  *
- * The append comes first and everything else after it. If the log does not take the entries, they
- * have no dots, no delta was emitted, and they wait in the buffer as if nothing had happened.
- *
  *   invariants   no delta has a part of a record's new entries only: an entry holds what later ones
  *                have left it, so that a replacement alone would pass for a delete
  */
 import { groupedBy } from '../base/grouped.js'
-import { LogError } from '../errors.js'
+import { AS_OBJECT } from '../log/log.js'
 import type { Entry } from '../record/entry.js'
 import { sort } from '../record/record.js'
 import type { Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { encodeUpdate } from '../log/update.js'
+import type { Pending } from './pending.js'
 
-/**
- * Logs what is buffered and emits it as deltas of at most limits.maxDeltaBytes.
- * @throws LogError: nothing was emitted, and the entries wait for the next flush
- */
+/** Logs what is buffered and emits it as deltas of at most limits.maxDeltaBytes. */
 export function flush (state: ShardState): void {
-  const { shard, incarnation, log, pending, onDelta } = state
+  const { shard, incarnation, log, table, pending, onDelta } = state
   if (pending.size === 0) return
   const { entries: waiting, losers } = pending.waiting
-  const entries = byRecord(waiting)
-  const clock = state.end(incarnation)
-  const run: Run = { incarnation, clock, length: entries.length, entries }
-  if (entries.length > 0) log.append([...state.retiredPart(incarnation), run])
+  const [clock, entries]: [number, Entry[]] = [state.end(incarnation), []]
   pending.clear()
+  for (const item of byRecord(waiting)) {
+    const from = entries.length
+    if (typeof item === 'number') {
+      table.assignDots(item, incarnation, clock + from, entries)
+      for (let i = from; i < entries.length; i++) log.push(entries[i] as Entry, item)
+    } else {
+      item.setDot(incarnation, clock + from)
+      entries.push(item)
+      log.push(item, AS_OBJECT)
+    }
+  }
   if (entries.length === 0) return
-  entries.forEach((entry, i) => {
-    entry.setDot(incarnation, clock + i)
-  })
+  const run: Run = { incarnation, clock, length: entries.length, entries }
+  log.append([...state.retiredPart(incarnation), run])
   // Without a dot an entry loses every tie; with its dot it may win one.
   for (const entry of entries) {
     if (entry.next !== null && entry.isLaterThan(entry.next)) sort(state.index, entry.key)
@@ -49,25 +51,15 @@ export function flush (state: ShardState): void {
   state.settle()
 }
 
-/** @returns false when the log of the shard failed, which is tried again with the next flush */
-export function unlessLogFails (run: () => void): boolean {
-  try {
-    run()
-    return true
-  } catch (error) {
-    if (error instanceof LogError) return false
-    throw error
-  }
-}
-
 /** The entries of each record beside each other, in the order in which they were. */
-function byRecord (entries: readonly Entry[]): readonly Entry[] {
+function byRecord (entries: readonly Pending[]): readonly Pending[] {
   if (!entries.some(isBeforeUnlogged)) return entries
-  return [...groupedBy(entries, ({ key }) => key).values()].flat()
+  return [...groupedBy(entries, it => typeof it === 'number' ? it : it.key).values()].flat()
 }
 
 /** Whether a later entry of its record's list has no dot yet either: both are of this flush. */
-function isBeforeUnlogged (entry: Entry): boolean {
+function isBeforeUnlogged (entry: Pending): boolean {
+  if (typeof entry === 'number') return false // its parts are logged together
   for (let { next } = entry; next !== null; next = next.next) {
     if (next.incarnation === 0) return true
   }

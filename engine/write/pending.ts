@@ -12,9 +12,12 @@ import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
 import { LazyMap, LazySet } from '../lazy-collections.js'
 
+/** An entry, or the id of a packed record. An id comes once for each pending part, at least. */
+export type Pending = Entry | number
+
 /** The order in which entries are logged: losers first. */
 export interface Waiting {
-  readonly entries: readonly Entry[]
+  readonly entries: readonly Pending[]
   /** The losers among the entries. */
   readonly losers: readonly Entry[]
 }
@@ -24,7 +27,7 @@ const NO_ENTRIES: Entry[] = []
 
 export class PendingEntries {
   readonly #most: number
-  #entries = NO_ENTRIES
+  #entries: Pending[] = NO_ENTRIES
   #losers = NO_ENTRIES
   /** By record. */
   readonly #withClaims = new LazyMap<string, Entry>()
@@ -48,6 +51,15 @@ export class PendingEntries {
   add (entry: Entry): void {
     this.#entries = pushed(this.#entries, entry)
     if (entry.hasClaims) this.#withClaims.set(entry.key, entry)
+  }
+
+  addPacked (id: number): void {
+    this.#entries = pushed(this.#entries, id)
+  }
+
+  /** A pending part of a packed record has become this object. */
+  unpacked (id: number, entry: Entry): void {
+    this.#entries[this.#entries.lastIndexOf(id)] = entry
   }
 
   /** The entry of a record that has claims: there is at most one. */
@@ -88,7 +100,7 @@ export class PendingEntries {
     if (this.#isUndecided) return true
     if (!this.isFull) return false
     if (this.#dead * 2 < this.size) return true
-    this.#entries = this.#entries.filter(entry => entry.live)
+    this.#entries = this.#entries.filter(isLive)
     this.#dead = 0
     return false
   }
@@ -96,8 +108,8 @@ export class PendingEntries {
   /** The entries that a flush takes to the log. They stay here until clear(). */
   get waiting (): Waiting {
     const losers = this.#losers
-    const live = this.#dead === 0 ? this.#entries : this.#entries.filter(entry => entry.live)
-    return { losers, entries: losers.length === 0 ? live : losers.concat(live) }
+    const live = this.#dead === 0 ? this.#entries : this.#entries.filter(isLive)
+    return { losers, entries: losers.length === 0 ? live : [...losers, ...live] }
   }
 
   /** Forgets all of them, once they were logged. */
@@ -110,7 +122,11 @@ export class PendingEntries {
   }
 }
 
-function pushed (entries: Entry[], entry: Entry): Entry[] {
+function isLive (entry: Pending): boolean {
+  return typeof entry === 'number' || entry.live
+}
+
+function pushed<T> (entries: T[], entry: T): T[] {
   if (entries.length === 0) return [entry]
   entries.push(entry)
   return entries

@@ -14,6 +14,7 @@ import type { Entry } from '../record/entry.js'
 import { crowdOf } from '../record/crowds.js'
 import { claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
+import { isUnaffected } from './write-buffer.js'
 import { isClearing, type Write } from './write.js'
 
 /**
@@ -24,6 +25,8 @@ import { isClearing, type Write } from './write.js'
 export function standingAbove (state: ShardState, write: Write): number {
   const { index, floor, recent } = state
   const { key, version, stamp, operations } = write
+  const isUsual = operations === undefined && isUnaffected(state, write)
+  if (isUsual && state.table.isLatest(key, version, stamp)) return 0
   const head = index.get(key)
   if (operations !== undefined) {
     const hidden = hiddenElsewhere(state, write)

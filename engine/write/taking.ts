@@ -21,11 +21,12 @@ import { comesLate } from './late-writes.js'
 import { endsOperation, latestReset } from './operations.js'
 import type { Reset, TakenOnField } from './recent-operations.js'
 import { assertRecordHasRoom } from './record-size.js'
-import { bufferWrite } from './write-buffer.js'
+import { bufferPacked, bufferWrite } from './write-buffer.js'
 import { isClearing, type Taken, type Write } from './write.js'
 
 /** @returns as bufferWrite. @throws as bufferWrite; EventTooOldError (nothing changed) */
 export function take (state: ShardState, write: Write, keepLoser: boolean): boolean {
+  if (bufferPacked(state, write)) return true
   assertRecordHasRoom(state, write)
   if (write.operations !== undefined) return bufferWrite(state, write, keepLoser)
   const unsets = pastForgotten(state, write)
@@ -41,7 +42,7 @@ function takeFields (state: ShardState, write: Write, keepLoser: boolean): boole
   // Where it is refused, no part of it may have been taken.
   if (isInParts && !isClearing(write)) assertRegisters(state, key, row.shape)
   if (seen.length > 0) {
-    flush(state) // no pending entry has claims then; where the log takes nothing, nothing changed
+    flush(state) // no pending entry has claims then
     bufferInPieces(state, { key, version: stamp, stamp }, seen, false)
   }
   const changed = bufferWrite(state, write, keepLoser)
@@ -88,7 +89,7 @@ export function takeAgainAfter (state: ShardState, reset: Reset): void {
 /**
  * Takes the operations on a field again: all at once, so that a hammered field is one write here,
  * too, but for increments with ids, each of which is told by its own. Where the field is of another
- * kind by now, or the log takes nothing, the reset has the last word.
+ * kind by now, the reset has the last word.
  */
 export function takeAgain (state: ShardState, { key, field, taken }: TakenOnField): void {
   const head = state.index.get(key)

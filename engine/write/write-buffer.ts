@@ -13,9 +13,9 @@
  *
  *   invariants   at most limits.maxPendingEntries wait
  */
-import { bufferFields } from './buffered-fields.js'
+import { ownText } from '../base/own-text.js'
+import { entryOfWrite, bufferFields } from './buffered-fields.js'
 import { bufferOperations } from './buffered-operations.js'
-import { LogError } from '../errors.js'
 import { flush } from './flushing.js'
 import { bufferLate, comesLate } from './late-writes.js'
 import type { ShardState } from '../shard-state.js'
@@ -26,28 +26,34 @@ import type { Write } from './write.js'
  * @param keepLoser log the write even where an earlier one beats it, so that replicas can confirm
  *   that they hold it
  * @returns false when the write changed nothing here: it was older than the record, or a retry
- * @throws KindError, LimitError, CounterFullError, LogError (nothing changed)
+ * @throws KindError, LimitError, CounterFullError (nothing changed)
  */
 export function bufferWrite (state: ShardState, write: Write, keepLoser = false): boolean {
   const { pending } = state
-  // A buffer is full only if its last flush failed: otherwise needsFlush() below emptied it.
-  if (pending.isFull) flush(state)
   const changed = write.operations !== undefined
     ? bufferOperations(state, write, write.operations, keepLoser)
     : write.late === undefined && comesLate(state, write)
     ? bufferLate(state, write, keepLoser)
     : bufferFields(state, write, keepLoser)
-  if (pending.needsFlush()) tryToFlush(state)
+  if (pending.needsFlush()) flush(state)
   // The key as the record has it: that of the write may be cut out of a long text.
   state.onRecord?.(state.index.get(write.key)?.key ?? write.key)
   return changed
 }
 
-/** If the log fails, the entries wait for the next flush, which throws if it fails too. */
-function tryToFlush (state: ShardState): void {
-  try {
-    flush(state)
-  } catch (error) {
-    if (!(error instanceof LogError)) throw error
-  }
+/** Whether neither a purged tombstone nor a recent operation can concern a write. */
+export function isUnaffected (
+  { floor, recent }: ShardState,
+  { key, version }: Pick<Write, 'key' | 'version'>
+): boolean {
+  return version > floor.newest && version > floor.forgotten && !recent.has(key)
+}
+
+/** Buffers the usual put without unpacking its record. @returns false if it is another write */
+export function bufferPacked (state: ShardState, write: Write): boolean {
+  if (write.operations !== undefined || !isUnaffected(state, write)) return false
+  if (!state.admitPacked(entryOfWrite(write, write.row, write.clears === true))) return false
+  if (state.pending.needsFlush()) flush(state)
+  state.onRecord?.(write.hasOwnKey === true ? write.key : ownText(write.key))
+  return true
 }

@@ -295,8 +295,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
    *
    * Each failure is reported to one `flush` only, so tasks that share a cache should await their
    * own writes instead.
-   * @throws TypeError, ClosedError at once; rejects with WritesFailedError, or with LogError if the
-   *   buffered writes cannot be logged
+   * @throws TypeError, ClosedError at once; rejects with WritesFailedError
    */
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')

@@ -69,9 +69,6 @@ export const COUNTERS = {
   millpond_clock_ahead_total: ['merged updates whose timestamps were too far in the future', [
     'cache'
   ]],
-  millpond_log_rebuilds_total: ['times the log of a shard was rebuilt after an error in Yjs', [
-    'cache'
-  ]],
   millpond_compactions_total: [
     'times overwritten entries were removed from the log of a shard in memory',
     ['cache']
@@ -276,8 +273,6 @@ export function countEvent (event: MillpondEvent, count: Count): void {
         { cache: event.cache, reason: event.type },
         event.updates
       )
-    case 'log-rebuilt':
-      return count('millpond_log_rebuilds_total', { cache: event.cache })
     case 'clock-ahead':
       return count('millpond_clock_ahead_total', { cache: event.cache })
     case 'tombstones-collected':

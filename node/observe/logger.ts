@@ -88,7 +88,6 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'store-commit-failed':
     case 'newer-release':
       return 'error'
-    case 'log-rebuilt':
     case 'update-refused':
     case 'clock-ahead':
     case 'field-kind-conflict':

@@ -70,7 +70,7 @@ export class Salvage {
     this.#parts = parts
   }
 
-  /** Resolves once all is stored. Calls take turns. @throws StoreError, ClosedError, LogError */
+  /** Resolves once all is stored. Calls take turns. @throws StoreError, ClosedError */
   run (store: Store): Promise<SalvagedShard[]> {
     const run = this.#last.then(() => this.#run(store))
     this.#last = run.catch(() => {})

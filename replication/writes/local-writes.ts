@@ -3,7 +3,7 @@
  * replicas.
  */
 import type { Cursor } from '../../engine/cursor.js'
-import { ConfigError, LogError, MillpondError, TimeoutError, UnavailableError,
+import { ConfigError, TimeoutError, UnavailableError,
   UpdateRefusedError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
@@ -93,8 +93,8 @@ export class LocalWrites {
    * @throws ConfigError as assertReachable;
    *   UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
    *   shard's placement group, or has not all of it and needs that (`takes`); BusyError,
-   *   KindError, LimitError, LogError (nothing changed); WriteConcernError (the write stands);
-   *   StoreError, TimeoutError, or code LOG_FAILED, when a durable write may not be durable
+   *   KindError, LimitError (nothing changed); WriteConcernError (the write stands);
+   *   StoreError or TimeoutError when a durable write may not be durable
    */
   take (
     shard: number,
@@ -308,21 +308,11 @@ export class LocalWrites {
     }
   }
 
-  /** Logs what is buffered. A write that the log does not take stays buffered: it may yet stand. */
+  /** Logs what is buffered. */
   #log (shard: number): void {
     const { shards } = this.#parts
     if (shards.isSpilled(shard) || shards.isSplit(shard)) return // it buffers nothing
-    try {
-      shards.open(shard).flush()
-    } catch (error) {
-      if (!(error instanceof LogError)) throw error
-      const { code, message, retryable } = error
-      throw new MillpondError(code, `${message}; the write is in memory, but not yet on disk`, {
-        changed: 'maybe',
-        retryable,
-        cause: error
-      })
-    }
+    shards.open(shard).flush()
   }
 
   /**

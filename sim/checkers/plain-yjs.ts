@@ -3,9 +3,9 @@
  * format ends at the same state vector with the same live entries, and the way back gives the same
  * bytes. To be asked when a cluster is at rest.
  */
+import * as Y from 'yjs'
 import { sameVector } from '../../engine/base/state-vector.js'
-import { readByYjs } from '../../engine/log/log.js'
-import { fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
+import { ROOT, fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
 import { Violation } from '../violation.js'
@@ -40,4 +40,17 @@ export function differenceToYjs (shard: Shard, ofWorld: Limits): string | null {
   if (!isWhole) return 'Yjs waits for more'
   if (live !== shard.liveEntries) return `${live} entries in Yjs, ${shard.liveEntries} here`
   return sameVector(stateVector, shard.stateVector) ? null : 'Yjs has another state vector'
+}
+
+function readByYjs (update: Uint8Array) {
+  const doc = new Y.Doc()
+  Y.applyUpdate(doc, update)
+  const { pendingStructs, pendingDs } = doc.store
+  const read = {
+    isWhole: pendingStructs === null && pendingDs === null,
+    live: doc.getArray(ROOT).length,
+    stateVector: Y.decodeStateVector(Y.encodeStateVector(doc))
+  }
+  doc.destroy()
+  return read
 }

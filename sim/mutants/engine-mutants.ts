@@ -4,6 +4,7 @@ import { Entry } from '../../engine/record/entry.js'
 import { ShardLog } from '../../engine/log/log.js'
 import { isDeleted } from '../../engine/record/reading.js'
 import type { Run } from '../../engine/log/run.js'
+import { ShardState } from '../../engine/shard-state.js'
 import { Shard, type MergeResult } from '../../engine/shard.js'
 import type { Write } from '../../engine/write/write.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
@@ -36,18 +37,13 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     breaks: 'a shard with garbage forgets its deletes too, so an older write of the key comes back',
     seeds: 20,
     plant: () => {
-      let dropping = false
-      return patch(Shard.prototype, 'flush', original =>
-        function (this: Shard): void {
+      return patch(ShardState.prototype, 'settle', original =>
+        function (this: ShardState): void {
           original.call(this)
-          if (dropping) return
-          dropping = true
-          for (const [key, head] of this.index) {
-            if (!isDeleted(head) || this.deadEntries === 0) continue
-            this.log.bury(head)
-            this.index.delete(key)
+          if (this.log.holes === 0 || this.pending.size > 0) return
+          for (const head of [...this.table.objects()]) {
+            if (head.isPlain && isDeleted(head)) this.drop(head)
           }
-          dropping = false
         })
     }
   },
@@ -56,19 +52,35 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     breaks: 'a log that is rid of superseded entries loses a live one with them',
     seeds: 20,
     plant: () => {
-      const lost = new WeakSet<Entry>()
-      return patch(
-        ShardLog.prototype,
-        'bury',
-        original =>
-          function (this: ShardLog, entry: Entry): number {
-            if (lost.delete(entry)) return 0
-            const taken = original.call(this, entry)
-            const [first, second] = taken === 0 ? [] : this.live(entry.incarnation, 0)
-            if (first === undefined || second === undefined) return taken
-            lost.add(first)
-            return taken + original.call(this, first)
-          }
+      const lost = new WeakMap<ShardLog, Set<string>>()
+      const isLost = (log: ShardLog, incarnation: number, clock: number): boolean =>
+        lost.get(log)?.has(`${incarnation}:${clock}`) === true
+      return all(
+        patch(
+          ShardLog.prototype,
+          'bury',
+          original =>
+            function (this: ShardLog, incarnation, clock): number {
+              const taken = original.call(this, incarnation, clock)
+              const [first, second] = taken === 0 ? [] : this.live(incarnation, 0)
+              if (first === undefined || second === undefined) return taken
+              lost.getOrInsert(this, new Set()).add(`${incarnation}:${first.clock}`)
+              return taken
+            }
+        ),
+        patch(
+          ShardLog.prototype,
+          'eachLive',
+          original =>
+            function (this: ShardLog, incarnation, from, visit): void {
+              original.call(
+                this,
+                incarnation,
+                from,
+                entry => isLost(this, incarnation, entry.clock) || visit(entry)
+              )
+            }
+        )
       )
     }
   },

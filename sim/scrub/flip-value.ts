@@ -1,5 +1,4 @@
 /** Damage that no checksum and no state vector tells of. */
-import { lastOf } from '../../engine/record/crowds.js'
 import { decodeEntry, encodeEntry } from '../../engine/record/entry-bytes.js'
 import { twinOf, type Entry } from '../../engine/record/entry.js'
 import type { Shard } from '../../engine/shard.js'
@@ -21,5 +20,4 @@ export function mayFlip (entry: Entry, { limits }: Shard): boolean {
 /** Turns a bit of the last value of an entry in memory. A second call turns it back. */
 export function flipValue (entry: Entry): void {
   entry.row = flipped(entry)
-  lastOf(entry).decoded = null
 }

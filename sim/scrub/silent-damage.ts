@@ -118,7 +118,7 @@ async function flip (world: World, damaged: DamagedValue): Promise<void> {
   machine.process?.enter(() => {
     void shards?.during(shard, async () => {
       const found = shards.open(shard)
-      const entry = entriesOf(found.index.get(key)).find(each => mayFlip(each, found))
+      const entry = entriesOf(found.objectsOf(key)).find(each => mayFlip(each, found))
       if (entry !== undefined) flipValue(entry)
       if (isStored) shards.folds.now(found)
       await shards.context.persister.synced()

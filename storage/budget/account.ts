@@ -1,7 +1,7 @@
 /**
  * The resident shards of one cache: what each takes in memory, when it was used last, and which
- * are guests (memory-budget.ts). To weigh a shard takes a walk over its entries. So its growth is
- * guessed from its deltas, until an eighth of it may have changed.
+ * are guests (memory-budget.ts). Packed records are counted exactly. To weigh the others takes a walk
+ * over them. So their growth is guessed from the deltas, until an eighth may have changed.
  */
 import type { BudgetUser, MemoryBudget } from './memory-budget.js'
 import type { Clock } from '../../engine/ports.js'
@@ -9,16 +9,16 @@ import type { HotSet } from './hot-set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Steps } from '../../engine/steps.js'
-import { heapOfShard, heapOfStored } from '../../engine/cold/heap-bytes.js'
+import { heapOfObjects, heapOfShard } from '../../engine/cold/heap-bytes.js'
 
 const STALE_SHARE = 1 / 8
 
 interface Tenant {
   readonly found: Shard
   bytes: number
-  /** As of the last weighing. */
+  /** Of the heap, as of the last weighing. */
   weighedBytes: number
-  liveEntries: number
+  heapEntries: number
   loggedEntries: number
   /** Since then. */
   deltaBytes: number
@@ -92,7 +92,7 @@ export class Account {
       found,
       bytes,
       weighedBytes: 0,
-      liveEntries: 0,
+      heapEntries: 0,
       loggedEntries: 0,
       deltaBytes: 0,
       isChanged: false,
@@ -170,7 +170,7 @@ export class Account {
     return idle
   }
 
-  /** Brings the shards that have changed up to date. @throws LogError */
+  /** Brings the shards that have changed up to date. */
   *weighing ({ maxItemsPerStep }: Limits): Steps {
     let looked = 0
     const changed = this.#changed.splice(0)
@@ -182,7 +182,7 @@ export class Account {
     }
   }
 
-  /** Weighs a shard for which a guess still stands. @throws LogError */
+  /** Weighs a shard for which a guess still stands. */
   *firstWeighing (shard: number): Steps {
     const tenant = this.#tenants[shard]
     if (tenant?.weighedBytes === 0) yield* this.#weigh(tenant)
@@ -190,25 +190,30 @@ export class Account {
 
   /** @returns how many items it has looked at */
   *#weigh (tenant: Tenant): Steps<number> {
-    const { found, found: { shard, liveEntries, loggedEntries } } = tenant
-    const grown = heapOfStored(liveEntries - tenant.liveEntries, tenant.deltaBytes)
-    let bytes = tenant.weighedBytes + grown
-    const isStale = Math.abs(grown) >= tenant.weighedBytes * STALE_SHARE ||
+    const { found, found: { shard, liveEntries, loggedEntries, memory } } = tenant
+    const { indexed } = this.#options
+    const heapEntries = (): number =>
+      indexed.length > 0 ? found.liveEntries : found.memory.objectEntries
+    const objectShare = memory.objectEntries / Math.max(1, liveEntries)
+    const grown = heapOfObjects(heapEntries() - tenant.heapEntries, tenant.deltaBytes * objectShare)
+    const isStale = tenant.weighedBytes === 0 ||
+      Math.abs(grown) >= (tenant.weighedBytes + memory.packedBytes) * STALE_SHARE ||
       loggedEntries - tenant.loggedEntries > 2 * liveEntries * STALE_SHARE
     if (isStale) {
-      bytes = yield* heapOfShard(found, this.#options.indexed)
+      const weighedBytes = yield* heapOfShard(found, indexed)
       // Buffered entries were not seen. Their delta makes the shard stale again where it matters.
       Object.assign(tenant, {
-        weighedBytes: bytes,
+        weighedBytes,
         deltaBytes: 0,
-        liveEntries: found.liveEntries,
+        heapEntries: heapEntries(),
         loggedEntries
       })
     }
+    const bytes = memory.packedBytes + tenant.weighedBytes + (isStale ? 0 : Math.round(grown))
     if (this.#tenants[shard] === tenant) {
       this.bytes += bytes - tenant.bytes
       this.#hot.resize(this.#idOf(shard), tenant.bytes = bytes)
     }
-    return isStale ? 1 + liveEntries : 1
+    return isStale ? 1 + tenant.heapEntries : 1
   }
 }

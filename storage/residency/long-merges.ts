@@ -12,7 +12,6 @@ import type { Floor } from '../../engine/garbage/floor.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Steps } from '../../engine/steps.js'
-import { unlessLogFails } from '../../engine/write/flushing.js'
 import type { Folds } from '../folds.js'
 import type { ColdShard } from './residency.js'
 import type { ShardTable } from './shard-table.js'
@@ -51,7 +50,6 @@ export class LongMerges {
   /**
    * As ShardSet.merge for a diff, or with a floor as ShardSet.reset.
    * @returns `gap` also where the shard was dropped meanwhile
-   * @throws LogError
    */
   *run (shard: number, diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
     const found = this.#parts.table.open(shard)
@@ -111,7 +109,7 @@ export class LongMerges {
     const { folds, store } = this.#parts
     const result = yield* found.merging(diff, floor)
     if (result.outcome !== 'merged') return result
-    unlessLogFails(() => found.flush())
+    found.flush()
     // After a restart nobody would make the writes that follow from it. Of several deltas a crash
     // could leave some, so only a snapshot stores them with it.
     const hasWritten = (this.#underWay.get(found.shard)?.deltas.length ?? 0) > 0

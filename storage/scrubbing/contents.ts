@@ -55,7 +55,7 @@ export class ShardContents {
   /**
    * Damage that it meets in a cold shard is set aside, as by any read (SPEC S20).
    * @returns null where the shard cannot be compared at this cut
-   * @throws StoreError, ClosedError, LogError, UpdateRefusedError
+   * @throws StoreError, ClosedError, UpdateRefusedError
    */
   async sums (
     shard: number,
@@ -114,7 +114,7 @@ export class ShardContents {
     return differingBuckets(stored, inMemory).length === 0 ? 'same' : 'differs'
   }
 
-  /** Resolves as storeAnew. @throws StoreError, ClosedError, LogError; what `publish` throws */
+  /** Resolves as storeAnew. @throws StoreError, ClosedError; what `publish` throws */
   async mend (shard: number, mending: Mending, { publish, onStored }: MendListener): Promise<void> {
     const shards = this.#shards
     if (shards.isOversize(shard)) {

@@ -43,7 +43,6 @@ export type ColdShardParts =
   & Pick<SpillParts, 'log'>
   & Pick<ChoreParts, 'foldCold'>
   & Pick<UnreadCursorParts, 'restore' | 'unread'>
-  & { readonly decodedBytes: () => number }
 
 /** Shards that have left memory, or come back, since the start. */
 interface Moves {
@@ -85,7 +84,7 @@ export class ColdShards {
     parts: ColdShardParts
   ) {
     const { table, budget, topology, ports, limits } = given
-    this.#otherBytes = () => table.rows.sum.bytes + this.readers.bytes + parts.decodedBytes()
+    this.#otherBytes = () => table.rows.sum.bytes + this.readers.bytes
     const account = this.account = new Account({
       budget,
       shards: firstShards(topology.shape),

@@ -24,7 +24,7 @@ const REFUSAL_TIMES = 8
 export interface SpillParts {
   readonly isPinned: (shard: number) => boolean
   /** As FlushQueue.log. */
-  readonly log: (shard: number) => boolean
+  readonly log: (shard: number) => void
   readonly onSpilled: (found: Shard, tookMs: number) => void
   readonly onRound: () => void
 }
@@ -142,7 +142,8 @@ export class Spills {
   #isStored (shard: number): boolean {
     const { folds, persister } = this.#context
     if (!persister.tails.isPlain(shard)) folds.soon(shard)
-    return this.#parts.log(shard) && !folds.concerns(shard) && !persister.isReplacing(shard)
+    this.#parts.log(shard)
+    return !folds.concerns(shard) && !persister.isReplacing(shard)
   }
 
   *#spill (shard: number, leaving: LeavingShard): Steps {

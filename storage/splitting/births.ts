@@ -70,7 +70,7 @@ export class Births {
 
   /**
    * @returns whether the parent is gone
-   * @throws ColdShardError where it or its kin is cold, or visits wait for them; LogError
+   * @throws ColdShardError where it or its kin is cold, or visits wait for them
    */
   step (parent: number): boolean {
     const { lineage } = this.shards

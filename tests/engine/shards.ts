@@ -2,7 +2,6 @@
  * Shards for the tests of the engine: ones that remember what they emitted, and a checker that
  * holds every invariant the modules of the engine promise against a shard, Yjs's own view included.
  */
-import * as Y from 'yjs'
 import type { Entry } from '../../engine/record/entry.js'
 import { limits as usual, limitsWith } from '../../engine/limits.js'
 import type { EngineEvent } from '../../engine/events.js'
@@ -137,7 +136,8 @@ export function assertWhole (t: Assertions, shard: Shard): void {
       if (entry.incarnation !== incarnation || entry.clock <= previous || entry.clock >= end) {
         problems.push(`entry ${entry.incarnation}:${entry.clock} out of place`)
       }
-      if (dots.get(`${incarnation}:${entry.clock}`) !== entry) {
+      const indexed = dots.get(`${incarnation}:${entry.clock}`)
+      if (entry.first === null ? indexed !== entry : indexed?.key !== entry.key) {
         problems.push(`entry ${incarnation}:${entry.clock} is live in the log only`)
       }
       previous = entry.clock
@@ -147,7 +147,6 @@ export function assertWhole (t: Assertions, shard: Shard): void {
   if (shard.liveEntries !== dots.size) {
     problems.push(`${shard.liveEntries} entries counted as live, ${dots.size} are`)
   }
-  problems.push(...yjsProblems(log.doc, log.stateVector))
   t.deepEqual(problems, [])
   assertYjsReads(t, shard)
 }
@@ -158,20 +157,4 @@ export function assertWhole (t: Assertions, shard: Shard): void {
  */
 export function assertYjsReads (t: Assertions, shard: Shard): void {
   t.is(differenceToYjs(shard, usual), null)
-}
-
-function yjsProblems (doc: Y.Doc, expected: ReadonlyMap<number, number>): string[] {
-  const problems: string[] = []
-  if (doc.store.pendingStructs !== null) problems.push('Yjs holds pending structs')
-  if (doc.store.pendingDs !== null) problems.push('Yjs holds a pending delete set')
-  const found = Y.decodeStateVector(Y.encodeStateVector(doc))
-  if (found.size !== expected.size) {
-    problems.push(`Yjs knows ${found.size} incarnations, the shard ${expected.size}`)
-  }
-  for (const [incarnation, clock] of expected) {
-    if (found.get(incarnation) !== clock) {
-      problems.push(`Yjs ends ${incarnation} at ${found.get(incarnation)}, the shard at ${clock}`)
-    }
-  }
-  return problems
 }

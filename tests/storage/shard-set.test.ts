@@ -4,7 +4,6 @@
  */
 import { mock } from 'node:test'
 import test from 'ava'
-import { LogError } from '../../engine/errors.js'
 import { Shard } from '../../engine/shard.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
@@ -185,28 +184,6 @@ test('a group dropped and taken back gets back its own old writes, and its new o
   for (const key of [...keys, 'new']) t.deepEqual(a.get(key), b.get(key), key)
   t.deepEqual(a.events, [])
   for (let group = 0; group < GROUPS; group++) t.is(a.shards.root(group), b.shards.root(group))
-})
-
-test('a shard whose log fails is stored anew once the log takes entries again', async t => {
-  const a = open(1)
-  const shard = TOPOLOGY.shardOf('k0')
-  const resident = a.shards.open(shard)
-  const failing = mock.getter(resident, 'log', () => {
-    throw new LogError('planned', undefined)
-  })
-  a.put('k0', 1)
-  a.shards.flush()
-  for (let i = 0; !a.persister.wantsSnapshot(shard); i++) {
-    a.put('k0', i)
-    a.shards.flush()
-  }
-  a.put('k1', 1)
-  t.notThrows(() => a.shards.flush())
-  t.true(a.persister.wantsSnapshot(shard))
-  failing.mock.restore()
-  a.shards.flush()
-  t.false(a.persister.wantsSnapshot(shard))
-  await a.close()
 })
 
 test('an update that is refused is not stored', async t => {

@@ -18,7 +18,7 @@ import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
 /**
  * @param behindExcerpt as Selection.next, where the shard is an excerpt
- * @throws UnavailableError when another holder has to be asked; LogError
+ * @throws UnavailableError when another holder has to be asked
  */
 export function exportPage (
   replicator: Replicator,

@@ -75,8 +75,6 @@ const EVENTS: {
     detail: 'upgrade this node',
     updates: 7
   }, 'millpond_updates_refused_total{cache="c",reason="newer-release"} 7'],
-  'log-rebuilt': [{ type: 'log-rebuilt', cache: 'c', shard: 1, error: new Error('no') },
-    'millpond_log_rebuilds_total{cache="c"} 1'],
   'clock-ahead': [{ type: 'clock-ahead', cache: 'c', shard: 1, stamp: 1 },
     'millpond_clock_ahead_total{cache="c"} 1'],
   'tombstones-collected': [{

@@ -1,0 +1,30 @@
+/** Gives objects small numbers from 1 on, so that typed arrays can refer to them. */
+export class Handles<T> {
+  #items: Array<T | undefined> = []
+  #free: number[] = []
+
+  get size (): number {
+    return this.#items.length - this.#free.length
+  }
+
+  add (item: T): number {
+    const handle = this.#free.pop() ?? this.#items.length + 1
+    this.#items[handle - 1] = item
+    return handle
+  }
+
+  get (handle: number): T {
+    return this.#items[handle - 1] as T
+  }
+
+  set (handle: number, item: T): void {
+    this.#items[handle - 1] = item
+  }
+
+  delete (handle: number): void {
+    this.#items[handle - 1] = undefined
+    if (this.#free.push(handle) < this.#items.length) return
+    this.#items = []
+    this.#free = []
+  }
+}

@@ -1,0 +1,367 @@
+/**
+ * The records of one shard, by key. A record has one of two forms, and keeps its id in both.
+ *
+ *   packed    one cell of a page (pages.ts): key length (2) | key | a part for each entry (parts.ts)
+ *   objects   a linked list of entries (record/record.ts)
+ *
+ * Records of plain values are packed, so the heap does not grow with them. Records with tombstones,
+ * counters or sets are objects, and so are very large or wide ones.
+ *
+ * `put` merges the usual write into the bytes. In every other case the caller unpacks the record,
+ * applies the general rules, and packs it again. Readers get copies of packed entries.
+ *
+ *   invariants   the parts of a record are in ascending order, and share no field
+ */
+import { Handles } from '../base/handles.js'
+import { textOf } from '../bytes/byte-reader.js'
+import type { Limits } from '../limits.js'
+import type { Entry } from '../record/entry.js'
+import { bytesOfRow } from '../record/entry-size.js'
+import { cutOf, NO_NAMES, type Shape } from '../row/shape.js'
+import { hashOfKey, KeyIndex } from './key-index.js'
+import { CELL_HEADER_BYTES, MAX_CELL_BYTES, offsetOf, Pages, type Page } from './pages.js'
+import { clears, clockAt, cutPart, headAt, incarnationAt, isPackable, lengthOf, orderAgainst,
+  readPart, setDot, shapeNumberOf, sizeOfPart, writePart } from './parts.js'
+import { ShapeNumbers } from './shape-numbers.js'
+
+/** Each write looks at all parts of its record. */
+const MAX_PARTS = 32
+const KEY_AT = CELL_HEADER_BYTES + 2
+
+/** The records of a shard, for readers. A change to a copy changes nothing in the shard. */
+export interface Records extends Iterable<[key: string, head: Entry]> {
+  readonly size: number
+  /** The first entry of a record. */
+  get(key: string): Entry | undefined
+  /** The first entry of the record that an entry of the log belongs to. */
+  headOf(entry: Entry): Entry
+  has(key: string): boolean
+  /** An iteration sees each record once that exists throughout it. */
+  keys(): IterableIterator<string>
+  values(): IterableIterator<Entry>
+}
+
+export interface PartSink {
+  /** A part has lost its last field. The incarnation is 0 if it was pending. */
+  onSuperseded(incarnation: number, clock: number): void
+}
+
+export class RecordTable implements Records {
+  /** A place below 0 is the negated handle of a first entry. */
+  readonly #index = new KeyIndex()
+  readonly #pages = new Pages(this.#index)
+  readonly #shapes = new ShapeNumbers()
+  readonly #objects = new Handles<Entry>()
+  readonly #limits: Pick<Limits, 'maxRecordBytes'>
+  readonly #seed: number
+  /** A write looks its key up several times. */
+  #lastKey: string | undefined
+  #lastHash = 0
+  #lastId = 0
+
+  /** @param seed random, so that nobody can choose keys that collide */
+  constructor (limits: Pick<Limits, 'maxRecordBytes'>, seed: number) {
+    this.#limits = limits
+    this.#seed = seed | 0
+  }
+
+  get size (): number {
+    return this.#index.size
+  }
+
+  get packedRecords (): number {
+    return this.size - this.#objects.size
+  }
+
+  /** The memory of its pages and its index. */
+  get bytes (): number {
+    return this.#pages.bytes + this.#index.bytes
+  }
+
+  /** The bytes of the packed records alone. */
+  get packedBytes (): number {
+    return this.#pages.liveBytes
+  }
+
+  get shapes (): Iterable<Shape> {
+    return this.#shapes
+  }
+
+  /** The id of a record, or 0. */
+  find (key: string): number {
+    if (key === this.#lastKey) return this.#lastId
+    const hash = hashOfKey(key, this.#seed)
+    let id = this.#index.next(hash, 0)
+    while (id !== 0 && !this.#hasKey(id, key)) id = this.#index.next(hash, id)
+    this.#lastKey = key
+    this.#lastHash = hash
+    return this.#lastId = id
+  }
+
+  #hasKey (id: number, key: string): boolean {
+    const place = this.#index.placeOf(id)
+    if (place < 0) return this.#objects.get(-place).key === key
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    const [{ bytes }, from] = [page, cell + KEY_AT]
+    let isSame = partsAt(page, cell) - from === key.length
+    for (let i = 0; isSame && i < key.length; i++) {
+      const unit = key.charCodeAt(i)
+      isSame = unit < 0x80 && unit === bytes[from + i]
+    }
+    return isSame || keyIn(page, cell) === key
+  }
+
+  /** For the key that `find` has just missed. */
+  #newId (): number {
+    return this.#lastId = this.#index.add(this.#lastHash)
+  }
+
+  isPacked (id: number): boolean {
+    return this.#index.placeOf(id) > 0
+  }
+
+  has (key: string): boolean {
+    return this.find(key) !== 0
+  }
+
+  get (key: string): Entry | undefined {
+    const id = this.find(key)
+    return id === 0 ? undefined : this.headAt(id, key)
+  }
+
+  headOf (entry: Entry): Entry {
+    return entry.first ?? this.get(entry.key) as Entry
+  }
+
+  /** The first entry of a record. */
+  headAt (id: number, knownKey?: string): Entry {
+    const place = this.#index.placeOf(id)
+    if (place < 0) return this.#objects.get(-place)
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    const [key, end] = [knownKey ?? keyIn(page, cell), page.endOf(cell)]
+    let at = partsAt(page, cell)
+    const first = this.#read(page, at, key)
+    first.first = first
+    for (let last = first; (at += lengthOf(headAt(page, at))) < end;) {
+      last = last.next = this.#read(page, at, key)
+      last.first = first
+    }
+    return first
+  }
+
+  #read (page: Page, at: number, key: string): Entry {
+    return readPart(page, at, key, this.#shapes.at(shapeNumberOf(headAt(page, at))))
+  }
+
+  *#ids (): Generator<number, void> {
+    for (let id = 1; id < this.#index.end; id++) if (this.#index.placeOf(id) !== 0) yield id
+  }
+
+  *keys (): IterableIterator<string> {
+    for (const id of this.#ids()) {
+      const place = this.#index.placeOf(id)
+      yield place < 0
+        ? this.#objects.get(-place).key
+        : keyIn(this.#pages.pageOf(place), offsetOf(place))
+    }
+  }
+
+  *values (): IterableIterator<Entry> {
+    for (const id of this.#ids()) yield this.headAt(id)
+  }
+
+  *[Symbol.iterator] (): IterableIterator<[string, Entry]> {
+    for (const head of this.values()) yield [head.key, head]
+  }
+
+  /** The first entries of the records that are objects. */
+  *objects (): IterableIterator<Entry> {
+    for (let id = 1; this.#objects.size > 0 && id < this.#index.end; id++) {
+      if (this.#index.placeOf(id) < 0) yield this.headAt(id)
+    }
+  }
+
+  /** Whether there is no such record, or it is packed and all of it is older than this write. */
+  isLatest (key: string, version: number, stamp: number): boolean {
+    const id = this.find(key)
+    const place = this.#index.placeOf(id)
+    if (place <= 0) return id === 0
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
+      if (orderAgainst(page, at, version, stamp) <= 0) return false
+    }
+    return true
+  }
+
+  /**
+   * Merges an entry that loses nothing into a record that is new or packed, and stays packed. The
+   * result is that of `admit` in record/record.ts. The object is not kept.
+   * @returns the id of the record; 0 in any other case, and then nothing has changed
+   */
+  put (entry: Entry, sink: PartSink): number {
+    if (!isPackable(entry) || !this.#shapes.hasRoom(MAX_PARTS)) return 0
+    const [id, size] = [this.find(entry.key), sizeOfPart(entry)]
+    if (id === 0) return this.#store(0, entry, size)
+    const place = this.#index.placeOf(id)
+    if (place < 0) return 0
+    let [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    const laterBytes = this.#laterBytes(page, cell, entry, size)
+    if (laterBytes === -1) return 0
+    this.#takeFromOlder(page, cell, entry, laterBytes, sink)
+    const used = page.endOf(cell) - cell
+    const capacity = page.capacityOf(cell)
+    if (used + size > capacity || (used + size) * 2 < capacity) {
+      const moved = this.#pages.allocate(id, used + size)
+      page = this.#pages.pageOf(moved)
+      cell = offsetOf(moved)
+    }
+    const at = cell + used - laterBytes
+    if (laterBytes > 0) page.bytes.copyWithin(at + size, at, cell + used)
+    writePart(page, at, entry, this.#shapes.use(entry.shape))
+    page.setEnd(cell, cell + used + size)
+    return id
+  }
+
+  /** The bytes of the parts that are later than the entry; -1 if `put` cannot merge it. */
+  #laterBytes (page: Page, cell: number, entry: Entry, size: number): number {
+    const [{ version, stamp, shape }, end] = [entry, page.endOf(cell)]
+    let [laterBytes, parts, recordBytes] = [0, 1, bytesOfRow(entry) + end - cell]
+    for (let at = partsAt(page, cell), head; at < end; at += lengthOf(head), parts++) {
+      head = headAt(page, at)
+      const [other, order] = [this.#shapes.at(shapeNumberOf(head)),
+        orderAgainst(page, at, version, stamp)]
+      if (order === 0) return -1 // dots decide
+      if (order < 0) {
+        if (clears(head) || cutOf(other, shape).shape !== other) return -1
+        laterBytes += lengthOf(head)
+      } else if (clears(head) && !entry.clears && cutOf(other, shape).shape === NO_NAMES) {
+        return -1 // a replacement without fields is a tombstone
+      }
+      recordBytes += other.nameBytes * 2
+    }
+    const fits = parts <= MAX_PARTS && end - cell + size <= MAX_CELL_BYTES &&
+      recordBytes <= this.#limits.maxRecordBytes
+    return fits ? laterBytes : -1
+  }
+
+  #takeFromOlder (
+    page: Page,
+    cell: number,
+    entry: Entry,
+    laterBytes: number,
+    sink: PartSink
+  ): void {
+    const end = page.endOf(cell)
+    let to = partsAt(page, cell)
+    for (let at = to, next; at < end; at = next) {
+      const head = headAt(page, at)
+      const [number, other] = [shapeNumberOf(head), this.#shapes.at(shapeNumberOf(head))]
+      const cut = cutOf(other, entry.clears && at < end - laterBytes ? other : entry.shape)
+      next = at + lengthOf(head)
+      if (cut.shape === other) {
+        if (to !== at) page.bytes.copyWithin(to, at, next)
+        to += next - at
+        continue
+      }
+      if (cut.shape === NO_NAMES) sink.onSuperseded(incarnationAt(page, at), clockAt(page, at))
+      else to = cutPart(page, at, to, cut, this.#shapes.use(cut.shape))
+      this.#shapes.release(number)
+    }
+    page.setEnd(cell, to)
+  }
+
+  /**
+   * Writes linked entries into a new cell.
+   * @param known the id of their record, which is objects; 0 for a new record
+   * @param partBytes of all entries
+   * @returns the id, or 0 if they are too large
+   */
+  #store (known: number, head: Entry, partBytes: number): number {
+    const keyBytes = Buffer.byteLength(head.key)
+    if (KEY_AT + keyBytes + partBytes > MAX_CELL_BYTES) return 0
+    const id = known === 0 ? this.#newId() : known
+    if (known !== 0) this.#objects.delete(-this.#index.placeOf(id))
+    const place = this.#pages.allocate(id, KEY_AT + keyBytes + partBytes)
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    page.view.setUint16(cell + CELL_HEADER_BYTES, keyBytes, true)
+    let at = cell + KEY_AT
+    if (keyBytes > head.key.length) at += page.bytes.write(head.key, at)
+    else for (let i = 0; i < keyBytes; i++) page.bytes[at++] = head.key.charCodeAt(i)
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+      at = writePart(page, at, entry, this.#shapes.use(entry.shape))
+    }
+    page.setEnd(cell, at)
+    return id
+  }
+
+  /** Gives consecutive dots to the pending parts of a record, and appends copies to `logged`. */
+  assignDots (id: number, incarnation: number, firstClock: number, logged: Entry[]): void {
+    const place = this.#index.placeOf(id)
+    if (place <= 0) return
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    let [clock, key]: [number, string | undefined] = [firstClock, undefined]
+    for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
+      if (incarnationAt(page, at) !== 0) continue
+      setDot(page, at, incarnation, clock++)
+      logged.push(this.#read(page, at, key ??= keyIn(page, cell)))
+    }
+  }
+
+  /** Turns a packed record into objects. @returns its first entry */
+  unpack (id: number): Entry {
+    const [head, place] = [this.headAt(id), this.#index.placeOf(id)]
+    const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
+      this.#shapes.release(shapeNumberOf(headAt(page, at)))
+    }
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) entry.first = null
+    this.#pages.release(place)
+    this.#index.setPlace(id, -this.#objects.add(head))
+    return head
+  }
+
+  /** Packs a record if it can be. @returns its first entry then, which has become a copy */
+  pack (id: number): Entry | undefined {
+    if (this.#index.placeOf(id) >= 0 || !this.#shapes.hasRoom(MAX_PARTS)) return undefined
+    const head = this.headAt(id)
+    let [parts, bytes] = [0, 0]
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+      if (!isPackable(entry) || ++parts > MAX_PARTS) return undefined
+      bytes += sizeOfPart(entry)
+    }
+    if (this.#store(id, head, bytes) === 0) return undefined
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) entry.first = head
+    return head
+  }
+
+  /** Sets the first entry of a record that is new or is objects. @returns its id */
+  setObjects (head: Entry): number {
+    const id = this.find(head.key) || this.#newId()
+    const place = this.#index.placeOf(id)
+    if (place === 0) this.#index.setPlace(id, -this.#objects.add(head))
+    else this.#objects.set(-place, head)
+    return id
+  }
+
+  /** Removes a record that is objects. */
+  deleteObjects (key: string): void {
+    const id = this.find(key)
+    this.#objects.delete(-this.#index.placeOf(id))
+    this.#index.delete(id)
+    this.#lastId = 0
+  }
+
+  /** Gives back memory that is mostly unused. The work is bounded by what was freed since. */
+  shrink (): void {
+    while (this.#pages.shrink()) continue
+  }
+}
+
+/** Where the first part of a cell begins. */
+function partsAt ({ view }: Page, cell: number): number {
+  return cell + KEY_AT + view.getUint16(cell + CELL_HEADER_BYTES, true)
+}
+
+function keyIn (page: Page, cell: number): string {
+  return textOf(page.bytes, cell + KEY_AT, partsAt(page, cell))
+}
