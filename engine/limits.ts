@@ -125,8 +125,8 @@ const usual = Object.freeze({
    */
   warnRecordsPerShard: 131_072,
   /**
-   * Keys in the first hash table of a secondary index. V8 rebuilds it in about 20 ms. Further keys take two
-   * lookups.
+   * Keys in the first hash table of a secondary index. V8 rebuilds it in about 20 ms. Further keys
+   * take two lookups.
    */
   maxKeysPerTable: 131_072,
   /** Shards per cache. Each costs about 2 KB in memory, beside its records. */
@@ -562,22 +562,10 @@ const usual = Object.freeze({
    * element. Once is enough for clock skew, and others may keep adding it.
    */
   maxTimesAnew: 3,
-  /** How often a put that would be refused waits for later ones to overwrite it: 310 ms in all. */
-  maxWaitsBeforeRefusal: 5,
   /**
    * Writes or operations in one batch. The replica applies them in one turn of a few milliseconds.
    */
   maxWritesPerBatch: 1024,
-  /**
-   * Newer timestamps that the reply to a stale delete lists: at worst a few megabytes per batch. A
-   * delete with more newer writes is refused with OVERTAKEN.
-   */
-  maxStampsAbove: 256,
-  /**
-   * Batches of plain puts in flight on the fast path, per cache. Every other write searches them
-   * for its key. Further puts take the normal path.
-   */
-  maxPutBatches: 64,
   /**
    * Writers that can alternate on a record and still be coalesced. Each put looks back this far.
    */
@@ -608,11 +596,6 @@ const usual = Object.freeze({
    * there is room.
    */
   maxRememberedWriters: 65_536,
-  /**
-   * In-flight writes of one process to one record that a new event is compared with. If there are
-   * more, the event just waits for them, which is faster.
-   */
-  maxComparedWrites: 64,
   /**
    * Writers who wait for other replicas to confirm, per cache: as many as four processes may have
    * on their way (maxWritesInFlight).

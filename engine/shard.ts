@@ -24,7 +24,7 @@
 import { collectTombstones, retireIncarnations, type Collected } from './collection/collecting.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
-import { RecordTable, type Records } from './table/record-table.js'
+import type { Records, RecordTable } from './table/record-table.js'
 import { flush } from './write/flushing.js'
 import { type NewerForm } from './errors.js'
 import { forgetting, joinFloors, shownVersion, NO_FLOOR, type Floor,
@@ -40,7 +40,7 @@ import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { unsetExpired } from './write/ending-writes.js'
-import { stampsAbove, standingAbove } from './write/standing.js'
+import { standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
 import { repeatBurial } from './collection/burials.js'
@@ -192,11 +192,6 @@ export class Shard {
   /** The version of what would take something from a write here; 0 for nothing. */
   standingAbove (write: Write): number {
     return standingAbove(this.#state, write)
-  }
-
-  /** As stampsAbove in write/standing.ts. */
-  stampsAbove (write: Write, writer: number): number[] {
-    return stampsAbove(this.#state, write, writer)
   }
 
   /**

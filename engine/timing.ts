@@ -754,14 +754,10 @@ export const intervals = Object.freeze({
    */
   writeTimeoutMs: 5000,
   /**
-   * The longest that a write waits for earlier ones of its process that could end it or win over it
-   * (replication/writes/call-order.ts). Longer than a write takes to reach all its replicas; one
-   * that they never confirm keeps later ones for no longer than this. The same for all writes, so
-   * that they keep their order: a write with less time of its own ends as TIMEOUT, and nothing has
-   * changed. Also how long writes go on to the holder that has the earlier ones, once another one
-   * is to be asked first (replication/writes/followed-holders.ts).
+   * How long the waiting writes of a key go on to the replica that took the earlier ones, once
+   * another replica is to be asked first. Only with a write concern that leaves replicas out.
    */
-  maxKeptBackMs: 200,
+  maxFollowWritesMs: 200,
   /**
    * The time that a holder is given for a write counts in such steps, so that writes of nearly the
    * same time share a batch: finer than the patience of any caller, coarser than writeBatchDelayMs.

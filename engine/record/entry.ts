@@ -6,7 +6,7 @@
  *   stamp     when the write entered, by the writer's clock. It orders writes of equal version, so
  *             that of two events with the same event time the one written later wins. Version and
  *             stamp travel with every retry. Only a write without event time that something newer
- *             has overtaken gets later ones, until a holder may have taken it (overtaking.ts)
+ *             has overtaken gets later ones, until a holder may have taken it (restamping.ts)
  *
  * An entry holds exactly the fields it wins, or claims about fields that are more than registers
  * (claims.ts). When a later entry wins a field, the field leaves the older entry at once. An entry
@@ -40,10 +40,10 @@ export interface Lineage extends Dot {
 }
 
 /**
- * There may be millions of tombstones, so an entry takes only 104 bytes. Large numbers are kept as halves
- * of 32 bits, which V8 stores in the object itself. A larger number would be an object of its own,
- * to be allocated, visited by the garbage collector and fetched for each comparison. The upper
- * halves have 21 bits, and share a property:
+ * There may be millions of tombstones, so an entry takes only 104 bytes. Large numbers are kept as
+ * halves of 32 bits, which V8 stores in the object itself. A larger number would be an object of
+ * its own, to be allocated, visited by the garbage collector and fetched for each comparison. The
+ * upper halves have 21 bits, and share a property:
  *
  *   highs     versionHigh (21) | lag (6) | marks (5)
  *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered more than

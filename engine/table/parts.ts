@@ -1,10 +1,10 @@
 /**
  * A part is one entry of a packed record.
  *
- *   part   head (4) | incarnation (4) | clock (6) | version (8) | optional numbers (8 each) | values
+ *   part   head (4) | incarnation (4) | clock (6) | version (8) | more numbers (8 each) | values
  *   head   length of the values (14 bits) | flags (5 bits) | number of the shape (13 bits)
  *
- * The optional numbers are the stamp where it differs from the version, the expiry, and the three
+ * The further numbers are the stamp where it differs from the version, the expiry, and the three
  * numbers of a copy's lineage. These bytes never leave memory, so their layout may change freely.
  */
 import { latin1Of } from '../bytes/byte-reader.js'

@@ -1,7 +1,7 @@
 /**
  * The records of one shard, by key. A record has one of two forms, and keeps its id in both.
  *
- *   packed    one cell of a page (pages.ts): key length (2) | key | a part for each entry (parts.ts)
+ *   packed    one cell of a page (pages.ts): key length (2) | key | its entries (parts.ts)
  *   objects   a linked list of entries (record/record.ts)
  *
  * Records of plain values are packed, so the heap does not grow with them. Records with tombstones,

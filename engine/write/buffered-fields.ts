@@ -1,8 +1,8 @@
 /**
  * Registers in the write buffer: puts, unsets, deletes and replacements.
  *
- * These are the general rules, for records as objects. A write that replaces exactly one entry takes
- * over its object, which the garbage collector may have moved to the old generation already.
+ * These are the general rules, for records as objects. A write that replaces exactly one entry
+ * takes over its object, which the garbage collector may have moved to the old generation already.
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import { crowdOf } from '../record/crowds.js'

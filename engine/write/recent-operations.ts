@@ -105,17 +105,6 @@ export class RecentOperations {
   }
 
   /**
-   * The stamps of operations that were taken here and are dated after a version, but for those
-   * that name this writer. Of each field the last `most` are looked at.
-   */
-  stampsAfter (key: string, version: number, writer: number, most: number): number[] {
-    return [this.#old, this.#young].flatMap(generation => [...generation.get(key)?.values() ?? []])
-      .flatMap(({ newest, taken }) => newest > version ? taken.slice(-most) : [])
-      .filter(({ write }) => write.version > version && write.entered?.writer !== writer)
-      .map(({ write }) => write.stamp)
-  }
-
-  /**
    * Takes out the operations that a reset has ended although they are dated after it, and forgets
    * those that it has ended for good.
    */

@@ -59,33 +59,6 @@ export function standingAbove (state: ShardState, write: Write): number {
   return Math.max(above, ...graves.filter(grave => grave >= version))
 }
 
-/** No write has this stamp. */
-const TOO_MANY = 0
-
-/**
- * For a delete or replacement that is overtaken: the stamps of the entries that would outlast it,
- * or take something from it. Its writer tells by them whether all are its own later writes.
- * @param writer the process life in which it entered
- */
-export function stampsAbove (
-  { index, recent, limits }: ShardState,
-  write: Write,
-  writer: number
-): number[] {
-  const { key, version, row: { shape } } = write
-  const stamps = entriesTouchedBy(index.get(key), shape, true).filter(entry => {
-    if (entry.hasClaims) {
-      // An operation that is dated later would be taken again (recent-operations.ts).
-      return entry.stamp > version || claimsOf(entry).some(claim => !isEndedBy(claim, version))
-    }
-    const matters = entry.shape.set > 0 || (entry.clears ? shape.set > 0 : shape.meets(entry.shape))
-    return matters && takesFrom(entry, write, () => true)
-  }).map(({ stamp }) => stamp).concat(
-    recent.stampsAfter(key, version, writer, limits.maxStampsAbove + 1)
-  )
-  return stamps.length > limits.maxStampsAbove ? [TOO_MANY] : stamps
-}
-
 /**
  * The date that an add with an id has to have where it was long on its way, and its removal may be
  * dropped here and not at other replicas: as it is dated, these would hide it (SPEC E9).

@@ -1,7 +1,7 @@
 /**
  * The writing half of a cache. A write is checked and given its version here, where it enters
  * (write-dispatcher.ts), and carries it to every replica. The write gets a later version only where
- * no holder has taken it, because something newer stands there (overtaking.ts).
+ * no holder has taken it, because something newer stands there (restamping.ts).
  *
  * A mistake in the arguments is thrown at once, before anything is sent. The promise resolves when
  * the write concern is reached. A caller need not await it: every later failure is reported as an

@@ -24,8 +24,8 @@ import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
-import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { RecordClock } from '../../replication/writes/record-clock.js'
+import { restamped } from '../../replication/writes/restamping.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
 import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
 import { assertIfForgotten, eventVersion, expiring, expiryOf, type Dating } from './dating.js'
@@ -74,12 +74,12 @@ export class WriteDispatcher {
     const queue = this.#queue = new WriteQueue({
       ports,
       limits,
-      // An earlier write may have been restamped above this one. It has to arrive first, so that
-      // this one is restamped in turn.
-      canSend: (write, terms) => this.#hasRoom(write, terms) && !forwarder.isRestamping(write.key),
+      canSend: (write, terms) => this.#hasRoom(write, terms),
+      restamp: (write, above) => restamped(write, above, this.#records),
       send: (write, terms, outcomes) => this.#dispatch(write, terms, outcomes),
       onBusy: () => this.#reading.begin()
     })
+    forwarder.restamping.onRestamped = (key, version) => queue.raise(key, version)
     this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
   }
 
@@ -107,7 +107,7 @@ export class WriteDispatcher {
     }
     const time = eventVersion(clock, at)
     const expires = ttlMs === undefined ? undefined : expiryOf(time, ttlMs)
-    const stamp = this.#eventStamp(key)
+    const stamp = this.#records.eventStamp(key)
     const dated = this.#event(key, row, this.#records.ofEvent(key, time), stamp)
     return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
   }
@@ -118,16 +118,7 @@ export class WriteDispatcher {
    */
   backdated (key: string, row: Row, version: number, ttlMs: number | undefined): Write {
     const expires = ttlMs === undefined ? undefined : expiryOf(this.#options.clock.now(), ttlMs)
-    return expiring(this.#event(key, row, version, this.#eventStamp(key)), expires)
-  }
-
-  /**
-   * An event takes two stamps: an old replacement is taken in two parts, and an expiry writes right
-   * after this event, before another one of equal time (engine/write/ending-writes.ts).
-   */
-  #eventStamp (key: string): number {
-    this.#records.stamp(key)
-    return this.#records.stamp(key)
+    return expiring(this.#event(key, row, version, this.#records.eventStamp(key)), expires)
   }
 
   #event (key: string, row: Row, version: number, stamp: number): Write {
@@ -317,14 +308,16 @@ export class WriteDispatcher {
     if (!local.shards.takesAtOnce(shard, write)) {
       return this.#later(local, shard, write, terms, call)
     }
-    let dated = write
+    let [dated, here]: [Write, Promise<void> | undefined] = [write, undefined]
     try {
       dated = this.#datedFor(local, shard, write)
+      if (this.#isTakenHere(local, shard, dated)) {
+        here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
+      }
     } catch (error) {
       return call.follow(write, Promise.reject(asError(error)))
     }
-    if (!this.#isTakenHere(local, shard, dated)) return forwarder.forward(shard, dated, terms, call)
-    const here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
+    if (here === undefined) return forwarder.forward(shard, dated, terms, call)
     const taken = concern !== 'buffered' && here !== TAKEN
       ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
       : here
@@ -354,7 +347,8 @@ export class WriteDispatcher {
    * adds that its holder has seen.
    */
   #isTakenHere (local: Replicator, shard: number, write: Write): boolean {
-    const { router } = this.#options
+    const { router, forwarder } = this.#options
+    if (forwarder.has(write.key)) return false // it would pass an earlier one
     const group = router.topology.groupOf(shard)
     const phase = local.held.phase(group)
     if (!local.writes.takes(group, write) || local.held.isParting(group)) return false
@@ -369,7 +363,7 @@ export class WriteDispatcher {
    */
   #datedFor (local: Replicator, shard: number, write: Write): Write {
     const above = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
-    return above === 0 ? write : datedAbove(write, above, this.#records)
+    return above === 0 ? write : restamped(write, above, this.#records)
   }
 
   /**

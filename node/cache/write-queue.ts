@@ -4,9 +4,9 @@
  * A put replaces the last waiting write of its key if that is a put of the same fields, and both
  * calls then end together. The queue is bounded in bytes.
  *
- * A write keeps the version of its call. A `timeoutMs` that the caller gave counts from the call.
- * The default one counts from the last success of any write, so that a long burst does not time out
- * while the cluster works it off.
+ * A write keeps the version of its call, unless an earlier one of its key is restamped. A
+ * `timeoutMs` that the caller gave counts from the call. The default one counts from the last
+ * success of any write, so that a long burst does not time out while the cluster works it off.
  */
 import { abortedBy } from '../../engine/calls/call.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
@@ -31,6 +31,8 @@ export interface WriteQueueParts {
   readonly ports: TurnPorts
   readonly limits: Pick<Limits, 'maxQueuedWriteBytes'>
   readonly canSend: (write: Write, terms: WriteTerms) => boolean
+  /** As `restamped` in replication/writes/restamping.ts. */
+  readonly restamp: (write: Write, above: number) => Write
   /** It may throw. */
   readonly send: (write: Write, terms: WriteTerms, outcomes: WriteOutcomes) => void
   /** Is called when the queue stops being empty. @returns what to call when it is empty again */
@@ -88,6 +90,8 @@ export class WriteQueue {
   readonly #parts: WriteQueueParts
   readonly #deadlines: Deadlines
   readonly #lastOfKey = new Map<string, QueuedWrite>()
+  /** By key, the version that its waiting writes must be stamped above. */
+  readonly #raised = new Map<string, number>()
   #first: QueuedWrite | undefined
   #last: QueuedWrite | undefined
   #bytes = 0
@@ -106,6 +110,11 @@ export class WriteQueue {
 
   has (key: string): boolean {
     return this.#first !== undefined && this.#lastOfKey.has(key)
+  }
+
+  /** An earlier write to a key was restamped. Those that wait here have to stay after it. */
+  raise (key: string, version: number): void {
+    if (this.has(key)) this.#raised.set(key, version)
   }
 
   /** Some write of the cache has succeeded. */
@@ -177,7 +186,11 @@ export class WriteQueue {
     this.#first = queued.next
     queued.next = undefined
     if (this.#first === undefined) this.#last = undefined
-    if (this.#lastOfKey.get(write.key) === queued) this.#lastOfKey.delete(write.key)
+    const above = this.#raised.get(write.key)
+    if (this.#lastOfKey.get(write.key) === queued) {
+      this.#lastOfKey.delete(write.key)
+      this.#raised.delete(write.key)
+    }
     this.#bytes -= queued.bytes
     if (isGivenUp) return true
     if (leftMs <= 0) {
@@ -186,7 +199,8 @@ export class WriteQueue {
     }
     queued.stopWaiting()
     try {
-      this.#parts.send(write, { ...terms, timeoutMs: timeoutOf(leftMs, terms) }, queued)
+      const sent = above === undefined ? write : this.#parts.restamp(write, above)
+      this.#parts.send(sent, { ...terms, timeoutMs: timeoutOf(leftMs, terms) }, queued)
     } catch (error) {
       queued.failed(write, error)
     }

@@ -1,21 +1,16 @@
 /** Which holder the next attempt of a write goes to, and how long that holder may take. */
 import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
-import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import { type WriteConcern } from '../deltas/write-concern.js'
 import type { Router } from '../membership/router.js'
-import type { FollowedHolders } from './followed-holders.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import type { PutTerms } from './puts/put-batch.js'
 
 export class Attempts {
   readonly #timing: Timing
   readonly #router: Router
-  readonly #followed: FollowedHolders
 
-  constructor (timing: Timing, router: Router, followed: FollowedHolders) {
+  constructor (timing: Timing, router: Router) {
     this.#timing = timing
     this.#router = router
-    this.#followed = followed
   }
 
   holdersOf (outgoing: OutgoingWrite): readonly string[] {
@@ -27,19 +22,16 @@ export class Attempts {
   }
 
   /** Each attempt goes to the next holder, in rounds: meanwhile their order may have changed. */
-  holderFor (outgoing: OutgoingWrite, nowMs: number): NodeLife | undefined {
+  holderFor (outgoing: OutgoingWrite, nowMs: number): string | undefined {
+    if (this.#router.isUnheard) return undefined
     const holders = outgoing.untriedOf(this.holdersOf(outgoing))
-    const first = holders[0]
-    const followed = this.#followed.forWrite(outgoing.write.key, first, nowMs)
-    const id = followed !== undefined && holders.includes(followed) ? followed : first
-    const incarnation = id === undefined ? undefined : this.#router.incarnationOf(id)
-    return id === undefined || incarnation === undefined ? undefined : { id, incarnation }
-  }
-
-  /** As waitMs, for the first attempt of plain puts. */
-  firstWaitMs ({ concern, holders }: PutTerms, leftMs: number): number {
-    const hasAllTime = !mayTryElsewhere(concern) || (concern !== 'buffered' && holders <= 1)
-    return hasAllTime ? inSteps(leftMs) : this.#shareMs(concern, inSteps(leftMs), holders)
+    const [first, followed] = [holders[0], outgoing.holder]
+    const mayFollow = followed !== undefined && followed !== first && holders.includes(followed)
+    // Writes that never pause would follow for ever, and the old replica could not hand over.
+    outgoing.followsSinceMs = mayFollow ? outgoing.followsSinceMs ?? nowMs : undefined
+    const follows = nowMs - (outgoing.followsSinceMs ?? -Infinity) <= intervals.maxFollowWritesMs
+    const id = follows ? followed : first
+    return id === undefined || this.#router.incarnationOf(id) === undefined ? undefined : id
   }
 
   waitMs (outgoing: OutgoingWrite, nowMs: number): number {

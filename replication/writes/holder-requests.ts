@@ -31,25 +31,26 @@ interface SentNumbers {
   ended: number[]
 }
 
-/** Encoded writes, and what is true of each of them. */
+/** Encoded writes, and what they have in common. */
 export interface Parcel extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
   readonly bytes: Uint8Array
   readonly count: number
+  /** Whether any of them does. */
   readonly countsTwice: boolean
   readonly traces?: WriteTraces | undefined
   /** Whether a caller still waits for one of them. */
   readonly isWanted: () => boolean
 }
 
-/** @param writes that can share a batch (ordered-batches.ts) */
+/** @param writes that can share a batch (write-sender.ts) */
 export function parcelOf (writes: readonly OutgoingWrite[], writer: number): Parcel {
-  const [{ concern, restamps, write: first }] = writes as readonly [OutgoingWrite]
+  const [{ concern, restamps }] = writes as readonly [OutgoingWrite]
   return {
     bytes: encodeWrites(writes.map(({ write }) => write), writer),
     count: writes.length,
     concern,
     restamps,
-    countsTwice: countsTwice(first),
+    countsTwice: writes.some(({ write }) => countsTwice(write)),
     traces: tracesIn(writes),
     isWanted: () => !writes.every(({ isSettled }) => isSettled)
   }

@@ -7,7 +7,6 @@ import { ConfigError, TimeoutError, UnavailableError,
   UpdateRefusedError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { asError } from '../../engine/base/thrown.js'
 import { checkText } from '../../engine/base/values.js'
 import type { MergeResult } from '../../engine/shard.js'
 import { intervals } from '../../engine/timing.js'
@@ -90,11 +89,11 @@ export class LocalWrites {
    * resolves in a later one: a loop of awaited writes would let no timer run.
    * @param timeoutMs how long that may take, in milliseconds
    * @param onOwnTaken for a write of this process: is called at once, unless that is refused
-   * @throws ConfigError as assertReachable;
-   *   UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
-   *   shard's placement group, or has not all of it and needs that (`takes`); BusyError,
-   *   KindError, LimitError (nothing changed); WriteConcernError (the write stands);
-   *   StoreError or TimeoutError when a durable write may not be durable
+   * @throws at once, with nothing changed: ConfigError as assertReachable; UnavailableError if this
+   *   node does not hold the shard's placement group, or needs all of it (`takes`); BusyError,
+   *   KindError, LimitError
+   * @throws by rejecting: WriteConcernError (the write stands); StoreError or TimeoutError if a
+   *   durable write may not be durable
    */
   take (
     shard: number,
@@ -104,23 +103,19 @@ export class LocalWrites {
     onOwnTaken?: (write: Write) => void
   ): Promise<void> {
     const { shards, acks, gate, persister } = this.#parts
-    try {
-      this.#assertTaken(shard, write)
-      this.assertReachable(concern)
-      const needsPeers = this.#needsPeers(shard, concern)
-      const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable) ||
-        (concern === 'durable' && !gate.isOpen)
-      if (waits) acks.assertRoom()
-      if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
-      else this.#writeTraced(shard, write, write.traceparent, needsPeers)
-      this.taken++
-      this.onTaken?.(shard, write.key)
-      onOwnTaken?.(write)
-      if (waits) return this.stored(shard, concern, timeoutMs)
-      if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)
-    } catch (error) {
-      return Promise.reject(asError(error))
-    }
+    this.#assertTaken(shard, write)
+    this.assertReachable(concern)
+    const needsPeers = this.#needsPeers(shard, concern)
+    const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable) ||
+      (concern === 'durable' && !gate.isOpen)
+    if (waits) acks.assertRoom()
+    if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
+    else this.#writeTraced(shard, write, write.traceparent, needsPeers)
+    this.taken++
+    this.onTaken?.(shard, write.key)
+    onOwnTaken?.(write)
+    if (waits) return this.stored(shard, concern, timeoutMs)
+    if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)
     if (persister.backlogged || shards.pressure !== undefined) return this.#sharedBrake(timeoutMs)
     if (!this.#isOver(write)) return TAKEN
     // The next writes of other processes come in messages, which have their own pace.

@@ -8,7 +8,7 @@
  *   anything --time is up--> rejected (SPEC K1)
  *
  * A write keeps its version through every attempt, so trying again after a lost answer changes
- * nothing; one that was refused because something newer stands there is dated anew (overtaking.ts).
+ * nothing; one that was refused because something newer stands there is restamped (restamping.ts).
  * Only an increment without an id would count twice: its writer is told at once that the outcome is
  * unknown.
  *
@@ -25,9 +25,9 @@ import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, Timeout
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals, writeRetryMs } from '../../engine/timing.js'
-import { countsTwice, mustKeepPlace, type Write } from '../../engine/write/write.js'
+import { countsTwice, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
-import type { WriteOutcome } from './write-protocol.js'
+import { MAY_SUCCEED_ELSEWHERE, type WriteOutcome } from './write-protocol.js'
 
 /** Is told once how a write has ended, never during the call that began it. Must not throw. */
 export interface WriteCaller {
@@ -36,8 +36,6 @@ export interface WriteCaller {
 }
 
 export interface OutgoingWriteOptions {
-  /** Its place among the calls of this process. */
-  readonly call: number
   /** Undefined where no node that runs the cache was heard of yet. */
   readonly group: number | undefined
   readonly write: Write
@@ -60,7 +58,6 @@ export interface Others {
 }
 
 export class OutgoingWrite {
-  readonly call: number
   /** The placement group, once it is known. */
   group: number | undefined
   readonly concern: WriteConcern
@@ -68,15 +65,25 @@ export class OutgoingWrite {
   /** On the monotonic clock. */
   readonly deadlineMs: number
   /** About as many as it takes in a batch. */
-  readonly bytes: number
-  /** How many calls it stands for: puts may have coalesced. */
-  calls = 1
+  bytes: number
+  /** The version that its call gave it. */
+  calledAt: number
+  /** Its neighbours in the queue of its key, and whether it has left that (key-queues.ts). */
+  previous: OutgoingWrite | undefined
+  next: OutgoingWrite | undefined
+  isRemoved = false
+  /** Whether its next attempt is planned, and the pause before that. */
+  isScheduled = false
+  pauseMs = 0
+  timesRestamped = 0
+  /** The replica of its last attempt, or the one that it follows an earlier write to. */
+  holder: string | undefined
+  /** Since when its key's writes have followed each other there, though another comes first. */
+  followsSinceMs: number | undefined
   /** Whether a holder was sent it and has not answered: it may take the write yet. */
   isAsked = false
   /** Whether its caller has given it up, while its batch still waits for an answer. */
   isLeftOver = false
-  /** Whether it has not left yet, for an earlier write of this process to the record. */
-  isKeptBack = false
   /** Why it has failed, once it has. */
   error: Error | undefined
   /** The forwarder keeps these here until the end: a map for them would cost more. */
@@ -85,6 +92,8 @@ export class OutgoingWrite {
   stopListening: (() => void) | undefined
   readonly #onEnded: (outgoing: OutgoingWrite) => void
   #write: Write
+  /** The callers of puts that were coalesced into it. */
+  #laterCallers: WriteCaller[] | undefined
   /** The holders at which an attempt of this round has failed. */
   #failedAt: Set<string> | undefined
   #restamps = true
@@ -100,9 +109,9 @@ export class OutgoingWrite {
   #last: Error | undefined
 
   constructor (
-    { call, group, write, concern, timeoutMs, deadlineMs, onEnded }: OutgoingWriteOptions
+    { group, write, concern, timeoutMs, deadlineMs, onEnded }: OutgoingWriteOptions
   ) {
-    this.call = call
+    this.calledAt = write.version
     this.group = group
     this.#write = write
     this.concern = concern
@@ -149,6 +158,40 @@ export class OutgoingWrite {
     this.#write = write
   }
 
+  /** A later put takes its place, and both callers get the outcome of that. */
+  coalesce (write: Write, caller: WriteCaller): void {
+    this.#write = write
+    this.calledAt = write.version
+    this.bytes = sizeOf(write)
+    ;(this.#laterCallers ??= []).push(caller)
+  }
+
+  /** How many calls it stands for. */
+  get calls (): number {
+    return 1 + (this.#laterCallers?.length ?? 0)
+  }
+
+  /** Tells its callers how it has ended. */
+  tell (): void {
+    if (this.caller !== undefined) this.#tell(this.caller)
+    this.#laterCallers?.forEach(caller => this.#tell(caller))
+  }
+
+  #tell (caller: WriteCaller): void {
+    if (this.error === undefined) caller.settled()
+    else caller.failed(this.#write, this.error)
+  }
+
+  /**
+   * It goes to the replica that took the write before it, unless all have that. A removal takes
+   * only the adds that its replica has seen, and a delete only the increments.
+   */
+  follow (earlier: OutgoingWrite): void {
+    if (earlier.error !== undefined || earlier.concern === 'in-sync' || this.isAsked) return
+    this.holder = earlier.holder
+    this.followsSinceMs = earlier.followsSinceMs
+  }
+
   restampsNoMore (): void {
     this.#restamps = false
   }
@@ -192,17 +235,18 @@ export class OutgoingWrite {
     this.#last = error
   }
 
+  succeed (): void {
+    if (this.#isSettled) return
+    this.#isSettled = true
+    this.#onEnded(this)
+  }
+
   /**
-   * A holder answered.
+   * A holder has refused it, or could not reach its write concern.
    * @returns how long to wait before the next attempt, in milliseconds; null when there is none
    */
-  answered (outcome: WriteOutcome | null, nowMs: number, others: Others): number | null {
+  answered (outcome: WriteOutcome, nowMs: number, others: Others): number | null {
     if (this.#isSettled) return null
-    if (outcome === null) {
-      this.#isSettled = true
-      this.#onEnded(this)
-      return null
-    }
     const { code, message, changed, retryable, concern } = outcome
     const error = concern === undefined
       ? new RemoteError(code, message, outcome)
@@ -216,16 +260,14 @@ export class OutgoingWrite {
     const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable') ||
       (code === 'WRITE_CONCERN' && this.concern === 'in-sync' &&
         this.deadlineMs - nowMs > intervals.storeSlowMs)
-    this.#wasTaken ||= isStoreAtFault
-    const isFinal = code === 'STORE' && changed === 'no' && mustKeepPlace(this.write)
-    const isElsewhere = isStoreAtFault && !isFinal && this.write.operations === undefined &&
+    this.#wasTaken ||= isStoreAtFault && changed !== 'no'
+    const isElsewhere = isStoreAtFault && this.write.operations === undefined &&
       ++this.#storesFailed < others.holders
-    // Another holder may go by another time, or have more room.
-    const isOfHolder = code === 'VERSION_IN_FUTURE' || code === 'COUNTER_FULL'
+    const isOfHolder = MAY_SUCCEED_ELSEWHERE.includes(code)
     if (isElsewhere || (isOfHolder && ++this.#refusals < others.holders)) {
       return this.failed(error, nowMs, { ...others, isRefusedHere: true })
     }
-    if (changed === 'no' && retryable && !isFinal) return this.failed(error, nowMs, others)
+    if (changed === 'no' && retryable) return this.failed(error, nowMs, others)
     this.#giveUp(error)
     return null
   }
@@ -262,7 +304,8 @@ export class OutgoingWrite {
   /** The time that the write was given is up. */
   expire (): void {
     if (this.#isSettled) return
-    const why = this.#last === undefined ? '' : ` (${this.#last.message})`
+    const waited = this.previous === undefined ? '' : ' (behind an earlier write to that key)'
+    const why = this.#last === undefined ? waited : ` (${this.#last.message})`
     this.#mayStand ||= this.isAsked
     const late = new TimeoutError(
       `write of ${JSON.stringify(this.write.key)}${why}`,

@@ -23,12 +23,49 @@ interface RecentWrite {
   readonly version: number
 }
 
+/**
+ * The writes of a stretch of time. Few programs write events too, so the index is made on demand.
+ */
+class Generation {
+  readonly #keys: string[] = []
+  /** `called` and `version` in turn. */
+  readonly #times: number[] = []
+  #places: Map<string, number> | undefined
+  #indexed = 0
+
+  get writes (): number {
+    return this.#keys.length
+  }
+
+  add (key: string, called: number, version: number): void {
+    this.#keys.push(key)
+    this.#times.push(called, version)
+  }
+
+  lastOf (key: string): RecentWrite | undefined {
+    const place = this.#index().get(key)
+    if (place === undefined) return undefined
+    return {
+      called: this.#times[place * 2] as number,
+      version: this.#times[place * 2 + 1] as number
+    }
+  }
+
+  #index (): Map<string, number> {
+    const places = this.#places ??= new Map<string, number>()
+    while (this.#indexed < this.writes) {
+      places.set(this.#keys[this.#indexed] as string, this.#indexed++)
+    }
+    return places
+  }
+}
+
 export class RecentWrites {
   readonly #clock: HybridClock
   readonly #limits: Limits
-  /** The last write of each key, in two generations, so that forgetting needs no walk. */
-  #young = new Map<string, RecentWrite>()
-  #old = new Map<string, RecentWrite>()
+  /** The last writes, in two generations, so that forgetting needs no walk. */
+  #young = new Generation()
+  #old = new Generation()
   /** The version that was given when the old generation ended. */
   #oldUntil = 0
   /** The writes above which events were raised, by key. The key raised longest ago is first. */
@@ -43,12 +80,12 @@ export class RecentWrites {
   note (key: string, version: number): void {
     const wall = this.#clock.lastWall
     const { minRecentWrites, maxRecentWrites } = this.#limits
-    if (this.#young.size >= (wall > this.#oldUntil ? minRecentWrites : maxRecentWrites)) {
+    if (this.#young.writes >= (wall > this.#oldUntil ? minRecentWrites : maxRecentWrites)) {
       this.#old = this.#young
-      this.#young = new Map()
+      this.#young = new Generation()
       this.#oldUntil = version
     }
-    this.#young.set(key, { called: wall - wall % VERSION_UNITS_PER_MS, version })
+    this.#young.add(key, Math.floor(wall / VERSION_UNITS_PER_MS) * VERSION_UNITS_PER_MS, version)
   }
 
   /**
@@ -56,8 +93,8 @@ export class RecentWrites {
    * @returns the version of the event
    */
   versionOf (key: string, event: number): number {
-    if (this.#young.size === 0) return event
-    const write = this.#young.get(key) ?? this.#old.get(key)
+    if (this.#young.writes === 0) return event
+    const write = this.#young.lastOf(key) ?? this.#old.lastOf(key)
     const mayFollow = write !== undefined && event % VERSION_UNITS_PER_MS === 0 &&
       write.called <= event && event < write.version && event <= this.#clock.lastWall
     if (mayFollow) this.#raiseAbove(key, write)
@@ -73,7 +110,7 @@ export class RecentWrites {
   #raiseAbove (key: string, write: RecentWrite): void {
     const { maxRaisedKeys, maxRaisesPerKey } = this.#limits
     const writes = this.#raises.get(key) ?? []
-    if (writes.at(-1) === write) return
+    if (writes.at(-1)?.version === write.version) return
     if (writes.at(-1)?.called === write.called) writes.pop()
     if (writes.push(write) > maxRaisesPerKey) writes.shift()
     this.#raises.delete(key)

@@ -46,6 +46,17 @@ export class RecordClock {
     return this.#after(key, this.clock.stamp())
   }
 
+  /**
+   * An event takes two stamps: an old replacement is taken in two parts, and an expiry writes right
+   * after this event, before another one of equal time (engine/write/ending-writes.ts).
+   * @param version of the event. An equal stamp would say that it has no event time
+   */
+  eventStamp (key: string, version?: number): number {
+    this.stamp(key)
+    const stamp = this.stamp(key)
+    return stamp === version ? this.stamp(key) : stamp
+  }
+
   /** As RecentWrites.versionOf. Call it after taking the stamp of the event. */
   ofEvent (key: string, event: number): number {
     return this.#recent.versionOf(key, event)

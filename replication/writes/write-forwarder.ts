@@ -1,28 +1,25 @@
 /**
- * Sends writes to a holder of their shard, in batches per holder, and tries another holder when one
- * does not answer. Writes that are on their way are bounded: the caller holds further ones back
- * while `isFull`. Each write ends when its time is up, whatever its holders do (SPEC K1).
+ * Takes the writes that go to other processes, and tells their callers how they ended. Each waits
+ * in the queue of its key (key-queues.ts) until it is sent (write-sender.ts), and ends when its
+ * time is up, whatever the replicas do (SPEC K1).
  *
- *   submit --a plain put--> PutLane ----+
- *          |                  | leaves  +--> WriteSender
- *          +--> OutgoingWrite, CallOrder
+ * The writes under way are bounded by the write window: the caller holds further ones back while
+ * `isFull`. A write that its caller gave up takes room until its batch is answered or forgotten,
+ * because it may be taken yet.
  */
-import { ClosedError } from '../../engine/errors.js'
+import { BusyError, ClosedError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Write } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import type { WriteConcern } from '../deltas/write-concern.js'
 import type { Router } from '../membership/router.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
-import { CallOrder } from './call-order.js'
+import { KeyQueues } from './key-queues.js'
 import { OutgoingWrite, type WriteCaller } from './outgoing-write.js'
-import { Overtaking } from './overtaking.js'
 import { RecordClock } from './record-clock.js'
 import { FollowedHolders } from './followed-holders.js'
-import type { LeavingPut, PutBatch } from './puts/put-batch.js'
-import { PutLane } from './puts/put-lane.js'
+import { Restamping } from './restamping.js'
 import { WriteSender } from './write-sender.js'
-import { WritesUnderWay } from './writes-under-way.js'
 
 export interface SubmitOptions {
   /** The error with which this node failed to take the write, where the write may stand here. */
@@ -39,17 +36,19 @@ export interface WriteTerms extends SubmitOptions {
 export class WriteForwarder {
   /** Dates the writes of this cache, at their call and again when they are overtaken. */
   readonly recordClock: RecordClock
+  readonly restamping: Restamping
   readonly #context: CacheAccess
   readonly #router: Router
-  readonly #lane: PutLane
+  readonly #queues: KeyQueues
   readonly #sender: WriteSender
   readonly #deadlines: Deadlines
-  readonly #overtaking: Overtaking
-  readonly #order: CallOrder
   readonly #followed = new FollowedHolders()
-  readonly #underWay: WritesUnderWay
-  readonly #ended: OutgoingWrite[] = []
+  #ended: OutgoingWrite[] = []
   #calls = 0
+  #bytes = 0
+  /** Writes that were given up, and take room. */
+  #leftOver = 0
+  readonly #idle: Array<() => void> = []
   #closed = false
 
   /**
@@ -59,27 +58,20 @@ export class WriteForwarder {
   constructor (context: CacheAccess, router: Router, clock: HybridClock, writer: number) {
     this.#context = context
     this.#router = router
-    const followed = this.#followed
-    const underWay = this.#underWay = new WritesUnderWay(context.limits)
-    const deadlines = this.#deadlines = new Deadlines(context.ports)
+    this.#queues = new KeyQueues(context.limits)
+    this.#deadlines = new Deadlines(context.ports)
     this.recordClock = new RecordClock(clock, context.limits)
-    const overtaking = this.#overtaking = new Overtaking(this.recordClock, context.limits)
-    const lane = this.#lane = new PutLane(context, {
-      router,
-      deadlines,
-      underWay,
-      adopt: (put, from) => this.#adopt(put, from),
-      onFull: () => this.#sender.gathering.hurry()
-    })
+    this.restamping = new Restamping(this.recordClock, context.limits)
     this.#sender = new WriteSender(context, {
       router,
       writer,
-      lane,
-      overtaking,
-      followed,
-      underWay
+      restamping: this.restamping,
+      followed: this.#followed,
+      onBack: outgoing => {
+        outgoing.isLeftOver = false
+        this.#leftOver--
+      }
     })
-    this.#order = new CallOrder(deadlines, overtaking, outgoing => this.#sender.enqueue(outgoing))
   }
 
   /**
@@ -114,17 +106,11 @@ export class WriteForwarder {
     caller: WriteCaller
   ): void {
     const { concern, timeoutMs, triedHere, signal } = terms
-    const refused = this.#closed
-      ? new ClosedError('connection')
-      : this.#underWay.lackOfRoom()
-    if (refused !== undefined) throw triedHere ?? refused // that says nothing about here
-    const group = shard === undefined ? undefined : this.#router.topology.groupOf(shard)
-    const isUsual = group !== undefined && triedHere === undefined && signal === undefined
-    if (isUsual && this.#lane.take(group, write, terms, caller)) return this.#sender.gathering.add()
-    this.#lane.leave(write.key)
+    // Neither refusal says anything about an attempt on this node.
+    if (this.#closed) throw triedHere ?? new ClosedError('connection')
+    if (this.isFull) throw triedHere ?? this.#busy()
     const outgoing = new OutgoingWrite({
-      call: ++this.#calls,
-      group,
+      group: shard === undefined ? undefined : this.#router.topology.groupOf(shard),
       write,
       concern,
       timeoutMs,
@@ -134,36 +120,23 @@ export class WriteForwarder {
     if (triedHere !== undefined) outgoing.triedHere(triedHere, this.#router.here)
     // First: a signal of the program's own making may throw, and then nothing has begun.
     if (signal !== undefined) outgoing.abandonOn(signal)
+    const last = this.#queues.lastOf(write.key)
+    const superseded = last && this.#queues.supersededBy(outgoing, last)
+    this.#calls++
+    this.#bytes += outgoing.bytes - (superseded?.bytes ?? 0)
+    if (superseded !== undefined) return superseded.coalesce(write, caller)
     outgoing.caller = caller
-    this.#underWay.begun(outgoing)
     outgoing.deadline = this.#deadlines.watch(timeoutMs, outgoing)
-    this.#overtaking.begun(outgoing)
-    this.#order.begun(outgoing)
+    this.#queues.add(outgoing, last)
+    this.#sender.schedule(outgoing)
   }
 
-  /** The put goes on as if it had come the long way. It waits for no write, and none for it. */
-  #adopt ({ write, caller, deadlineMs, calls }: LeavingPut, from: PutBatch): OutgoingWrite {
-    const { holder, concern, timeoutMs } = from.terms
-    const nowMs = this.#context.ports.clock.monotonicMs()
-    const outgoing = new OutgoingWrite({
-      call: ++this.#calls,
-      group: undefined,
-      write,
-      concern,
-      timeoutMs,
-      deadlineMs,
-      onEnded: this.#onEnded
-    })
-    outgoing.caller = caller
-    outgoing.calls = calls
-    outgoing.isAsked = from.isSent
-    this.#underWay.adopted(outgoing)
-    this.#overtaking.begun(outgoing, write.version)
-    if (from.isSent) this.#followed.sent(write.key, holder.id, nowMs)
-    else this.#sender.enqueue(outgoing)
-    // Whole milliseconds, so that many share a timer.
-    outgoing.deadline = this.#deadlines.watch(Math.max(0, Math.ceil(deadlineMs - nowMs)), outgoing)
-    return outgoing
+  #busy (): BusyError {
+    return new BusyError(
+      `${this.#calls + this.#leftOver} writes (${this.#bytes} bytes) are already in flight, ` +
+        `including ${this.#leftOver} that their callers no longer wait for. Write again when ` +
+        'some have finished'
+    )
   }
 
   /** Not at once: the other outcomes of its batch are judged first. */
@@ -172,29 +145,34 @@ export class WriteForwarder {
   }
 
   #tellEnded (): void {
-    const ended = this.#ended.splice(0)
-    // One that failed may stand; but what is acknowledged must not be left out for its sake.
-    for (const outgoing of ended) this.#overtaking.ended(outgoing, outgoing.error === undefined)
+    const ended = this.#ended
+    this.#ended = []
     for (const outgoing of ended) {
       outgoing.deadline?.cancel()
       outgoing.stopListening?.()
-      this.#order.ended(outgoing)
-      this.#underWay.ended(outgoing)
+      if (outgoing.isAsked) this.#leftOver++
+      outgoing.isLeftOver = outgoing.isAsked
+      this.#calls -= outgoing.calls
+      this.#bytes -= outgoing.bytes
+      const next = this.#queues.remove(outgoing)
+      if (next === undefined) continue
+      next.follow(outgoing)
+      this.#sender.schedule(next)
     }
-    for (const { caller, write, error } of ended) {
-      if (error === undefined) caller?.settled()
-      else caller?.failed(write, error)
-    }
+    if (this.#calls === 0) { for (const wake of this.#idle.splice(0)) wake() }
+    for (const outgoing of ended) outgoing.tell()
   }
 
   /** Whether `forward` would throw a BusyError. */
   get isFull (): boolean {
-    return !this.#closed && this.#underWay.isFull
+    const { maxWritesInFlight, maxWriteBytesInFlight } = this.#context.limits
+    return !this.#closed &&
+      (this.#calls + this.#leftOver >= maxWritesInFlight || this.#bytes >= maxWriteBytesInFlight)
   }
 
-  /** Whether a write to this record has been restamped, and has not ended yet. */
-  isRestamping (key: string): boolean {
-    return this.#overtaking.isRestamping(key)
+  /** Whether a write to this record is under way. The next one has to come this way too. */
+  has (key: string): boolean {
+    return this.#queues.lastOf(key) !== undefined
   }
 
   /**
@@ -202,37 +180,35 @@ export class WriteForwarder {
    * to it a moment ago; undefined for any.
    */
   holderToRead (key: string): string | undefined {
-    const asked = this.#lane.holderOf(key)
-    return asked !== undefined || this.#followed.isEmpty
-      ? asked
+    const last = this.#queues.lastOf(key)
+    if (last?.isAsked === true) return last.holder
+    return this.#followed.isEmpty
+      ? undefined
       : this.#followed.forRead(key, this.#context.ports.clock.monotonicMs())
   }
 
   /** How many writes are on their way. */
   get onTheirWay (): number {
-    return this.#underWay.count
+    return this.#calls
   }
 
   /** Resolves when no write is on its way any more. */
   async idle (): Promise<void> {
-    await this.#underWay.idle()
+    if (this.#calls > 0) await new Promise<void>(resolve => this.#idle.push(resolve))
   }
 
-  /** A write was taken on this node, while others may be on their way. */
-  takenHere (write: Write): void {
+  /** A write was taken on this node. */
+  takenHere ({ key, operations }: Write): void {
     const { here } = this.#router
-    this.#lane.leave(write.key)
-    if (here !== undefined && (write.operations !== undefined || !this.#followed.isEmpty)) {
-      this.#followed.takenAt(write.key, here, this.#context.ports.clock.monotonicMs())
-    }
-    if (this.#underWay.count > 0) this.#overtaking.takenHere(write)
+    if (here === undefined || (operations === undefined && this.#followed.isEmpty)) return
+    this.#followed.took([key], here, this.#context.ports.clock.monotonicMs())
   }
 
   close (): void {
     this.#closed = true
-    this.#lane.close()
-    for (const outgoing of [...this.#sender.close(), ...this.#order.close()]) {
-      outgoing.abandon(new ClosedError('connection'))
+    this.#sender.close()
+    for (const outgoing of this.#queues.all()) {
+      if (!outgoing.isAsked) outgoing.abandon(new ClosedError('connection'))
     }
   }
 }

@@ -19,8 +19,8 @@ const WriteOutcome = v.object({
   above: v.optional(v.count),
   /** With `above`: as HybridClock.lead at the holder. Default: 0. */
   lead: v.optional(v.count),
-  /** With `above`, for a delete or replacement: as stampsAbove (engine/write/standing.ts). */
-  stamps: v.optional(v.array(v.count)),
+  /** It was not looked at, because an earlier write to its key in the batch was not taken. */
+  isSkipped: v.optional(v.boolean()),
   /** How far the write concern was reached, when the write failed for that. */
   concern: v.optional(
     v.object({
@@ -95,3 +95,6 @@ export function outcomesIn (answer: unknown, count: number): WriteOutcomes | und
   }
   return outcomes.length === count ? outcomes : undefined
 }
+
+/** Refusals that another replica may not give: it goes by another time, or has more room. */
+export const MAY_SUCCEED_ELSEWHERE: readonly string[] = ['VERSION_IN_FUTURE', 'COUNTER_FULL']

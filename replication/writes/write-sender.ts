@@ -1,191 +1,217 @@
 /**
- * Makes the attempts of writes: sends them in batches per holder, and hands each its outcome. A
- * write that is to be tried again comes back into the queue.
+ * Sends the writes whose turn has come, in batches for each replica, and gives each its outcome.
  *
- *   queue, put lane --Gathering--> batches per holder --> HolderRequests
- *     ^                                                        |
- *     +--- pause <-- OutgoingWrite: try again? <-- outcome ----+
+ *   first of its key --gathering--> batch, with the writes behind it --> HolderRequests
+ *          ^                                                                  |
+ *          +---------- pause <-- OutgoingWrite: try again? <-- outcome -------+
+ *
+ * The bytes that leave at a time are bounded. Heartbeats wait behind them on the connection, and a
+ * node whose heartbeats come late is taken for gone.
  */
 import { asError } from '../../engine/base/thrown.js'
 import { Gathering } from '../../engine/calls/gathering.js'
 import { ClosedError, type UnavailableError } from '../../engine/errors.js'
 import { intervals, writeBatchDelayMs } from '../../engine/timing.js'
+import { isFutureEvent } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import { isSameConcern } from '../deltas/write-concern.js'
 import { noHolder, type Router } from '../membership/router.js'
 import { Attempts } from './attempts.js'
 import type { FollowedHolders } from './followed-holders.js'
 import { HolderRequests, parcelOf } from './holder-requests.js'
-import { OrderedBatches } from './ordered-batches.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import type { Overtaking } from './overtaking.js'
-import type { PutBatch } from './puts/put-batch.js'
-import type { PutLane } from './puts/put-lane.js'
-import { SendRoom } from './send-room.js'
+import type { Restamping } from './restamping.js'
 import type { WriteOutcome } from './write-protocol.js'
-import type { WritesUnderWay } from './writes-under-way.js'
 
 export interface WriteSenderParts {
   readonly router: Router
-  /** The life of this process. */
+  /** The incarnation of this process. */
   readonly writer: number
-  readonly lane: PutLane
-  readonly overtaking: Overtaking
+  readonly restamping: Restamping
   readonly followed: FollowedHolders
-  readonly underWay: WritesUnderWay
+  /** The batch of a write that its caller gave up waits for no answer any more. */
+  readonly onBack: (outgoing: OutgoingWrite) => void
+}
+
+/** Writes for one replica that share a write concern, and the time for their answer. */
+interface Batch {
+  readonly holder: string
+  readonly waitMs: number
+  readonly writes: OutgoingWrite[]
+  /** As roomOf counts it. */
+  room: number
+  bytes: number
 }
 
 export class WriteSender {
-  readonly gathering: Gathering
   readonly #context: CacheAccess
   readonly #parts: WriteSenderParts
+  readonly #gathering: Gathering
   readonly #requests: HolderRequests
   readonly #attempts: Attempts
-  readonly #room: SendRoom
-  #queue: OutgoingWrite[] = []
+  /** Each is the first of its key. */
+  #due: OutgoingWrite[] = []
+  #bytesAhead = 0
   #closed = false
 
   constructor (context: CacheAccess, parts: WriteSenderParts) {
-    const { ports, timing, limits } = context
+    const { ports, timing } = context
     this.#context = context
     this.#parts = parts
     this.#requests = new HolderRequests(context, parts.writer)
-    this.#attempts = new Attempts(timing, parts.router, parts.followed)
-    this.#room = new SendRoom(limits)
-    this.gathering = new Gathering(ports, writeBatchDelayMs(timing), () => {
-      this.#sendQueue() // writes that have waited for room come first
-      this.#sendLane()
-      this.#sendQueue() // puts that have left the lane
-    })
+    this.#attempts = new Attempts(timing, parts.router)
+    this.#gathering = new Gathering(ports, writeBatchDelayMs(timing), () => this.#sendDue())
   }
 
-  enqueue (outgoing: OutgoingWrite): void {
-    if (this.#queue.push(outgoing) >= this.#context.limits.maxWritesPerBatch) this.gathering.hurry()
-    this.gathering.add()
+  /** Plans the next attempt of a write, if it is the first of its key and none is under way. */
+  schedule (outgoing: OutgoingWrite): void {
+    const { previous, isAsked, isScheduled, isSettled, pauseMs } = outgoing
+    if (previous !== undefined || isAsked || isScheduled || isSettled) return
+    outgoing.isScheduled = true
+    outgoing.pauseMs = 0
+    if (pauseMs === 0) this.#enqueue(outgoing)
+    else this.#context.ports.timers.after(pauseMs, () => this.#enqueue(outgoing))
   }
 
-  get #nowMs (): number {
-    return this.#context.ports.clock.monotonicMs()
+  #enqueue (outgoing: OutgoingWrite): void {
+    if (this.#closed) return outgoing.abandon(new ClosedError('connection'))
+    if (this.#due.push(outgoing) >= this.#context.limits.maxWritesPerBatch) this.#gathering.hurry()
+    this.#gathering.add()
   }
 
-  #sendLane (): void {
-    const { lane, router } = this.#parts
-    for (const batch of lane.takeUnsent()) {
-      const { id, incarnation } = batch.terms.holder
-      const isFit = batch.calls > 0 && router.incarnationOf(id) === incarnation
-      if (isFit && this.#room.takeSpare(batch)) void this.#sendPuts(batch)
-      else lane.dissolve(batch)
+  #sendDue (): void {
+    const { limits, ports: { clock } } = this.#context
+    const [due, nowMs] = [this.#due, clock.monotonicMs()]
+    const batches: Batch[] = []
+    const errors = new Map<number, UnavailableError>()
+    let taken = 0
+    this.#due = []
+    for (; taken < due.length && this.#bytesAhead < limits.maxWriteBytesAhead; taken++) {
+      const first = due[taken] as OutgoingWrite
+      first.isScheduled = false
+      if (first.isSettled) continue
+      const holder = this.#attempts.holderFor(first, nowMs)
+      if (holder === undefined) this.#failWithoutHolder(first, errors)
+      else this.#add(first, holder, nowMs, batches)
     }
+    if (taken < due.length) this.#due = due.slice(taken).concat(this.#due)
+    for (const batch of batches) void this.#send(batch)
   }
 
-  async #sendPuts (batch: PutBatch): Promise<void> {
-    const { lane, followed } = this.#parts
-    const { terms: { holder }, leavers } = batch
-    const free = this.#freeing([{ bytes: batch.bytes }])
-    try {
-      const waitMs = this.#attempts.firstWaitMs(batch.terms, batch.deadlineMs - this.#nowMs)
-      const outcomes = await this.#requests.send(holder, batch.parcel(), waitMs)
-      const nowMs = this.#nowMs
-      outcomes.forEach((outcome, i) => outcome && lane.leave(batch.keyAt(batch.placeOf(i))))
-      lane.taken(batch)
-      followed.tookPuts(batch.places, holder.id, nowMs)
-      if (leavers.size === 0) return
-      outcomes.forEach((outcome, i) => {
-        const outgoing = leavers.get(batch.placeOf(i))
-        if (outgoing !== undefined) this.#answered(outgoing, holder, outcome, nowMs)
-      })
-    } catch (error) {
-      lane.dissolve(batch)
-      this.#unanswered(leavers.values(), holder, asError(error))
-    } finally {
-      free()
-    }
+  /** @param errors by placement group: one serves all of its writes */
+  #failWithoutHolder (first: OutgoingWrite, errors: Map<number, UnavailableError>): void {
+    const { router } = this.#parts
+    const group = router.isUnheard ? -1 : this.#attempts.groupOf(first)
+    const error = errors.getOrInsertComputed(
+      group,
+      () => group === -1 ? router.unheard() : noHolder(router, [group])
+    )
+    this.#failed(first, error)
+    this.schedule(first)
   }
 
-  #sendQueue (): void {
-    if (this.#queue.length === 0) return
-    const batches = new OrderedBatches()
-    const nowMs = this.#nowMs
-    const waiting = this.#queue.splice(0).filter(({ isSettled }) => !isSettled)
-    if (this.#parts.router.isUnheard) {
-      const error = this.#parts.router.unheard() // one for all: it names every node in view
-      for (const outgoing of waiting) this.#failed(outgoing, error)
-      return
+  /** Puts a write into a batch, with as many of the same key as may follow it there. */
+  #add (first: OutgoingWrite, holder: string, nowMs: number, batches: Batch[]): void {
+    const { maxDeltaBytes } = this.#context.limits
+    let [last, room, waitMs] = [first, this.#roomOf(first), this.#attempts.waitMs(first, nowMs)]
+    for (let { next } = first; next !== undefined && mayFollow(next, last); next = next.next) {
+      if (next.isSettled) continue
+      if (room + this.#roomOf(next) > maxDeltaBytes) break
+      room += this.#roomOf(last = next)
+      waitMs = Math.max(waitMs, this.#attempts.waitMs(next, nowMs))
     }
-    const withoutHolder = new Map<number, UnavailableError>()
-    for (const outgoing of waiting) {
-      const holder = this.#attempts.holderFor(outgoing, nowMs)
-      if (holder === undefined) {
-        const group = this.#attempts.groupOf(outgoing)
-        const error = withoutHolder.get(group) ?? noHolder(this.#parts.router, [group])
-        withoutHolder.set(group, error)
-        this.#failed(outgoing, error)
-        continue
+    let batch = batches.findLast(it =>
+      it.holder === holder && it.waitMs === waitMs && areAlike(it.writes[0] as OutgoingWrite, first)
+    )
+    if (batch === undefined || batch.room + room > maxDeltaBytes) {
+      batches.push(batch = { holder, waitMs, writes: [], room: 0, bytes: 0 })
+    }
+    batch.room += room
+    for (let each = first;; each = each.next as OutgoingWrite) {
+      if (!each.isSettled) {
+        each.isAsked = true
+        each.holder = holder
+        batch.writes.push(each)
+        batch.bytes += each.bytes
+        this.#bytesAhead += each.bytes
       }
-      if (!this.#room.take(outgoing)) continue
-      batches.add(outgoing, holder, this.#attempts.waitMs(outgoing, nowMs))
-      outgoing.isAsked = true
-      this.#parts.followed.sent(outgoing.write.key, holder.id, nowMs)
-    }
-    for (const { holder, writes, waitMs } of batches.within(this.#context.limits)) {
-      void this.#send(holder, writes, waitMs)
+      if (each === last) return
     }
   }
 
-  async #send (holder: NodeLife, writes: readonly OutgoingWrite[], waitMs: number): Promise<void> {
-    const free = this.#freeing(writes)
+  /**
+   * A write's share of a batch, in bytes. Small ones count for more, which bounds their number. An
+   * operation takes its replica as long as a write does.
+   */
+  #roomOf ({ bytes, write: { operations } }: OutgoingWrite): number {
+    const { maxDeltaBytes, maxWritesPerBatch } = this.#context.limits
+    return Math.max(bytes, (operations?.length ?? 1) * Math.ceil(maxDeltaBytes / maxWritesPerBatch))
+  }
+
+  async #send ({ holder, waitMs, writes, bytes }: Batch): Promise<void> {
+    const { router, writer, followed } = this.#parts
+    const free = this.#freeing(bytes)
     try {
-      const parcel = parcelOf(writes, this.#parts.writer)
-      const outcomes = await this.#requests.send(holder, parcel, waitMs)
-      const nowMs = this.#nowMs
+      const life = { id: holder, incarnation: router.incarnationOf(holder) as number }
+      const outcomes = await this.#requests.send(life, parcelOf(writes, writer), waitMs)
+      const nowMs = this.#context.ports.clock.monotonicMs()
+      followed.took(writes.map(({ write }) => write.key), holder, nowMs)
+      this.#areBack(writes)
       writes.forEach((outgoing, i) => this.#answered(outgoing, holder, outcomes[i] ?? null, nowMs))
     } catch (error) {
-      this.#unanswered(writes, holder, asError(error))
+      this.#areBack(writes)
+      for (const outgoing of writes) {
+        outgoing.failedAt(holder)
+        this.#failed(outgoing, asError(error))
+      }
     } finally {
+      for (const outgoing of writes) this.schedule(outgoing)
       free()
+    }
+  }
+
+  #areBack (writes: readonly OutgoingWrite[]): void {
+    for (const outgoing of writes) {
+      outgoing.isAsked = false
+      if (outgoing.isLeftOver) this.#parts.onBack(outgoing)
     }
   }
 
   #answered (
     outgoing: OutgoingWrite,
-    holder: NodeLife,
+    holder: string,
     outcome: WriteOutcome | null,
     nowMs: number
   ): void {
-    this.#parts.underWay.isBack(outgoing)
-    this.#parts.followed.answered(outgoing.write.key, holder.id, false, nowMs)
-    if (typeof outcome?.above === 'number') {
-      return this.#overtaken(outgoing, outcome.above, outcome)
+    if (outgoing.isSettled || outcome?.isSkipped === true) return
+    if (outcome === null) return outgoing.succeed()
+    if (outcome.above !== undefined) {
+      return this.#parts.restamping.rejected(outgoing, outcome.above, outcome.lead)
     }
-    if (outcome !== null) outgoing.failedAt(holder.id)
+    outgoing.failedAt(holder)
     const others = { isLast: this.#closed, holders: this.#attempts.holdersOf(outgoing).length }
-    this.#again(outgoing, outgoing.answered(outcome, nowMs, others))
+    outgoing.pauseMs = outgoing.answered(outcome, nowMs, others) ?? 0
   }
 
-  #unanswered (writes: Iterable<OutgoingWrite>, holder: NodeLife, error: Error): void {
-    const nowMs = this.#nowMs
-    for (const outgoing of writes) {
-      this.#parts.followed.answered(outgoing.write.key, holder.id, true, nowMs)
-      outgoing.failedAt(holder.id)
-      this.#failed(outgoing, error)
-    }
+  #failed (outgoing: OutgoingWrite, error: Error): void {
+    const nowMs = this.#context.ports.clock.monotonicMs()
+    outgoing.pauseMs = outgoing.failed(error, nowMs, { isLast: this.#closed }) ?? 0
   }
 
   /**
-   * @returns gives the room of these writes back, once; that is done after a while in any case, if
-   *   they have left by then
+   * @returns gives the room of a batch back, once. That is also done when the batch has left for a
+   *   while: its replica may be waiting for others
    */
-  #freeing (writes: ReadonlyArray<Pick<OutgoingWrite, 'bytes'>>): () => void {
+  #freeing (bytes: number): () => void {
     const { ports: { timers }, messenger: { transport } } = this.#context
     let isFree = false
     const free = (): void => {
       if (isFree) return
+      const wasFull = this.#bytesAhead >= this.#context.limits.maxWriteBytesAhead
       isFree = true
       timer.cancel()
-      const waited = this.#room.free(writes)
-      if (waited.length === 0) return
-      this.#queue = [...waited, ...this.#queue] // before those that came later
-      this.gathering.hurry()
+      this.#bytesAhead -= bytes
+      if (wasFull && this.#due.length > 0) this.#gathering.hurry()
     }
     const timer = timers.after(intervals.sendRoomMs, () => {
       // Where the connection is lost, so is all that was on it.
@@ -194,43 +220,21 @@ export class WriteSender {
     return free
   }
 
-  /** The next attempt needs no pause: the holder is there. */
-  #overtaken (outgoing: OutgoingWrite, above: number, { stamps, lead }: WriteOutcome): void {
-    if (outgoing.isSettled) return
-    const judged = this.#parts.overtaking.judge(outgoing, above, stamps, lead)
-    switch (judged.step) {
-      case 'send':
-        outgoing.becomes(judged.write)
-        break
-      case 'send-as-it-is':
-        outgoing.restampsNoMore()
-        break
-      case 'wait':
-        this.#again(outgoing, judged.pauseMs)
-        return
-      case 'refuse':
-        outgoing.abandon(judged.error)
-        return
-    }
-    if (this.#closed) outgoing.abandon(new ClosedError('connection'))
-    else this.enqueue(outgoing)
-  }
-
-  #failed (outgoing: OutgoingWrite, error: Error): void {
-    const nowMs = this.#nowMs
-    this.#parts.underWay.isBack(outgoing)
-    this.#again(outgoing, outgoing.failed(error, nowMs, { isLast: this.#closed }))
-  }
-
-  #again (outgoing: OutgoingWrite, pauseMs: number | null): void {
-    if (pauseMs === null) return
-    this.#context.ports.timers.after(pauseMs, () => this.enqueue(outgoing))
-  }
-
-  /** @returns the writes that were not sent */
-  close (): OutgoingWrite[] {
+  close (): void {
     this.#closed = true
-    this.gathering.cancel()
-    return [...this.#queue.splice(0), ...this.#room.close()]
+    this.#gathering.cancel()
+    this.#due = []
   }
+}
+
+function areAlike (a: OutgoingWrite, b: OutgoingWrite): boolean {
+  return a.restamps === b.restamps && isSameConcern(a.concern, b.concern)
+}
+
+/**
+ * A write behind an event of the future waits for its answer. It will have to be restamped above
+ * the event, which it could not be after an attempt without an answer.
+ */
+function mayFollow (next: OutgoingWrite, last: OutgoingWrite): boolean {
+  return next.isSettled || (areAlike(next, last) && !isFutureEvent(last.write))
 }

@@ -2,37 +2,35 @@
  * Takes batches of writes that entered elsewhere. Versions come with the writes and are kept as
  * they are, but for late events and the entries of operations, so the same write sent to another
  * holder changes nothing the second time. A write that something newer has overtaken is not taken:
- * where it entered, it is dated anew (overtaking.ts).
+ * where it entered, it is restamped (restamping.ts). The later writes of its key in the batch are
+ * skipped, as they are after any refusal, so that a retry cannot change their order.
  *
  * Each batch is taken once, though it may arrive several times (taken-batches.ts). A batch for an
  * earlier process life of this name is left alone, because that life may have taken it or not.
  */
-import { EnvelopeError, FutureVersionError, LimitError, MillpondError, WriteConcernError, BusyError,
-  StoreError } from '../../engine/errors.js'
+import { EnvelopeError, FutureVersionError, LimitError, MillpondError,
+  WriteConcernError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import * as v from '../../engine/checks/schema.js'
-import { asError } from '../../engine/base/thrown.js'
 import { checkKey } from '../../engine/base/values.js'
 import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
-import { checkOperations, hasNoEventTime, isClearing, mustKeepPlace,
-  type Write } from '../../engine/write/write.js'
+import { checkOperations, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
 import { withTraces } from '../tracing/write-traces.js'
 import { TAKEN, type LocalWrites } from './local-writes.js'
 import { TakenBatches } from './taken-batches.js'
-import { inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
+import { MAY_SUCCEED_ELSEWHERE, inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
   type WriteOutcomes } from './write-protocol.js'
-import { UnreadShardError } from '../../storage/residency/residency.js'
 
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
   readonly shards: Pick<
     ShardSet,
-    'standingAbove' | 'stampsAbove' | 'takesAtOnce' | 'visit' | 'homeOf'
+    'standingAbove' | 'takesAtOnce' | 'visit' | 'homeOf'
   >
 }
 
@@ -72,94 +70,132 @@ export class WriteServer {
   }
 
   async #takeAll (
-    { concern, timeoutMs, restamps, writer, traces }: WriteBatch,
+    batch: WriteBatch,
     writes: Uint8Array,
     replicator: ServedReplicator
   ): Promise<WriteOutcomes> {
-    const arrived = withTraces(arrivedIn(writes, writer, this.#options.limits), traces)
-    const horizon = this.#options.clock.horizon()
+    const { clock, limits } = this.#options
+    const arrived = withTraces(arrivedIn(writes, batch.writer, limits), batch.traces)
     // The latest as a rule: the others then cost no look at the wall clock.
-    this.#options.clock.observe(arrived.at(-1)?.stamp ?? 0)
-    const outcomes: WriteOutcomes = arrived.map(() => null)
-    /** The places of the writes that wait for each promise: a batch has few promises. */
-    const waits = new Map<Promise<void>, number[]>()
-    const takeNow = (
-      shard: number,
-      write: Write,
-      place: number,
-      leftMs = timeoutMs
-    ): Promise<void> => {
-      const above = restamps && hasNoEventTime(write)
-        ? replicator.shards.standingAbove(shard, write)
-        : 0
-      if (above > 0) {
-        const stamps = isClearing(write)
-          ? { stamps: replicator.shards.stampsAbove(shard, write, writer) }
-          : {}
-        outcomes[place] = { ...overtaken(write.key, above, this.#options.clock.lead()), ...stamps }
-        return TAKEN
-      }
-      return replicator.writes.take(shard, write, concern, leftMs)
-    }
-    const take = (each: ArrivedWrite, place: number): void => {
-      const write = this.#checked(each, horizon)
-      const shard = replicator.shards.homeOf(write.key)
-      const wait = replicator.shards.takesAtOnce(shard, write)
-        ? takeNow(shard, write, place)
-        : this.#afterRead(
-          replicator,
-          shard,
-          write,
-          timeoutMs,
-          leftMs => takeNow(shard, write, place, leftMs)
-        )
-      if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
-    }
-    replicator.writes.together(() =>
-      arrived.forEach((each, place) => {
-        try {
-          take(each, place)
-        } catch (error) {
-          waits.set(Promise.reject(asError(error)), [place])
-        }
-      })
-    )
-    await Promise.all(Array.from(waits, ([wait, places]) =>
-      wait.catch((error: unknown) => {
-        const outcome = outcomeOf(error)
-        for (const place of places) outcomes[place] = outcome
-      })))
-    return outcomes
+    clock.observe(arrived.at(-1)?.stamp ?? 0)
+    const intake = new BatchIntake(this.#options, replicator, batch, arrived.length)
+    replicator.writes.together(() => arrived.forEach((write, place) => intake.take(write, place)))
+    return await intake.outcomes()
+  }
+}
+
+/** A write with its place in the batch. */
+type PlacedWrite = readonly [write: Write, place: number]
+
+/** Takes the writes of one batch, and collects their outcomes. */
+class BatchIntake {
+  readonly #options: WriteServerOptions
+  readonly #replicator: ServedReplicator
+  readonly #batch: WriteBatch
+  readonly #horizon: number
+  readonly #outcomes: WriteOutcomes
+  /** The places of the writes that wait for each promise: a batch has few promises. */
+  readonly #waits = new Map<Promise<void>, number[]>()
+  readonly #refusedKeys = new Set<string>()
+  /** By key, the writes that wait for their record to be read from a cold shard. */
+  readonly #unread = new Map<string, PlacedWrite[]>()
+  readonly #reads: Array<Promise<void>> = []
+
+  constructor (
+    options: WriteServerOptions,
+    replicator: ServedReplicator,
+    batch: WriteBatch,
+    count: number
+  ) {
+    this.#options = options
+    this.#replicator = replicator
+    this.#batch = batch
+    this.#horizon = options.clock.horizon()
+    this.#outcomes = new Array<WriteOutcome | null>(count).fill(null)
   }
 
-  /** Takes a write once its record in a cold shard is at hand (SPEC S16). */
-  async #afterRead (
-    { shards }: ServedReplicator,
-    shard: number,
-    write: Write,
-    timeoutMs: number,
-    take: (leftMs: number) => Promise<void>
-  ): Promise<void> {
-    const { monotonic } = this.#options
-    const endMs = monotonic.monotonicMs() + timeoutMs
-    const need = { kind: 'keys', keys: [write.key], isChange: true } as const
-    const work = () => take(Math.max(0, Math.floor(endMs - monotonic.monotonicMs())))
+  take (arrived: ArrivedWrite, place: number): void {
+    const { shards } = this.#replicator
     try {
-      await shards.visit(shard, need, work, { timeoutMs })
+      const write = this.#checked(arrived)
+      const unread = this.#unread.size === 0 ? undefined : this.#unread.get(write.key)
+      const shard = shards.homeOf(write.key)
+      if (unread !== undefined) unread.push([write, place])
+      else if (shards.takesAtOnce(shard, write)) {
+        this.#takeNow(shard, write, place, this.#batch.timeoutMs)
+      } else this.#reads.push(this.#takeAfterRead(shard, [write, place]))
     } catch (error) {
-      const isUnread = error instanceof UnreadShardError || error instanceof BusyError
-      // Its writer does not send that again (outgoing-write.ts).
-      throw isUnread && mustKeepPlace(write)
-        ? new StoreError(error.message, error, { changed: 'no' })
-        : error
+      this.#refuse(arrived.key, place, outcomeOf(error))
     }
+  }
+
+  #takeNow (shard: number, write: Write, place: number, leftMs: number): void {
+    const [{ shards, writes }, { restamps, concern }] = [this.#replicator, this.#batch]
+    if (this.#refusedKeys.size > 0 && this.#refusedKeys.has(write.key)) {
+      this.#outcomes[place] = SKIPPED
+      return
+    }
+    try {
+      const above = restamps && hasNoEventTime(write) ? shards.standingAbove(shard, write) : 0
+      if (above > 0) {
+        return this.#refuse(
+          write.key,
+          place,
+          overtaken(write.key, above, this.#options.clock.lead())
+        )
+      }
+      const wait = writes.take(shard, write, concern, leftMs)
+      if (wait === TAKEN || this.#waits.get(wait)?.push(place) !== undefined) return
+      this.#waits.set(wait, [place])
+      wait.catch(() => {}) // it is awaited once all reads have ended
+    } catch (error) {
+      this.#refuse(write.key, place, outcomeOf(error))
+    }
+  }
+
+  #refuse (key: string, place: number, outcome: WriteOutcome): void {
+    this.#outcomes[place] = outcome
+    // A write that is never tried again holds nobody back.
+    if (outcome.retryable || MAY_SUCCEED_ELSEWHERE.includes(outcome.code)) {
+      this.#refusedKeys.add(key)
+    }
+  }
+
+  /** Takes the writes of a key once its record in a cold shard is at hand (SPEC S16). */
+  async #takeAfterRead (shard: number, first: PlacedWrite): Promise<void> {
+    const [{ monotonic }, { timeoutMs }, [{ key }]] = [this.#options, this.#batch, first]
+    const [endMs, waiting] = [monotonic.monotonicMs() + timeoutMs, [first]]
+    const work = (): void => {
+      const leftMs = Math.max(0, Math.floor(endMs - monotonic.monotonicMs()))
+      this.#unread.delete(key)
+      for (const [write, place] of waiting) this.#takeNow(shard, write, place, leftMs)
+    }
+    this.#unread.set(key, waiting)
+    try {
+      const need = { kind: 'keys', keys: [key], isChange: true } as const
+      await this.#replicator.shards.visit(shard, need, work, { timeoutMs })
+    } catch (error) {
+      await Promise.resolve() // the rest of the batch may still add to `waiting`
+      for (const [, place] of waiting) this.#outcomes[place] = outcomeOf(error)
+    }
+  }
+
+  /** Resolves when each write has reached its write concern, or has failed. */
+  async outcomes (): Promise<WriteOutcomes> {
+    if (this.#reads.length > 0) await Promise.all(this.#reads)
+    await Promise.all(Array.from(this.#waits, ([wait, places]) =>
+      wait.catch((error: unknown) => {
+        const outcome = outcomeOf(error)
+        for (const place of places) this.#outcomes[place] = outcome
+      })))
+    return this.#outcomes
   }
 
   /** @throws FutureVersionError, LimitError, and as checkKey and checkOperations */
-  #checked (arrived: ArrivedWrite, horizon: number): Write {
+  #checked (arrived: ArrivedWrite): Write {
     const { limits } = this.#options
     const { key, row, operations } = arrived
-    this.#assertNotAhead(arrived, horizon)
+    this.#assertNotAhead(arrived, this.#horizon)
     checkKey(key, limits)
     if (row === null) {
       throw new LimitError(
@@ -192,6 +228,14 @@ function arrivedIn (writes: Uint8Array, writer: number, limits: Limits): Arrived
     if (!(error instanceof RangeError)) throw error
     throw new EnvelopeError('shape', `the batch of writes is malformed: ${error.message}`)
   }
+}
+
+const SKIPPED: WriteOutcome = {
+  code: 'UNAVAILABLE',
+  message: 'an earlier write to the key was not taken',
+  changed: 'no',
+  retryable: true,
+  isSkipped: true
 }
 
 function overtaken (key: string, above: number, lead: number): WriteOutcome {

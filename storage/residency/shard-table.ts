@@ -247,10 +247,6 @@ export abstract class ShardTable extends ShardAccess {
     return this.withRecords(shard)?.standingAbove(write) ?? 0
   }
 
-  stampsAbove (shard: number, write: Write, writer: number): number[] {
-    return this.withRecords(shard)?.stampsAbove(write, writer) ?? []
-  }
-
   /** The shard, unless it is known to have no field that has expired. @throws ColdShardError */
   protected withExpired (shard: number, clock: { now(): number }): Shard | undefined {
     if (!this.expiring.has(shard)) return undefined

@@ -72,6 +72,8 @@ function dispatcherOn (
       },
       isFull: false,
       takenHere: () => {},
+      has: () => false,
+      restamping: {},
       holderToRead: () => undefined
     },
     onWriteFailed: (_cache: string, _key: string, error: unknown) => {

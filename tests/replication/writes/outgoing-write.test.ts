@@ -11,7 +11,6 @@ const outgoing = (
   write: Write = { key: 'k', version: 1, stamp: 1, row: rowOf({ n: 1 }) }
 ): OutgoingWrite =>
   new OutgoingWrite({
-    call: 1,
     group: 0,
     write,
     concern: 'buffered',
@@ -76,7 +75,7 @@ test('an increment that is late is unknown only where a holder was asked (SPEC K
 test('what comes after the time was up changes nothing for the writer', async t => {
   const write = outgoing()
   expire(write, true)
-  t.is(write.answered(null, 1100, { isLast: false, holders: 1 }), null)
+  write.succeed()
   t.is(write.failed(new UnavailableError('late'), 1100, { isLast: false }), null)
   t.like(await t.throwsAsync(endOf(write)), { code: 'TIMEOUT', changed: 'maybe' })
 })

@@ -53,7 +53,6 @@ function forwarding (
       },
       shards: {
         homeOf: key => topology.shardOf(key),
-        stampsAbove: () => [],
         takesAtOnce: () => true,
         visit: (_, __, work) => work(),
         standingAbove: (_, write) => above(write)

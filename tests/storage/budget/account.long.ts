@@ -14,8 +14,8 @@ const RECORDS = 30_000
 
 function heapUsed (): number {
   for (let i = 0; i < 3; i++) collect()
-  const { heapUsed, arrayBuffers } = process.memoryUsage()
-  return heapUsed + arrayBuffers
+  const memory = process.memoryUsage()
+  return memory.heapUsed + memory.arrayBuffers
 }
 
 interface Weighed {

@@ -1,19 +1,19 @@
-/** Plain puts on their short way, and each reason to leave it. The test plays the holders. */
+/** The order of the writes to a key, and their coalescing. The test plays the holders. */
 import test from 'ava'
-import { HybridClock } from '../../../../engine/base/hlc.js'
-import { MillpondError, UnavailableError } from '../../../../engine/errors.js'
-import { limitsWith, type Limits } from '../../../../engine/limits.js'
-import { fieldsIn, rowOf, type EntryFields } from '../../../../engine/row/row.js'
-import { Topology } from '../../../../engine/topology/topology.js'
-import { decodeWrites } from '../../../../engine/write/write-bytes.js'
-import type { Write } from '../../../../engine/write/write.js'
-import type { CacheAccess } from '../../../../replication/contexts.js'
-import type { Router } from '../../../../replication/membership/router.js'
-import { WriteForwarder } from '../../../../replication/writes/write-forwarder.js'
+import { HybridClock } from '../../../engine/base/hlc.js'
+import { TimeoutError, MillpondError, UnavailableError } from '../../../engine/errors.js'
+import { limitsWith, type Limits } from '../../../engine/limits.js'
+import { fieldsIn, rowOf, type EntryFields } from '../../../engine/row/row.js'
+import { Topology } from '../../../engine/topology/topology.js'
+import { decodeWrites } from '../../../engine/write/write-bytes.js'
+import type { Write } from '../../../engine/write/write.js'
+import type { CacheAccess } from '../../../replication/contexts.js'
+import type { Router } from '../../../replication/membership/router.js'
+import { WriteForwarder } from '../../../replication/writes/write-forwarder.js'
 import { inRanges, outcomesIn, type OutcomeRanges,
-  type WriteBatch } from '../../../../replication/writes/write-protocol.js'
-import { timingWith } from '../../../support/timing.js'
-import { VirtualTime } from '../../../support/virtual-time.js'
+  type WriteBatch } from '../../../replication/writes/write-protocol.js'
+import { timingWith } from '../../support/timing.js'
+import { VirtualTime } from '../../support/virtual-time.js'
 
 const REFUSED = { code: 'FIELD_KIND', message: '', changed: 'no', retryable: false } as const
 
@@ -94,45 +94,6 @@ test('other fields, and an older event, take nothing from a put (SPEC K12)', asy
   t.is((await next()).writes.length, 4)
 })
 
-test('a delete takes the puts of its record out of a full batch (SPEC T2)', async t => {
-  const { put, next } = writer({ maxWritesPerBatch: 2 })
-  const [, refused] = [put('k', { n: 1 }), put('l', { n: 2 }), put('m', { n: 3 }), put('k', {})]
-  t.deepEqual((await next()).shown, [['k', { n: 1 }], ['k', {}]])
-  const rest = await next()
-  t.deepEqual(rest.shown, [['l', { n: 2 }]])
-  rest.answer([REFUSED])
-  t.is(await refused, 'FIELD_KIND no')
-})
-
-test('a put is not dated anew above a later one that was answered first (SPEC T2)', async t => {
-  const { put, next } = writer()
-  void put('k', { n: 1 })
-  const first = await next()
-  const later = put('k', { n: 2 })
-  const second = await next()
-  second.answer([null])
-  await later
-  first.answer([{ ...REFUSED, above: second.writes[0]?.version }])
-  t.is((await next()).writes[0]?.version, first.writes[0]?.version)
-})
-
-test('puts and reads follow a put to a holder that is no longer the first', async t => {
-  const { put, next, holders, forwarder, time } = writer()
-  const taken = put('read', { n: 1 })
-  const first = await next()
-  t.is(forwarder.holderToRead('read'), 'a')
-  first.answer([null])
-  await taken
-  void put('k', { n: 1 })
-  await next()
-  holders.reverse()
-  void put('k', { n: 2 })
-  t.is((await next()).to, 'a')
-  t.is(forwarder.holderToRead('read'), 'a')
-  await time.advance(1000)
-  t.is(forwarder.holderToRead('read'), undefined)
-})
-
 test('puts go to the next holder as they were, and end in their time (SPEC K1)', async t => {
   const { put, next, time } = writer()
   const calls = [put('k', { n: 1 }), put('k', { n: 2 })]
@@ -162,20 +123,6 @@ test('an answer names ranges, of exactly the writes of its batch', t => {
   for (const bad of [[6], [null, 4], [null, 2 ** 50], {}]) t.is(outcomesIn(bad, 6), undefined)
 })
 
-test('a put that was kept back is dated above an earlier one dated anew (SPEC T2)', async t => {
-  const { put, next } = writer()
-  void put('k', { b: 'first' })
-  const first = await next()
-  for (const fields of [{ a: undefined }, { a: 1, b: 'second' }, { a: 2 }]) void put('k', fields)
-  const unset = await next()
-  first.answer([{ ...REFUSED, above: first.writes[0]?.version }])
-  const again = await next()
-  unset.answer([null])
-  const versions = [...again.writes, ...(await next()).writes].map(({ version }) => version)
-  t.is(versions.length, 3)
-  t.deepEqual(versions, versions.toSorted((a, b) => a - b))
-})
-
 test('a read follows the last holder of a record, also of a large batch', async t => {
   const { put, next, holders, forwarder } = writer()
   for (const count of [1000, 1, 1000, 1000]) {
@@ -186,4 +133,78 @@ test('a read follows the last holder of a record, also of a large batch', async 
     t.is(forwarder.holderToRead('k0'), holders[0])
     holders.reverse()
   }
+})
+
+test('a key has one batch in flight, and later writes wait and coalesce (SPEC T2)', async t => {
+  const { put, next, time } = writer()
+  void put('k', { n: 1 })
+  const first = await next()
+  const calls = [put('k', { n: 2 }), put('k', { n: 3 }), put('k', {}), put('k', { m: 4 })]
+  void put('other', { n: 1 })
+  t.deepEqual((await next()).shown, [['other', { n: 1 }]])
+  await time.advance(300)
+  t.is<unknown, undefined>(await next(), undefined)
+  first.answer([null])
+  const second = await next()
+  t.deepEqual(second.shown, [['k', { n: 3 }], ['k', {}], ['k', { m: 4 }]])
+  second.answer([null, 2])
+  t.deepEqual(await Promise.all(calls), calls.map(() => 'taken'))
+})
+
+test('a restamped write takes those behind it along, in their order (SPEC T2)', async t => {
+  const { put, next } = writer()
+  const calls = [put('k', {}), put('k', { a: 1 })]
+  const first = await next()
+  calls.push(put('k', { b: 2 }), put('k', { c: 3 }, 9))
+  const above = (first.writes[0]?.version ?? 0) + 5_000_000
+  first.answer([{ ...REFUSED, above }, { ...REFUSED, isSkipped: true }])
+  const again = await next()
+  t.deepEqual(again.shown, [['k', {}], ['k', { a: 1 }], ['k', { b: 2 }], ['k', { c: 3 }]])
+  const stamps = [above, ...again.writes.map(({ stamp }) => stamp)]
+  t.deepEqual(stamps, [...new Set(stamps)].toSorted((a, b) => a - b))
+  t.is(again.writes[3]?.version, 9)
+  again.answer([null, 3])
+  t.deepEqual(await Promise.all(calls), calls.map(() => 'taken'))
+})
+
+test('writes without an answer lose to their own successors, and none fails', async t => {
+  const { put, next } = writer()
+  const calls = [put('k', {}), put('k', { a: 1 }), put('k', {}), put('k', { a: 2 })]
+  const first = await next()
+  first.fail(new TimeoutError('a write', 1, { changed: 'maybe' }))
+  const second = await next()
+  const skipped = { ...REFUSED, isSkipped: true }
+  second.answer([{ ...REFUSED, above: first.writes[3]?.version }, skipped, 2])
+  const third = await next()
+  t.deepEqual(third.writes, first.writes.slice(0, 3))
+  third.answer([null, 2])
+  ;(await next()).answer([null])
+  t.deepEqual(await Promise.all(calls), calls.map(() => 'taken'))
+})
+
+test('a delete without an answer fails if another process has written since', async t => {
+  const { put, next } = writer()
+  const deleted = put('k', {})
+  const first = await next()
+  first.fail(new TimeoutError('a write', 1, { changed: 'maybe' }))
+  ;(await next()).answer([{ ...REFUSED, above: (first.writes[0]?.version ?? 0) + 1 }])
+  t.is(await deleted, 'OVERTAKEN maybe')
+})
+
+test('writes and reads follow a write to a replica that is no longer the first', async t => {
+  const { put, next, holders, forwarder, time } = writer()
+  void put('k', { n: 0 })
+  const sentTo: string[] = []
+  for (let n = 1; n <= 20; n++) {
+    const batch = await next()
+    t.is(forwarder.holderToRead('k'), batch.to)
+    if (sentTo.push(batch.to) === 1) holders.reverse()
+    if (n < 20) void put('k', { n })
+    batch.answer([null])
+  }
+  t.regex(sentTo.join(''), /^a{8,}b{5,}$/, 'writes that never pause change over after a while')
+  await time.advance(1)
+  t.is(forwarder.holderToRead('k'), 'b')
+  await time.advance(1000)
+  t.is(forwarder.holderToRead('k'), undefined)
 })
