@@ -142,11 +142,11 @@ export class Shard {
   *counting (): Steps<number> {
     const { now } = this
     const { table, hasExpiring, limits } = this.#state
+    let count = 0
     // A packed record exists unless it has expired.
-    let count = hasExpiring ? 0 : table.packedRecords
     yield* eachInSteps(hasExpiring ? table.values() : table.objects(), limits, head => {
-      if (!isDeleted(head, now)) count++
-    }, head => crowdOf(head)?.size ?? 1)
+      if (head === null || !isDeleted(head, now)) count++
+    }, head => crowdOf(head ?? undefined)?.size ?? 1)
     return count
   }
 

@@ -1,5 +1,6 @@
 /** Reads what ByteWriter wrote, from bytes of anywhere: each read is within them, or throws. */
-const MOST_SHIFTED_BYTES = 4
+/** Of the eighth byte of a number. */
+const LAST_WEIGHT = 2 ** 49
 /** Stands in a text for bytes that could not be read. */
 const REPLACEMENT = '\ufffd'
 
@@ -87,15 +88,18 @@ export class ByteReader {
 
   /** Apart, so that V8 inlines the case of one byte. */
   #longCount (): number {
-    let count = 0
-    for (let i = 0, weight = 1;; i++, weight *= 128) {
-      const byte = this.byte()
-      count = i < MOST_SHIFTED_BYTES ? count | (byte & 127) << i * 7 : count + (byte & 127) * weight
+    const bytes = this.#bytes
+    let [at, count, weight] = [this.#at, 0, 1]
+    for (; at < bytes.length && weight <= LAST_WEIGHT; at++, weight *= 128) {
+      const byte = bytes[at] as number
+      count += (byte & 127) * weight
       if (byte > 127) continue
-      if (!Number.isSafeInteger(count)) throw new RangeError('a number is too large to be exact')
-      if (byte === 0 && i > 0) throw new RangeError('a number is not in its shortest encoding')
+      if (count > Number.MAX_SAFE_INTEGER) break
+      if (byte === 0) throw new RangeError('a number is not in its shortest encoding')
+      this.#at = at + 1
       return count
     }
+    throw new RangeError(at < bytes.length ? 'a number is too large to be exact' : 'the data ends too early')
   }
 
   difference (): number {

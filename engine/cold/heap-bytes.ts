@@ -22,8 +22,7 @@ import { heapOfShape } from '../table/shape-numbers.js'
 const SHARD_BYTES = 1900
 const LIFE_HEAP_BYTES = 200
 /** A packed entry beside its stored bytes: its header, its slots, and unused room. */
-const PACKED_ENTRY_BYTES = 50
-const PACKED_PER_STORED = 1.2
+const PACKED_ENTRY_BYTES = 70
 /** The object, the head of its row, and its handle. */
 const ENTRY_BYTES = 135
 /** The head of a key, and the handle of its record. */
@@ -74,7 +73,7 @@ function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {
 
 /** A guess for entries of which only their number and their bytes in the store are known. */
 export function heapOfStored (entries: number, storedBytes: number): number {
-  return Math.round(entries * PACKED_ENTRY_BYTES + storedBytes * PACKED_PER_STORED)
+  return entries * PACKED_ENTRY_BYTES + storedBytes
 }
 
 /** The same for entries that are objects, or are in secondary indexes. */

@@ -127,14 +127,14 @@ export class Pages {
     this.#sparse.push(place >>> OFFSET_BITS)
   }
 
-  /** Frees a page if most of the memory is unused. @returns whether it did */
+  /** Frees a page if a third of the memory is unused. @returns whether it did */
   shrink (): boolean {
     if (this.liveBytes === 0 && this.bytes > 0) {
       this.#pages = []
       this.#sparse.length = this.#current = this.bytes = 0
       return true
     }
-    const number = this.bytes > 2 * (this.liveBytes + PAGE_BYTES) ? this.#nextSparse() : undefined
+    const number = this.bytes > this.liveBytes * GROWTH + PAGE_BYTES * 2 ? this.#nextSparse() : undefined
     if (number === undefined) return false
     const page = this.#pages[number] as Page
     page.isQueued = true // it must not become the current page meanwhile

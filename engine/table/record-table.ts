@@ -69,10 +69,6 @@ export class RecordTable implements Records {
     return this.#index.size
   }
 
-  get packedRecords (): number {
-    return this.size - this.#objects.size
-  }
-
   /** The memory of its pages and its index. */
   get bytes (): number {
     return this.#pages.bytes + this.#index.bytes
@@ -174,11 +170,9 @@ export class RecordTable implements Records {
     for (const head of this.values()) yield [head.key, head]
   }
 
-  /** The first entries of the records that are objects. */
-  *objects (): IterableIterator<Entry> {
-    for (let id = 1; this.#objects.size > 0 && id < this.#index.end; id++) {
-      if (this.#index.placeOf(id) < 0) yield this.headAt(id)
-    }
+  /** As `values`, with null for each packed record. */
+  *objects (): IterableIterator<Entry | null> {
+    for (const id of this.#ids()) yield this.isPacked(id) ? null : this.headAt(id)
   }
 
   /** Whether there is no such record, or it is packed and all of it is older than this write. */
@@ -351,7 +345,7 @@ export class RecordTable implements Records {
     this.#lastId = 0
   }
 
-  /** Gives back memory that is mostly unused. The work is bounded by what was freed since. */
+  /** Gives back memory of which much is unused. The work is bounded by what was freed since. */
   shrink (): void {
     while (this.#pages.shrink()) continue
   }

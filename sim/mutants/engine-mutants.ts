@@ -42,7 +42,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
           original.call(this)
           if (this.log.holes === 0 || this.pending.size > 0) return
           for (const head of [...this.table.objects()]) {
-            if (head.isPlain && isDeleted(head)) this.drop(head)
+            if (head?.isPlain === true && isDeleted(head)) this.drop(head)
           }
         })
     }

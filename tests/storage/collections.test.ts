@@ -50,7 +50,7 @@ test('many deletes free their bytes in the store (SPEC S13)', async t => {
 
 test('a restart after any step finds the shard as it was (SPEC S13)', async t => {
   const left = new Set<number>()
-  for (let count = 20; count < 32; count++) {
+  for (let count = 0; count < 12; count++) {
     const { a, restarted, options } = await withDeletes(100, 12)
     const steps = a.shards.collecting(0, options)
     for (let i = 0; i < count; i++) steps.next()

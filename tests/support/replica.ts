@@ -143,9 +143,9 @@ export function openReplica (
     batches,
     commits: () => commits,
     lose: () => false,
-    put: (key, n, ack = 'buffered', timeoutMs = 5000) => {
+    put: async (key, n, ack = 'buffered', timeoutMs = 5000) => {
       const version = clock.next()
-      return replicator.writes.take(
+      await replicator.writes.take(
         topology.shardOf(key),
         { key, version, stamp: version, row: rowOf({ n }) },
         ack,

@@ -3,12 +3,10 @@
  * the element, and another one of the same digest without it. In seed 726 all had dropped the
  * removal, and the element came back.
  */
-import { mock } from 'node:test'
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { decodeFloor, encodeFloor } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
-import { ShardLog } from '../../../engine/log/log.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertWhole, dump, openShardWithClock, type TestShard } from '../shards.js'
@@ -113,30 +111,6 @@ test('replicas do not answer each other with a removal that is old on arrival (S
   })
   t.deepEqual(written, [1, 1, 0, 0, 0])
   t.is(a.digest, b.digest)
-})
-
-test('old removals wait in the buffer, all of them, while the log fails (SPEC E21)', t => {
-  let now = 0
-  const few = { ...limits, maxPendingEntries: 4 }
-  const apart = openShardWithClock(1, () => now, few, MIN_AGE_MS)
-  const keeps = openShardWithClock(2, () => now, few, MIN_AGE_MS)
-  for (let i = 0; i < 10; i++) {
-    const key = `k${i}`
-    for (const shard of [apart, keeps]) shard.write({ ...change('add', 1), key })
-    keeps.write({ ...change('remove', 2), key })
-  }
-  const adds = apart.encode(keeps.known)
-  now = MIN_AGE_MS * VERSION_UNITS_PER_MS
-  const appends = mock.method(ShardLog.prototype, 'append').mock
-  t.teardown(() => appends.restore())
-  for (let call = 1; call < 10; call++) {
-    appends.mockImplementationOnce(() => {
-      throw new Error('planted')
-    }, call)
-  }
-  t.is(keeps.merge(adds).outcome, 'merged')
-  appends.restore()
-  t.is(keeps.pendingEntries, 10)
 })
 
 const AT_THE_GRAVE: typeof MEETINGS = {

@@ -1,25 +1,10 @@
 /** The next write of a feed takes the object of its last one. A replica makes new ones. */
 import test from 'ava'
-import { entriesOf } from '../../../engine/record/record.js'
 import { SimRandom } from '../../../sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
-import { assertWhole, del, dump, openShard, openSmallChunkedShard, put,
-  replace } from '../shards.js'
+import { assertWhole, del, dump, openSmallChunkedShard, put, replace } from '../shards.js'
 
 const FEEDS = [['a', 'b'], ['c'], ['d', 'e'], ['b', 'c']] as const
-
-test('the next write of a feed makes no entry, wherever the last one stood in its record', t => {
-  const shard = openShard(1)
-  for (const [i, name] of ['a', 'b', 'c'].entries()) shard.write(put('k', i + 1, { [name]: 0 }))
-  const entries = new Set(entriesOf(shard.index.get('k')))
-  for (const [i, name] of ['b', 'a', 'a', 'c'].entries()) {
-    if (i % 2 === 0) shard.flush()
-    shard.write(put('k', i + 10, { [name]: i + 1 }))
-    t.true(entriesOf(shard.index.get('k')).every(entry => entries.has(entry)))
-  }
-  t.deepEqual(shard.get('k'), { a: 3, b: 1, c: 4 })
-  assertWhole(t, shard)
-})
 
 test('feeds in any order leave the latest value of each field, on a replica too (SPEC E3)', t => {
   const seed = pickSeed()

@@ -210,9 +210,9 @@ for (const field of ['a', 'b']) {
     await time.advance(1700)
     network.setFaults({ loss: 0 })
     await time.wait(own.put('k', { b: 'later' }))
-    t.is(await time.wait(end), field === 'a' ? 'OVERTAKEN' : 'done')
-    if (field === 'a') await t.throwsAsync(time.wait(own.flush()))
-    t.deepEqual(await time.wait(fast.get('k')), { a: field === 'a' ? 'fast' : 'lost', b: 'later' })
+    t.is(await time.wait(end), 'OVERTAKEN')
+    await t.throwsAsync(time.wait(own.flush()))
+    t.deepEqual(await time.wait(fast.get('k')), { [field]: 'fast', b: 'later' })
   })
 }
 

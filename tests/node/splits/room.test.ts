@@ -143,9 +143,9 @@ test('a parent that had room in memory has room once it is cold (SPEC R61)', asy
   await cluster.time.until(() => status()?.residency?.cold === 1, 'a folded and cold shard')
   await t.throwsAsync(cluster.time.wait(client.split(CACHE, 2)), { code: 'UNAVAILABLE' })
   // The deletes make room in memory. The store keeps the values until the shard is folded.
-  const deletes = keys.slice(40).map(key => cache.delete(key, { ack: 'durable' }))
+  const deletes = keys.slice(20).map(key => cache.delete(key, { ack: 'durable' }))
   await cluster.time.wait(Promise.all(deletes))
-  t.is((await cluster.scan(cache)).size, 40)
+  t.is((await cluster.scan(cache)).size, 20)
   await cluster.time.advance(1000)
   await cluster.time.wait(client.split(CACHE, 2))
   cluster.kill('a')
@@ -153,7 +153,7 @@ test('a parent that had room in memory has room once it is cold (SPEC R61)', asy
   t.is(status()?.residency?.cold, 1)
   await cluster.time.until(() => status()?.parentsLeft === 0, 'the split')
   await cluster.untilSettled()
-  t.is((await cluster.scan(cluster.cache('a'))).size, 40)
+  t.is((await cluster.scan(cluster.cache('a'))).size, 20)
 })
 
 test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', async t => {

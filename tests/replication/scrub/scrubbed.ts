@@ -87,7 +87,7 @@ export class Scrubbed extends Cluster {
 }
 
 export function entryOf (found: Shard, key: string): Entry {
-  const [entry] = entriesOf(found.index.get(key))
+  const [entry] = entriesOf(found.objectsOf(key))
   if (entry === undefined) throw new Error(`there is no record ${key}`)
   return entry
 }
