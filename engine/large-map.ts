@@ -5,6 +5,7 @@
  *
  *   invariants   a key is in one table. An iteration sees each key that is there throughout, once
  */
+import { hashOfKey } from './base/hash.js'
 
 type Key = string | number | boolean | null
 
@@ -85,10 +86,6 @@ function* chained<M, T> (
   for (const table of tables) if (table !== undefined) yield* of(table)
 }
 
-/** FNV-1a (Fowler, Noll and Vo, 1991): the call of xxHash takes longer than this loop. */
-function placeOf (given: Key): number {
-  const key = String(given)
-  let hash = 0x811c9dc5 | 0
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
-  return Math.imul(hash, 0x9e3779b1) >>> (32 - FURTHER_BITS)
+function placeOf (key: Key): number {
+  return hashOfKey(String(key), 0) >>> (32 - FURTHER_BITS)
 }

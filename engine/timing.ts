@@ -352,11 +352,6 @@ export function gapPatienceMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalM
   return flushIntervalMs * 4
 }
 
-/** The longest that writes wait for company before they are sent: less than a flush. */
-export function writeBatchDelayMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
-  return Math.min(2, flushIntervalMs)
-}
-
 /** The pause after so many things were sent on together (calls/gathering.ts). */
 export function gatherPauseMs (intervalMs: number, count: number): number {
   const { fewGathered, manyGathered, maxPauseCutMs } = intervals
@@ -758,9 +753,11 @@ export const intervals = Object.freeze({
    * another replica is to be asked first. Only with a write concern that leaves replicas out.
    */
   maxFollowWritesMs: 200,
+  /** The longest that writes gather behind unanswered batches, which may wait for other reasons. */
+  maxWriteGatherMs: 10,
   /**
    * The time that a holder is given for a write counts in such steps, so that writes of nearly the
-   * same time share a batch: finer than the patience of any caller, coarser than writeBatchDelayMs.
+   * same time share a batch: finer than the patience of any caller, coarser than maxWriteGatherMs.
    */
   writeWaitStepMs: 50,
   /** The most of a write's time that is left to the answer of its holder: a busy loop's turn. */

@@ -173,6 +173,11 @@ export class ShardSet extends ShardTable {
     return this.queue.flush(isOver)
   }
 
+  /** Takes the writes of a batch. Those to a cold shard are logged together when it returns. */
+  together<T> (writeAll: () => T): T {
+    return writeAll()
+  }
+
   /** Whether all that was buffered in a shard is logged. */
   isLogged (shard: number): boolean {
     return !this.queue.waits(shard)

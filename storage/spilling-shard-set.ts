@@ -6,8 +6,8 @@
  *   excerpt    a visit reads its records, and ShardSet works on these as on a whole shard
  *   hydrated   the shard is a guest
  *
- *   invariants   a cold shard buffers nothing. Each of its deltas goes through `store`, which keeps
- *                its row and its readers up to date
+ *   invariants   a cold shard buffers nothing beyond one call. Each of its deltas goes through
+ *                `store`, which keeps its row and its readers up to date
  */
 import { visitEach } from './spilling/visit-series.js'
 import { BlockWork } from './oversize/block-work.js'
@@ -29,8 +29,7 @@ import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-
 import type { BirthStage, TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
 import type { Write } from '../engine/write/write.js'
 import { decodeUpdate } from '../engine/log/update.js'
-import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
-  plainRuns } from '../engine/cold/blind-writes.js'
+import { BlindWrites, isBlindMerge, plainParts, plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import type { Mending } from '../engine/scrub/mending.js'
 import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
@@ -40,6 +39,8 @@ import { assertRoomForHeirs, bytesWithHeirs } from './splitting/room-for-heirs.j
 export class SpillingShardSet extends ShardSet {
   readonly cold: ColdShards
   readonly #waiting = new WaitingDeltas(this)
+  /** Within `together`: by cold shard, the blind writes that wait for their delta. */
+  #blind: Map<number, BlindWrites> | undefined
 
   constructor (context: ShardSetContext, listener: ShardSetListener, options: SpillingOptions) {
     const onChange = (shard: number): void => {
@@ -190,7 +191,8 @@ export class SpillingShardSet extends ShardSet {
 
   #isBlind (shard: number, write: Write): boolean {
     const row = this.#openRow(shard)
-    return row !== undefined && isBlindWrite(row, write, this.shared)
+    return row !== undefined &&
+      (this.#blind?.get(shard) ?? new BlindWrites(row)).takes(write, this.shared)
   }
 
   override takesAtOnce (shard: number, write: Write): boolean {
@@ -207,12 +209,34 @@ export class SpillingShardSet extends ShardSet {
     this.assertRoom()
     if (this.#isBlind(shard, write)) {
       this.context.clock.observe(write.stamp)
-      this.ownDelta(shard, deltaOfBlind(this.rows.get(shard), write, this.incarnationOf(shard)))
+      const writes = this.#blind?.get(shard) ?? new BlindWrites(this.rows.get(shard))
+      writes.add(write)
+      // The notes of a trace go with the delta that is made during its write.
+      if (this.#blind === undefined || write.traceparent !== undefined) this.#log(shard, writes)
+      else this.#blind.set(shard, writes)
     } else {
       super.write(shard, write, keepLoser)
       this.#excerptOf(shard)?.flush()
     }
     this.cold.use(shard)
+  }
+
+  override together<T> (writeAll: () => T): T {
+    const blind = this.#blind = new Map<number, BlindWrites>()
+    try {
+      return writeAll()
+    } finally {
+      this.#blind = undefined
+      for (const [shard, writes] of blind) this.#log(shard, writes)
+    }
+  }
+
+  #log (shard: number, writes: BlindWrites): void {
+    const [row, incarnation] = [this.rows.get(shard), this.incarnationOf(shard)]
+    this.#blind?.delete(shard)
+    for (const delta of writes.deltas(row, incarnation, this.context.limits)) {
+      this.ownDelta(shard, delta)
+    }
   }
 
   /** @returns the new runs; null behind a gap; undefined where the row alone will not do */

@@ -56,7 +56,7 @@ export class Traffic {
 export function kindOfSubject (subject: string): TrafficKind {
   if (/^mp\.[^.]+\.hb\.[^.]+$/.test(subject)) return 'heartbeats'
   if (/^mp\.[^.]+\.ae\.[^.]+\.[^.]+$/.test(subject)) return 'questions'
-  return /^mp\.[^.]+\.[^.]+\.d\.[^.]+\.[^.]+\.\d+$/.test(subject) ? 'deltas' : 'rest'
+  return /^mp\.[^.]+\.[^.]+\.d\.[^.]+\.[^.]+$/.test(subject) ? 'deltas' : 'rest'
 }
 
 /** The text 'op' in CBOR, and the head of a text of fewer than 24 bytes. */

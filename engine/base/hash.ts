@@ -4,6 +4,7 @@
  * xxHash is stable across platforms and releases, which placement needs (a key must never move
  * because a library was updated), and fast enough to run on every key and every message.
  */
+import { SHORT_TEXT } from '../bytes/byte-writer.js'
 import { mem, xxh32, xxh64 } from './xxhash-module.js'
 
 const PAGE_BYTES = 65_536
@@ -21,6 +22,10 @@ function memoryFor (length: number): Uint8Array {
 
 /** @returns the number of bytes copied */
 function copyText (text: string): number {
+  // For a short text a loop is quicker than a call of the runtime.
+  let all = text.length <= SHORT_TEXT ? 0 : 0x80
+  for (let i = 0; all < 0x80 && i < text.length; i++) all |= memory[i] = text.charCodeAt(i)
+  if (all < 0x80) return text.length
   return encoder.encodeInto(text, memoryFor(3 * text.length)).written
 }
 
@@ -65,4 +70,14 @@ export function hexOf (hash: bigint): string {
 /** 64-bit digest of bytes as 16 hexadecimal digits. Equal digests are taken to mean equal bytes. */
 export function digest64 (bytes: Uint8Array): string {
   return hexOf(hash64(bytes))
+}
+
+/**
+ * FNV-1a with a final mix, for tables in memory. It is never stored, and is quicker than xxHash.
+ */
+export function hashOfKey (key: string, seed: number): number {
+  let hash = 0x811c9dc5 ^ seed
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
+  hash = Math.imul(hash ^ hash >>> 16, 0x85ebca6b)
+  return hash ^ hash >>> 13
 }

@@ -57,12 +57,17 @@ function fieldsOf ({ names, values }: Cells): Fields {
   return fields as Fields
 }
 
-/** The next record has the same names, as a rule: these need no second check. */
-let last: { readonly names: readonly string[], readonly limits?: Limits } = { names: [] }
+/** By its first name, the last list of names. The next record of a feed needs no second check. */
+const checkedNames = new Map<
+  string,
+  { readonly names: readonly string[], readonly limits: Limits }
+>()
+const MOST_CHECKED_LISTS = 64
+const NO_CHECKED_NAMES: readonly string[] = []
 
 /**
  * As checkFields, without an object. Each field is read once: it may have a getter. Records of the
- * same names in a row share their list.
+ * same feed share their list.
  */
 export function checkCells (fields: unknown, limits: Limits): Cells {
   if (!isPlainObject(fields)) {
@@ -70,8 +75,8 @@ export function checkCells (fields: unknown, limits: Limits): Cells {
   }
   // Hidden ones do not count: libraries keep their own things so.
   if (Object.getOwnPropertySymbols(fields).some(isListed, fields)) checkNoSymbols(fields)
-  const known = last.limits === limits ? last.names : []
-  const values: Value[] = known.slice()
+  let known = NO_CHECKED_NAMES
+  let values: Value[] = []
   let others: string[] | undefined
   let count = 0
   let maxBytes = 0
@@ -79,6 +84,8 @@ export function checkCells (fields: unknown, limits: Limits): Cells {
     // V8 knows this call, and neither it nor the read looks the name up.
     const value = Object.prototype.hasOwnProperty.call(fields, name) ? fields[name] : undefined
     if (value === undefined) continue
+    const last = count === 0 ? checkedNames.get(name) : undefined
+    if (last?.limits === limits) values = (known = last.names).slice()
     if (count >= known.length || name !== known[count]) others ??= known.slice(0, count)
     others?.push(checkName(name, limits))
     const copy = values[count++] = checkValue(value, name, 0, limits)
@@ -97,7 +104,10 @@ export function checkCells (fields: unknown, limits: Limits): Cells {
   if (maxBytes > limits.maxEntryBytes - maxOverheadBytes(limits)) {
     checkBytes(maxBytes, () => encodeCbor(fieldsOf({ names, values })).length, limits)
   }
-  if (names !== known) last = { names, limits }
+  if (names !== known) {
+    if (checkedNames.size >= MOST_CHECKED_LISTS) checkedNames.clear()
+    checkedNames.set(names[0] as string, { names, limits })
+  }
   return { names, values }
 }
 

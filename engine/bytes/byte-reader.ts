@@ -99,7 +99,9 @@ export class ByteReader {
       this.#at = at + 1
       return count
     }
-    throw new RangeError(at < bytes.length ? 'a number is too large to be exact' : 'the data ends too early')
+    throw new RangeError(
+      at < bytes.length ? 'a number is too large to be exact' : 'the data ends too early'
+    )
   }
 
   difference (): number {

@@ -8,35 +8,54 @@ import type { Limits } from '../limits.js'
 import { MillpondError } from '../errors.js'
 import { EMPTY_VECTOR, type StateVector } from '../base/state-vector.js'
 import { partsOfDelta } from '../log/premise.js'
+import { Entry } from '../record/entry.js'
+import { deltasOf } from '../write/flushing.js'
 import type { RecentOperations } from '../write/recent-operations.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { isClearing, type Write } from '../write/write.js'
 import { bytesOfRow } from '../record/entry-size.js'
-import { decodeUpdate, encodeUpdate } from '../log/update.js'
+import { decodeUpdate } from '../log/update.js'
 import { endInRow, type ColdRow } from './shard-row.js'
 import { entryOfWrite } from '../write/buffered-fields.js'
 
 type Recent = Pick<RecentOperations, 'has'>
 
-export function isBlindWrite (
-  { floor, facts: { newestVersion, claimedFields, recordBytes } }: ColdRow,
-  write: Write,
-  { recent, limits }: { recent: Recent, limits: Limits }
-): boolean {
-  const { key, version, operations, row } = write
-  if (operations !== undefined || claimedFields === null || recent.has(key)) return false
-  if (version <= newestVersion || version <= floor.newest) return false
-  if (isClearing(write)) return claimedFields.length === 0
-  return !claimedFields.some(field => row.shape.has(field)) &&
-    recordBytes + bytesOfRow(row) <= limits.maxRecordBytes
-}
+/** Blind writes to one shard that are logged together. */
+export class BlindWrites {
+  readonly #row: ColdRow
+  readonly #entries: Entry[] = []
+  #newestVersion: number
+  #recordBytes: number
 
-/** The delta that a flush would make of it. */
-export function deltaOfBlind (row: ColdRow, write: Write, incarnation: number): Uint8Array {
-  const clock = endInRow(row, incarnation)
-  const entry = entryOfWrite(write, write.row, isClearing(write))
-  entry.setDot(incarnation, clock)
-  return encodeUpdate([{ incarnation, clock, length: 1, entries: [entry] }])
+  constructor (row: ColdRow) {
+    this.#row = row
+    this.#newestVersion = row.facts.newestVersion
+    this.#recordBytes = row.facts.recordBytes
+  }
+
+  /** Whether a write can follow them without a look at its record. */
+  takes (write: Write, { recent, limits }: { recent: Recent, limits: Limits }): boolean {
+    const [{ key, version, operations, row }, { floor, facts: { claimedFields } }] = [write,
+      this.#row]
+    if (operations !== undefined || claimedFields === null || recent.has(key)) return false
+    if (version <= this.#newestVersion || version <= floor.newest) return false
+    if (isClearing(write)) return claimedFields.length === 0
+    return !claimedFields.some(field => row.shape.has(field)) &&
+      this.#recordBytes + bytesOfRow(row) <= limits.maxRecordBytes
+  }
+
+  add (write: Write): void {
+    this.#entries.push(entryOfWrite(write, write.row, isClearing(write)))
+    this.#newestVersion = write.version
+    this.#recordBytes += bytesOfRow(write.row)
+  }
+
+  /** Gives them their dots. @param row as it is now */
+  deltas (row: ColdRow, incarnation: number, { maxDeltaBytes }: Limits): Uint8Array[] {
+    const [entries, clock] = [this.#entries, endInRow(row, incarnation)]
+    entries.forEach((entry, i) => entry.setDot(incarnation, clock + i))
+    return deltasOf({ incarnation, clock, length: entries.length, entries }, maxDeltaBytes)
+  }
 }
 
 /**

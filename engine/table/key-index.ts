@@ -102,11 +102,3 @@ export class KeyIndex implements Places {
     return id
   }
 }
-
-/** FNV-1a with a final mix. Unlike the hash that routes keys, it is never stored. */
-export function hashOfKey (key: string, seed: number): number {
-  let hash = 0x811c9dc5 ^ seed
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
-  hash = Math.imul(hash ^ hash >>> 16, 0x85ebca6b)
-  return hash ^ hash >>> 13
-}

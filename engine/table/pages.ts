@@ -134,7 +134,9 @@ export class Pages {
       this.#sparse.length = this.#current = this.bytes = 0
       return true
     }
-    const number = this.bytes > this.liveBytes * GROWTH + PAGE_BYTES * 2 ? this.#nextSparse() : undefined
+    const number = this.bytes > this.liveBytes * GROWTH + PAGE_BYTES * 2
+      ? this.#nextSparse()
+      : undefined
     if (number === undefined) return false
     const page = this.#pages[number] as Page
     page.isQueued = true // it must not become the current page meanwhile

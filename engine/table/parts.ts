@@ -7,7 +7,6 @@
  * The further numbers are the stamp where it differs from the version, the expiry, and the three
  * numbers of a copy's lineage. These bytes never leave memory, so their layout may change freely.
  */
-import { latin1Of } from '../bytes/byte-reader.js'
 import type { WrittenBuffer } from '../bytes/byte-writer.js'
 import { NO_CLAIMS } from '../fields/claims.js'
 import { Entry } from '../record/entry.js'
@@ -110,7 +109,20 @@ function writeNumber (view: DataView, at: number, number: number): number {
   return at + NUMBER_BYTES
 }
 
-export function readPart (page: Page, at: number, key: string, shape: Shape): Entry {
+/** Some bytes of a page, with a character for each. One call of the runtime serves all parts. */
+export interface PageText {
+  readonly text: string
+  readonly from: number
+}
+
+/** @param text has the part */
+export function readPart (
+  page: Page,
+  at: number,
+  key: string,
+  shape: Shape,
+  text: PageText
+): Entry {
   const { view } = page
   const [head, version] = [view.getInt32(at, true), view.getFloat64(at + VERSION_AT, true)]
   const stamp = (head & HAS_STAMP) === 0 ? version : view.getFloat64(at + FIXED_BYTES, true)
@@ -118,7 +130,7 @@ export function readPart (page: Page, at: number, key: string, shape: Shape): En
   const entry = new Entry(key, version, stamp, NO_ROW, clears(head), incarnation, clockAt(page, at))
   const from = at + valuesOffset(head)
   entry.shape = shape
-  entry.bytes = latin1Of({ bytes: page.bytes, from, to: from + (head & LENGTH_MASK) })
+  entry.bytes = text.text.slice(from - text.from, from - text.from + (head & LENGTH_MASK))
   if ((head & EXPIRES) !== 0) {
     const expires = view.getFloat64(at + valuesOffset(head & HAS_STAMP), true)
     entry.extra = { expires, late: 0, claims: NO_CLAIMS }

@@ -13,19 +13,21 @@
  *   invariants   the parts of a record are in ascending order, and share no field
  */
 import { Handles } from '../base/handles.js'
-import { textOf } from '../bytes/byte-reader.js'
+import { hashOfKey } from '../base/hash.js'
+import { latin1Of, textOf } from '../bytes/byte-reader.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import { bytesOfRow } from '../record/entry-size.js'
 import { cutOf, NO_NAMES, type Shape } from '../row/shape.js'
-import { hashOfKey, KeyIndex } from './key-index.js'
+import { KeyIndex } from './key-index.js'
 import { CELL_HEADER_BYTES, MAX_CELL_BYTES, offsetOf, Pages, type Page } from './pages.js'
 import { clears, clockAt, cutPart, headAt, incarnationAt, isPackable, lengthOf, orderAgainst,
-  readPart, setDot, shapeNumberOf, sizeOfPart, writePart } from './parts.js'
+  readPart, setDot, shapeNumberOf, sizeOfPart, writePart, type PageText } from './parts.js'
 import { ShapeNumbers } from './shape-numbers.js'
 
 /** Each write looks at all parts of its record. */
 const MAX_PARTS = 32
+const SMALL_CELL_BYTES = 1024
 const KEY_AT = CELL_HEADER_BYTES + 2
 
 /** The records of a shard, for readers. A change to a copy changes nothing in the shard. */
@@ -134,19 +136,20 @@ export class RecordTable implements Records {
     const place = this.#index.placeOf(id)
     if (place < 0) return this.#objects.get(-place)
     const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
-    const [key, end] = [knownKey ?? keyIn(page, cell), page.endOf(cell)]
+    const [end, text] = [page.endOf(cell), textOfCell(page, cell)]
+    const key = knownKey ?? keyIn(page, cell, text)
     let at = partsAt(page, cell)
-    const first = this.#read(page, at, key)
+    const first = this.#read(page, at, key, text)
     first.first = first
     for (let last = first; (at += lengthOf(headAt(page, at))) < end;) {
-      last = last.next = this.#read(page, at, key)
+      last = last.next = this.#read(page, at, key, text)
       last.first = first
     }
     return first
   }
 
-  #read (page: Page, at: number, key: string): Entry {
-    return readPart(page, at, key, this.#shapes.at(shapeNumberOf(headAt(page, at))))
+  #read (page: Page, at: number, key: string, text: PageText): Entry {
+    return readPart(page, at, key, this.#shapes.at(shapeNumberOf(headAt(page, at))), text)
   }
 
   *#ids (): Generator<number, void> {
@@ -271,7 +274,7 @@ export class RecordTable implements Records {
    * @returns the id, or 0 if they are too large
    */
   #store (known: number, head: Entry, partBytes: number): number {
-    const keyBytes = Buffer.byteLength(head.key)
+    const keyBytes = isAscii(head.key) ? head.key.length : Buffer.byteLength(head.key)
     if (KEY_AT + keyBytes + partBytes > MAX_CELL_BYTES) return 0
     const id = known === 0 ? this.#newId() : known
     if (known !== 0) this.#objects.delete(-this.#index.placeOf(id))
@@ -293,18 +296,21 @@ export class RecordTable implements Records {
     const place = this.#index.placeOf(id)
     if (place <= 0) return
     const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
-    let [clock, key]: [number, string | undefined] = [firstClock, undefined]
+    const text = textOfCell(page, cell)
+    const key = keyIn(page, cell, text)
+    let clock = firstClock
     for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
       if (incarnationAt(page, at) !== 0) continue
       setDot(page, at, incarnation, clock++)
-      logged.push(this.#read(page, at, key ??= keyIn(page, cell)))
+      logged.push(this.#read(page, at, key, text))
     }
   }
 
   /** Turns a packed record into objects. @returns its first entry */
   unpack (id: number): Entry {
-    const [head, place] = [this.headAt(id), this.#index.placeOf(id)]
+    const place = this.#index.placeOf(id)
     const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
+    const head = this.headAt(id, keyIn(page, cell))
     for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
       this.#shapes.release(shapeNumberOf(headAt(page, at)))
     }
@@ -351,11 +357,26 @@ export class RecordTable implements Records {
   }
 }
 
+function isAscii (text: string): boolean {
+  let all = 0
+  for (let i = 0; i < text.length; i++) all |= text.charCodeAt(i)
+  return all < 0x80
+}
+
 /** Where the first part of a cell begins. */
 function partsAt ({ view }: Page, cell: number): number {
   return cell + KEY_AT + view.getUint16(cell + CELL_HEADER_BYTES, true)
 }
 
-function keyIn (page: Page, cell: number): string {
-  return textOf(page.bytes, cell + KEY_AT, partsAt(page, cell))
+function textOfCell (page: Page, cell: number): PageText {
+  const from = cell + KEY_AT
+  return { text: latin1Of({ bytes: page.bytes, from, to: page.endOf(cell) }), from }
+}
+
+/** @param text of the cell. A key that is cut out of it keeps it in memory, so it must be short */
+function keyIn (page: Page, cell: number, text?: PageText): string {
+  const [{ bytes }, from, to] = [page, cell + KEY_AT, partsAt(page, cell)]
+  let all = text === undefined || text.text.length > SMALL_CELL_BYTES ? 0x80 : 0
+  for (let at = from; all < 0x80 && at < to; at++) all |= bytes[at] as number
+  return text !== undefined && all < 0x80 ? text.text.slice(0, to - from) : textOf(bytes, from, to)
 }

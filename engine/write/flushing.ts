@@ -67,7 +67,7 @@ function isBeforeUnlogged (entry: Pending): boolean {
 }
 
 /** A run as deltas of at most so many bytes, but for a record that takes more by itself. */
-function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
+export function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
   const delta = encodeUpdate([run])
   if (delta.length <= maxBytes || run.entries === null) return [delta]
   const half = cutOf(run.entries)

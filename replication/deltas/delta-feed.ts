@@ -4,11 +4,13 @@
  * which groups it holds (outbox.ts). A batch that was published before its sender knew is noticed
  * and fetched like a lost one.
  */
+import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import { tokenFromEnd } from '../messages/subjects.js'
 import type { Subscription } from '../transport/transport.js'
 import type { Inbox } from './inbox.js'
+import { DeltaMessage } from './outbox.js'
 
 /** Hears of batches that got lost; it has them sent again. */
 export interface LossListener {
@@ -41,8 +43,7 @@ export class DeltaFeed {
     return messenger.on(
       subjects.deltasTo(cache, self.id),
       'deltas',
-      (value, subject) =>
-        this.#receive(tokenFromEnd(subject, 2), Number(tokenFromEnd(subject, 0)), value)
+      (value, subject) => this.#receive(tokenFromEnd(subject, 1), value)
     )
   }
 
@@ -68,14 +69,21 @@ export class DeltaFeed {
     })
   }
 
-  #receive (node: string, group: number, value: unknown): void {
+  #receive (node: string, value: unknown): void {
     const { peers, inbox, repairs } = this.#parts
     // The settings of a node that is not a member yet are not known: it may put the same key into
     // another shard. Its heartbeat will show which of its batches were missed.
     if (!peers.has(node)) return
-    const received = inbox.receive(node, group, value)
-    if (received === 'overdue') repairs.overdue(node, group)
-    if (received !== 'whole') repairs.missing(node, group, received !== 'missing')
+    const parsed = v.safeParse(DeltaMessage, value)
+    if (!parsed.success) {
+      const subject = `deltas of ${node}`
+      return this.#context.onEvent({ type: 'message-refused', subject, reason: 'shape' })
+    }
+    for (const [group, batch] of parsed.output) {
+      const received = inbox.receive(node, group, batch)
+      if (received === 'overdue') repairs.overdue(node, group)
+      if (received !== 'whole') repairs.missing(node, group, received !== 'missing')
+    }
   }
 
   close (): void {

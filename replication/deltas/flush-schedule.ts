@@ -1,5 +1,6 @@
 /**
- * When a cache is flushed: at once after quiet, else an interval after the last flush. The longer
+ * When a cache is flushed. A writer who waits gets its flush without a timer (`hurry`). Other work
+ * is flushed at once after quiet, else an interval after the last flush. The longer
  * a flush takes, the longer the next one is put off, so under load batches grow instead of their
  * number.
  *
@@ -30,8 +31,7 @@ export class FlushSchedule {
   /** The time that the flush under way has taken so far, over its turns. */
   #tookMs = 0
   #restEndsMs = -Infinity
-  /** As #restEndsMs, but without the flush interval. */
-  #leastRestEndsMs = -Infinity
+  #isHurried = false
   #running = false
   #closed = false
 
@@ -56,9 +56,17 @@ export class FlushSchedule {
     this.#dueMs = Math.max(this.#dueMs, nowMs + timing.flushIntervalMs)
   }
 
-  /** A writer waits for the flush, and no others are expected to join it. */
-  hurry (): void {
-    this.#arm(Math.max(0, this.#leastRestEndsMs - this.#context.ports.clock.monotonicMs()))
+  /**
+   * A writer waits for the flush. It comes as soon as the store could begin a commit for it, so
+   * the writes that arrive during one commit share the next (group commit).
+   * @param committing resolves when the running commit has ended; undefined if there is none
+   */
+  hurry (committing: Promise<unknown> | undefined): void {
+    if (this.#isHurried) return
+    this.#isHurried = true
+    if (committing === undefined) return this.#arm(0)
+    this.soon() // peers do not wait for a slow disk
+    void committing.then(() => this.#isHurried && this.#arm(0))
   }
 
   #arm (delayMs: number): void {
@@ -109,6 +117,7 @@ export class FlushSchedule {
     this.#disarm()
     turnsOf(this.#context.ports).isOver() // what follows in this turn has the rest of it
     this.#running = true
+    this.#isHurried = false
     let isWhole = true // one that throws as well
     try {
       isWhole = this.#flush(isOver)
@@ -118,7 +127,6 @@ export class FlushSchedule {
       if (isWhole) {
         const restMs = Math.max(timing.flushIntervalMs, flushRestMs(this.#tookMs))
         this.#restEndsMs = clock.monotonicMs() + restMs
-        this.#leastRestEndsMs = clock.monotonicMs() + flushRestMs(this.#tookMs)
         this.#meter?.add(this.#tookMs)
         this.#tookMs = 0
         if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next

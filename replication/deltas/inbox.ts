@@ -12,7 +12,6 @@
  * remembered until it is closed (gap-buffer.ts). A position moves only over batches that were
  * merged, and only then is it confirmed to the sender.
  */
-import * as v from '../../engine/checks/schema.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
@@ -104,14 +103,8 @@ export class Inbox {
    * Takes a batch as it came off the wire.
    * @returns whether batches of the group are missing, and a writer waits until they are here
    */
-  receive (node: string, group: number, value: unknown): ReceivedBatch {
+  receive (node: string, group: number, batch: DeltaBatch): ReceivedBatch {
     if (!this.#parts.held.has(group)) return 'whole'
-    const parsed = v.safeParse(DeltaBatch, value)
-    if (!parsed.success) {
-      this.#refuse(node, 'shape')
-      return 'whole'
-    }
-    const { output: batch } = parsed
     void this.merge(node, group, batch)
     const { merged, heard } = this.#position(node, batch.incarnation, group)
     if (merged === heard) return 'whole'

@@ -5,10 +5,11 @@
  * that is no longer kept is repaired by comparing digests.
  *
  * Each peer that holds the group, by its last heartbeat, is sent its own copy. So a node receives
- * only the deltas that it needs, on one subscription.
+ * only the deltas that it needs, on one subscription. The batches of a flush share a message.
  */
 import { packed } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
+import { MOST_BYTES_PER_UNIT } from '../../engine/bytes/byte-writer.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import { bytesOfNotes, TraceNotes, type TraceNote } from '../tracing/record-traces.js'
@@ -29,6 +30,9 @@ export const DeltaBatch = v.object({
   /** The contexts of traced writes. */
   traces: TraceNotes
 })
+/** All batches of one flush for one peer, each behind its placement group. */
+export const DeltaMessage = v.array(v.tuple([v.count, DeltaBatch]))
+export type DeltaMessage = v.InferOutput<typeof DeltaMessage>
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
 
 /** A batch of one group that gathers until the next flush. */
@@ -40,6 +44,16 @@ interface WaitingBatch {
   /** They go with the first batch: no delta is merged before its notes are there. */
   traces?: TraceNote[] | undefined
 }
+
+interface SizedBatch {
+  readonly group: number
+  readonly batch: DeltaBatch
+  readonly bytes: number
+}
+
+/** About what a batch takes in a message beside its deltas and cursors, and each of these. */
+const BATCH_BYTES = 96
+const ITEM_BYTES = 16
 
 /** Writers wait until the batches of a group are confirmed. */
 export interface WantedAck {
@@ -114,27 +128,47 @@ export class Outbox {
     const { maxPartBytes, maxBatchOverheadBytes, maxCursorsPerCommit } = this.#context.limits
     const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes, maxItems: Infinity }
     const few = { maxBytes: room.maxBytes, maxItems: maxCursorsPerCommit }
-    for (const [group, waiting] of this.#waiting) {
-      this.#waiting.delete(group)
+    const unsent = new Map<string, SizedBatch[]>()
+    const all = this.#waiting
+    this.#waiting = new Map()
+    for (const [group, waiting] of all) {
       const { deltas, cursors, ack, overdue } = waiting
-      if (deltas.length + cursors.length === 0) this.#send(group, waiting, 0)
+      if (deltas.length + cursors.length === 0) this.#number(group, waiting, 0, unsent)
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
         const { traces } = waiting
-        this.#send(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes)
+        this.#number(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes, unsent)
         if (traces !== undefined) waiting.traces = undefined
       }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
-        this.#send(group, { deltas: [], cursors: items, ack, overdue }, bytes)
+        this.#number(group, { deltas: [], cursors: items, ack, overdue }, bytes, unsent)
       }
     }
-    this.#waiting = new Map()
+    for (const [peer, batches] of unsent) {
+      for (const { items } of packed(batches, ({ bytes }) => bytes, room)) this.#send(peer, items)
+    }
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }
 
-  #send (group: number, waiting: WaitingBatch, bytes: number): void {
+  #send (peer: string, batches: readonly SizedBatch[]): void {
+    const { cache, self, messenger, subjects, onEvent } = this.#context
+    const subject = subjects.deltas(cache, self.id, peer)
+    try {
+      messenger.send(subject, 'deltas', batches.map(({ group, batch }) => [group, batch]))
+    } catch (error) {
+      // A server that came back with small messages must not end this process (SPEC B4).
+      onEvent({ type: 'handler-failed', subject, error })
+    }
+  }
+
+  /** Gives a batch its number, and adds it to what each of its receivers is to be sent. */
+  #number (
+    group: number,
+    waiting: WaitingBatch,
+    bytes: number,
+    unsent: Map<string, SizedBatch[]>
+  ): void {
     const { deltas: whole, cursors, ack, traces } = waiting
-    const { cache, self: { id, incarnation }, messenger, membership, subjects, onEvent } =
-      this.#context
+    const { self: { incarnation }, membership } = this.#context
     const sequence = this.sequence(group) + 1
     this.#sequences.set(group, sequence)
     const receivers = this.#peers.all().filter(peer =>
@@ -147,14 +181,10 @@ export class Outbox {
     if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads
     if (traces !== undefined) batch.traces = traces
-    for (const receiver of receivers) {
-      const subject = subjects.deltas(cache, id, receiver.id, group)
-      try {
-        messenger.send(subject, 'deltas', batch)
-      } catch (error) {
-        // A server that came back with small messages must not end this process (SPEC B4).
-        onEvent({ type: 'handler-failed', subject, error })
-      }
+    let sentBytes = BATCH_BYTES + bytes + deltas.length * ITEM_BYTES + bytesOfNotes(traces)
+    for (const [, name] of cursors) sentBytes += ITEM_BYTES + name.length * MOST_BYTES_PER_UNIT
+    for (const { id } of receivers) {
+      unsent.getOrInsert(id, []).push({ group, batch, bytes: sentBytes })
     }
     const oldest = sequence - this.#context.limits.maxResendBatches
     if (this.#kept.size > 0) this.#forget(`${group}/${oldest}`)

@@ -31,7 +31,6 @@ export interface Grantee {
 type SubjectGrant = readonly [roles: readonly Role[], publish: string[], subscribe: string[]]
 
 const ANY = '*'
-const ANY_NUMBER = ANY as unknown as number
 
 export function permissionsOf (
   { cluster, name, roles, groups = [], regions = [] }: Grantee
@@ -49,7 +48,7 @@ export function permissionsOf (
     [['node'], [], [of.groupRequests(name, ANY)]],
     [['node'], [of.heartbeat(name), of.hints(ANY, name)], [of.administration(name)]],
     [['node'], [`${of.inbox(ANY)}.>`], [of.writes(name), of.requests(name)]],
-    [['node'], [of.deltas(ANY, name, ANY, ANY_NUMBER)], [of.deltasTo(ANY, name)]],
+    [['node'], [of.deltas(ANY, name, ANY)], [of.deltasTo(ANY, name)]],
     [['node'], [of.peer(ANY, name), of.acks(ANY, name)], [of.peerAll(name), of.acksAll(name)]],
     [['node'], [presence], [presence]],
     [['node'], regions.map(other => regionSubjectsOf(cluster, other).all), []],

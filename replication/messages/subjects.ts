@@ -25,9 +25,8 @@ export function subjectsOf (cluster: string) {
     heartbeats: `${p}.hb.*`,
     /** Asks every node to send a heartbeat now. */
     hello: `${p}.hello`,
-    deltas: (cache: string, from: string, to: string, group: number) =>
-      `${p}.${cache}.d.${from}.${to}.${group}`,
-    deltasTo: (cache: string, to: string) => `${p}.${cache}.d.*.${to}.*`,
+    deltas: (cache: string, from: string, to: string) => `${p}.${cache}.d.${from}.${to}`,
+    deltasTo: (cache: string, to: string) => `${p}.${cache}.d.*.${to}`,
     /** Presence probes. The tokens select the incarnations that a probe is for (strangers.ts). */
     presence: (cache: string, tokens: string) => `${p}.${cache}.there.${tokens}`,
     hints: (cache: string, node: string) => `${p}.${cache}.n.${node}`,

@@ -9,35 +9,74 @@
  *   invariants   a key has writes in at most one batch, apart from those whose callers gave up
  *                a write that has failed, and may stand, stays until all before it have ended
  */
+import { hashOfKey } from '../../engine/base/hash.js'
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import { isSameConcern } from '../deltas/write-concern.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
+/** A power of two. The write window bounds the keys at twice as many. */
+const BUCKETS = 8192
+
 export class KeyQueues {
   readonly #limits: Pick<Limits, 'maxCoalescedFeeds'>
-  readonly #last = new Map<string, OutgoingWrite>()
+  readonly #seed: number
+  /**
+   * A hash table of the last write of each key, chained through `sibling`. A Map takes several
+   * times as long for keys that come and go, and would be a sixth of a writer's work.
+   */
+  readonly #buckets = new Array<OutgoingWrite | undefined>(BUCKETS).fill(undefined)
+  #keys = 0
 
-  constructor (limits: Pick<Limits, 'maxCoalescedFeeds'>) {
+  /** @param seed random, so that nobody can choose keys that collide */
+  constructor (limits: Pick<Limits, 'maxCoalescedFeeds'>, seed: number) {
     this.#limits = limits
+    this.#seed = seed
   }
 
   lastOf (key: string): OutgoingWrite | undefined {
-    return this.#last.size === 0 ? undefined : this.#last.get(key)
+    return this.#keys === 0 ? undefined : this.#find(key, hashOfKey(key, this.#seed))
   }
 
-  /** @param last as `lastOf` has just given it */
-  add (outgoing: OutgoingWrite, last: OutgoingWrite | undefined): void {
+  #find (key: string, hash: number): OutgoingWrite | undefined {
+    let last = this.#buckets[hash & BUCKETS - 1]
+    while (last !== undefined && (last.hash !== hash || last.write.key !== key)) last = last.sibling
+    return last
+  }
+
+  /** Queues a write, unless it makes a waiting put pointless. @returns that put then */
+  add (outgoing: OutgoingWrite): OutgoingWrite | undefined {
+    const { key } = outgoing.write
+    const last = this.#find(key, outgoing.hash = hashOfKey(key, this.#seed))
+    const superseded = last && this.#supersededBy(outgoing, last)
+    if (superseded !== undefined) return superseded
     outgoing.previous = last
     if (last !== undefined) last.next = outgoing
-    this.#last.set(outgoing.write.key, outgoing)
+    this.#replaceLast(outgoing.hash, last, outgoing)
+    return undefined
+  }
+
+  #replaceLast (hash: number, old?: OutgoingWrite, last?: OutgoingWrite): void {
+    const bucket = hash & BUCKETS - 1
+    if (old !== undefined) {
+      let before = this.#buckets[bucket] as OutgoingWrite
+      while (before !== old && before.sibling !== old) before = before.sibling as OutgoingWrite
+      if (before === old) this.#buckets[bucket] = old.sibling
+      else before.sibling = old.sibling
+      old.sibling = undefined
+      this.#keys--
+    }
+    if (last === undefined) return
+    last.sibling = this.#buckets[bucket]
+    this.#buckets[bucket] = last
+    this.#keys++
   }
 
   /** The waiting put that a new one makes pointless, if there is one nearby (SPEC K12). */
-  supersededBy (put: OutgoingWrite, last: OutgoingWrite | undefined): OutgoingWrite | undefined {
+  #supersededBy (put: OutgoingWrite, last: OutgoingWrite): OutgoingWrite | undefined {
     const { shape } = put.write.row
-    let other = last
+    let other: OutgoingWrite | undefined = last
     for (let left = this.#limits.maxCoalescedFeeds; left > 0; left--, other = other.previous) {
       if (other === undefined || !mayCoalesce(other) || !mayCoalesce(put)) return undefined
       if (other.write.row.shape.meets(shape)) return supersedes(put, other) ? other : undefined
@@ -59,19 +98,20 @@ export class KeyQueues {
 
   /** @returns the next one */
   #unlink (outgoing: OutgoingWrite): OutgoingWrite | undefined {
-    const { previous, next, write: { key } } = outgoing
+    const { previous, next, hash } = outgoing
     if (previous !== undefined) previous.next = next
     if (next !== undefined) next.previous = previous
-    else if (previous !== undefined) this.#last.set(key, previous)
-    else this.#last.delete(key)
+    else this.#replaceLast(hash, outgoing, previous)
     outgoing.previous = outgoing.next = undefined
     outgoing.isRemoved = true
     return next
   }
 
   *all (): Generator<OutgoingWrite, void> {
-    for (const last of this.#last.values()) {
-      for (let each: OutgoingWrite | undefined = last; each; each = each.previous) yield each
+    for (let last of this.#buckets) {
+      for (; last !== undefined; last = last.sibling) {
+        for (let each: OutgoingWrite | undefined = last; each; each = each.previous) yield each
+      }
     }
   }
 }

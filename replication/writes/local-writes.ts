@@ -37,7 +37,10 @@ export interface LocalWritesParts {
   readonly gate: Pick<AckGate, 'isOpen'>
   readonly inSync: Pick<InSyncPeers, 'of'>
   readonly flushes: FlushSchedule
-  readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure' | 'hasUnstored'>
+  readonly persister: Pick<
+    Persister,
+    'synced' | 'committing' | 'backlogged' | 'failure' | 'hasUnstored'
+  >
   readonly remembered: Pick<Remembered, 'waiting'>
   readonly traces: Pick<RecordTraces, 'taking'>
 }
@@ -56,6 +59,8 @@ interface WriteGroup {
   readonly waits: Map<number, SharedWait>
   /** These begin the waits, once all writes are buffered. */
   readonly begins: Array<() => void>
+  /** By placement group. */
+  readonly hasInSyncPeers: Array<boolean | undefined>
   brake?: Promise<void>
 }
 
@@ -140,9 +145,11 @@ export class LocalWrites {
 
   #needsPeers (shard: number, concern: WriteConcern): boolean {
     const { shape, topology } = this.#context
-    return concern === 'in-sync'
-      ? this.#parts.inSync.of(topology.groupOf(shard)).length > 0
-      : replicasNeeded(concern, shape.replicas) > 1
+    if (concern !== 'in-sync') return replicasNeeded(concern, shape.replicas) > 1
+    const [group, known] = [topology.groupOf(shard), this.#batch?.hasInSyncPeers]
+    const hasPeers = known?.[group] ?? this.#parts.inSync.of(group).length > 0
+    if (known !== undefined) known[group] = hasPeers
+    return hasPeers
   }
 
   #writeTraced (shard: number, write: Write, traceparent: string, keepLoser: boolean): void {
@@ -215,9 +222,9 @@ export class LocalWrites {
    */
   together<T> (takeAll: () => T): T {
     if (this.#batch !== undefined) return takeAll() // they join the outer group
-    const batch: WriteGroup = this.#batch = { waits: new Map(), begins: [] }
+    const batch: WriteGroup = this.#batch = { waits: new Map(), begins: [], hasInSyncPeers: [] }
     try {
-      return takeAll()
+      return this.#parts.shards.together(takeAll)
     } finally {
       this.#batch = undefined
       for (const begin of batch.begins) begin()
@@ -227,9 +234,7 @@ export class LocalWrites {
   /** Resolves when all that is buffered in the shard has reached the write concern. */
   stored (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
     const { acks, flushes, persister, shards } = this.#parts
-    // While other writes wait, more are likely to come, and gain from sharing a flush.
-    if (acks.waiting === 0) flushes.hurry()
-    else flushes.soon()
+    flushes.hurry(persister.committing)
     const stored = acks.stored(this.#context.topology.groupOf(shard), shard, concern, timeoutMs)
     if (!persister.backlogged && shards.pressure === undefined) return stored
     return Promise.all([stored, this.#sharedBrake(timeoutMs)]).then(() => {})

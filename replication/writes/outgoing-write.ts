@@ -71,6 +71,8 @@ export class OutgoingWrite {
   /** Its neighbours in the queue of its key, and whether it has left that (key-queues.ts). */
   previous: OutgoingWrite | undefined
   next: OutgoingWrite | undefined
+  sibling: OutgoingWrite | undefined
+  hash = 0
   isRemoved = false
   /** Whether its next attempt is planned, and the pause before that. */
   isScheduled = false
@@ -194,6 +196,11 @@ export class OutgoingWrite {
 
   restampsNoMore (): void {
     this.#restamps = false
+  }
+
+  /** Whether it is alone in its queue, and nothing has happened to it yet. */
+  get isFresh (): boolean {
+    return this.holder === undefined && this.#attempts === 0 && this.next === undefined
   }
 
   /** Attempts that failed so far. */

@@ -58,7 +58,7 @@ export class WriteForwarder {
   constructor (context: CacheAccess, router: Router, clock: HybridClock, writer: number) {
     this.#context = context
     this.#router = router
-    this.#queues = new KeyQueues(context.limits)
+    this.#queues = new KeyQueues(context.limits, writer)
     this.#deadlines = new Deadlines(context.ports)
     this.recordClock = new RecordClock(clock, context.limits)
     this.restamping = new Restamping(this.recordClock, context.limits)
@@ -120,14 +120,12 @@ export class WriteForwarder {
     if (triedHere !== undefined) outgoing.triedHere(triedHere, this.#router.here)
     // First: a signal of the program's own making may throw, and then nothing has begun.
     if (signal !== undefined) outgoing.abandonOn(signal)
-    const last = this.#queues.lastOf(write.key)
-    const superseded = last && this.#queues.supersededBy(outgoing, last)
+    const superseded = this.#queues.add(outgoing)
     this.#calls++
     this.#bytes += outgoing.bytes - (superseded?.bytes ?? 0)
     if (superseded !== undefined) return superseded.coalesce(write, caller)
     outgoing.caller = caller
     outgoing.deadline = this.#deadlines.watch(timeoutMs, outgoing)
-    this.#queues.add(outgoing, last)
     this.#sender.schedule(outgoing)
   }
 

@@ -5,13 +5,17 @@
  *          ^                                                                  |
  *          +---------- pause <-- OutgoingWrite: try again? <-- outcome -------+
  *
+ * The writes of one turn of the event loop leave together, as a round. While two rounds are
+ * unanswered, further writes gather until one is answered. So batches grow as replicas get slower,
+ * and no timer delays a write to a replica that keeps up.
+ *
  * The bytes that leave at a time are bounded. Heartbeats wait behind them on the connection, and a
  * node whose heartbeats come late is taken for gone.
  */
 import { asError } from '../../engine/base/thrown.js'
-import { Gathering } from '../../engine/calls/gathering.js'
 import { ClosedError, type UnavailableError } from '../../engine/errors.js'
-import { intervals, writeBatchDelayMs } from '../../engine/timing.js'
+import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
 import { isFutureEvent } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import { isSameConcern } from '../deltas/write-concern.js'
@@ -22,6 +26,8 @@ import { HolderRequests, parcelOf } from './holder-requests.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Restamping } from './restamping.js'
 import type { WriteOutcome } from './write-protocol.js'
+
+const MAX_ROUNDS = 2
 
 export interface WriteSenderParts {
   readonly router: Router
@@ -43,24 +49,30 @@ interface Batch {
   bytes: number
 }
 
+/** A first attempt, and the batch that was chosen for it. */
+interface Planned {
+  readonly model: OutgoingWrite
+  readonly batch: Batch
+}
+
 export class WriteSender {
   readonly #context: CacheAccess
   readonly #parts: WriteSenderParts
-  readonly #gathering: Gathering
   readonly #requests: HolderRequests
   readonly #attempts: Attempts
   /** Each is the first of its key. */
   #due: OutgoingWrite[] = []
+  #rounds = 0
+  #next: { readonly timer: Timer, readonly isNow: boolean } | undefined
   #bytesAhead = 0
   #closed = false
 
   constructor (context: CacheAccess, parts: WriteSenderParts) {
-    const { ports, timing } = context
+    const { timing } = context
     this.#context = context
     this.#parts = parts
     this.#requests = new HolderRequests(context, parts.writer)
     this.#attempts = new Attempts(timing, parts.router)
-    this.#gathering = new Gathering(ports, writeBatchDelayMs(timing), () => this.#sendDue())
   }
 
   /** Plans the next attempt of a write, if it is the first of its key and none is under way. */
@@ -75,27 +87,69 @@ export class WriteSender {
 
   #enqueue (outgoing: OutgoingWrite): void {
     if (this.#closed) return outgoing.abandon(new ClosedError('connection'))
-    if (this.#due.push(outgoing) >= this.#context.limits.maxWritesPerBatch) this.#gathering.hurry()
-    this.#gathering.add()
+    this.#due.push(outgoing)
+    this.#plan()
   }
 
-  #sendDue (): void {
+  #plan (): void {
+    const { limits, ports: { timers } } = this.#context
+    const isNow = this.#rounds < MAX_ROUNDS || this.#due.length >= limits.maxWritesPerBatch
+    if (this.#due.length === 0 || this.#bytesAhead >= limits.maxWriteBytesAhead) return
+    if (this.#next !== undefined && (this.#next.isNow || !isNow)) return
+    this.#next?.timer.cancel()
+    const timer = timers.after(isNow ? 0 : intervals.maxWriteGatherMs, () => {
+      this.#next = undefined
+      void this.#sendDue()
+    })
+    this.#next = { timer, isNow }
+  }
+
+  async #sendDue (): Promise<void> {
     const { limits, ports: { clock } } = this.#context
     const [due, nowMs] = [this.#due, clock.monotonicMs()]
     const batches: Batch[] = []
     const errors = new Map<number, UnavailableError>()
+    const lastFresh: Array<Planned | undefined> = []
     let taken = 0
     this.#due = []
     for (; taken < due.length && this.#bytesAhead < limits.maxWriteBytesAhead; taken++) {
       const first = due[taken] as OutgoingWrite
       first.isScheduled = false
       if (first.isSettled) continue
+      const like = first.isFresh ? lastFresh[first.group ?? -1] : undefined
+      if (like !== undefined && this.#joins(first, like)) continue
       const holder = this.#attempts.holderFor(first, nowMs)
       if (holder === undefined) this.#failWithoutHolder(first, errors)
-      else this.#add(first, holder, nowMs, batches)
+      else {
+        const isModel = first.isFresh && first.group !== undefined
+        const batch = this.#add(first, holder, nowMs, batches)
+        if (isModel) lastFresh[first.group as number] = { model: first, batch }
+      }
     }
     if (taken < due.length) this.#due = due.slice(taken).concat(this.#due)
-    for (const batch of batches) void this.#send(batch)
+    this.#rounds++
+    await Promise.all(batches.map(batch => this.#send(batch)))
+    this.#rounds--
+    this.#plan()
+  }
+
+  /** Nearly every write goes where the last one of its placement group went, without a new plan. */
+  #joins (first: OutgoingWrite, { model, batch }: Planned): boolean {
+    const room = this.#roomOf(first)
+    const isLike = first.deadlineMs - model.deadlineMs < 1 && first.timeoutMs === model.timeoutMs &&
+      first.concern === model.concern && first.needsAllTime === model.needsAllTime
+    if (!isLike || batch.room + room > this.#context.limits.maxDeltaBytes) return false
+    batch.room += room
+    this.#put(first, batch)
+    return true
+  }
+
+  #put (outgoing: OutgoingWrite, batch: Batch): void {
+    outgoing.isAsked = true
+    outgoing.holder = batch.holder
+    batch.writes.push(outgoing)
+    batch.bytes += outgoing.bytes
+    this.#bytesAhead += outgoing.bytes
   }
 
   /** @param errors by placement group: one serves all of its writes */
@@ -111,7 +165,7 @@ export class WriteSender {
   }
 
   /** Puts a write into a batch, with as many of the same key as may follow it there. */
-  #add (first: OutgoingWrite, holder: string, nowMs: number, batches: Batch[]): void {
+  #add (first: OutgoingWrite, holder: string, nowMs: number, batches: Batch[]): Batch {
     const { maxDeltaBytes } = this.#context.limits
     let [last, room, waitMs] = [first, this.#roomOf(first), this.#attempts.waitMs(first, nowMs)]
     for (let { next } = first; next !== undefined && mayFollow(next, last); next = next.next) {
@@ -128,14 +182,8 @@ export class WriteSender {
     }
     batch.room += room
     for (let each = first;; each = each.next as OutgoingWrite) {
-      if (!each.isSettled) {
-        each.isAsked = true
-        each.holder = holder
-        batch.writes.push(each)
-        batch.bytes += each.bytes
-        this.#bytesAhead += each.bytes
-      }
-      if (each === last) return
+      if (!each.isSettled) this.#put(each, batch)
+      if (each === last) return batch
     }
   }
 
@@ -207,11 +255,10 @@ export class WriteSender {
     let isFree = false
     const free = (): void => {
       if (isFree) return
-      const wasFull = this.#bytesAhead >= this.#context.limits.maxWriteBytesAhead
       isFree = true
       timer.cancel()
       this.#bytesAhead -= bytes
-      if (wasFull && this.#due.length > 0) this.#gathering.hurry()
+      this.#plan()
     }
     const timer = timers.after(intervals.sendRoomMs, () => {
       // Where the connection is lost, so is all that was on it.
@@ -222,7 +269,7 @@ export class WriteSender {
 
   close (): void {
     this.#closed = true
-    this.#gathering.cancel()
+    this.#next?.timer.cancel()
     this.#due = []
   }
 }

@@ -55,6 +55,9 @@ export interface CommitLoopOptions {
   readonly meter?: Meter | undefined
 }
 
+/** A caller who has waited for a commit is likely to be followed by others for so many. */
+const AWAITED_COMMITS = 4
+
 interface Commit {
   readonly queue: Unstored
   readonly bytes: number
@@ -79,6 +82,8 @@ export class CommitLoop {
   #commits = 0
   /** Commits that failed since the last one that did not. */
   #failures = 0
+  /** Up to this number of commits, callers are expected to wait for the next one. */
+  #awaitedUntil = -1
   #lastError: StoreError | undefined
   #closed = false
   #closing: Promise<void> | undefined
@@ -106,6 +111,11 @@ export class CommitLoop {
   /** All that is not known to be durable, the oldest first. */
   protected get unstored (): Unstored[] {
     return this.#running === undefined ? [this.#queue] : [this.#running.queue, this.#queue]
+  }
+
+  /** Resolves when the running commit has ended, in whatever way. Undefined if none runs. */
+  get committing (): Promise<unknown> | undefined {
+    return this.#running === undefined ? undefined : this.#ended
   }
 
   /** Whether the last commit has failed. */
@@ -137,9 +147,16 @@ export class CommitLoop {
     return this.#failures === 0 && this.unstoredBytes > this.#options.limits.maxUnstoredBytes
   }
 
-  /** Whether a fold may hand in more. While commits fail it must: its snapshot makes room. */
+  /**
+   * Whether a fold may hand in more. While commits fail it must: its snapshot makes room. While
+   * callers wait for commits, these have one block at a time, so that none waits long behind them.
+   */
   get takesBlocks (): boolean {
-    return this.#failures > 0 || this.unstoredBytes < this.#options.limits.maxFoldAheadBytes
+    if (this.#failures > 0) return true
+    if (this.#waiters === undefined && this.#commits > this.#awaitedUntil) {
+      return this.unstoredBytes < this.#options.limits.maxFoldAheadBytes
+    }
+    return !this.#queue.hasBlocks && this.#running?.queue.hasBlocks !== true
   }
 
   /**
@@ -164,6 +181,7 @@ export class CommitLoop {
    * @throws StoreError when an attempt to store it failed; it stays queued and is tried again
    */
   async synced (): Promise<void> {
+    this.#awaitedUntil = this.#commits + AWAITED_COMMITS
     if (this.#queue.isEmpty) {
       if (this.#running === undefined) return
       this.#running.waiters ??= createWaiters()

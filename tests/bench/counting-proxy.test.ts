@@ -15,7 +15,7 @@ const BEAT = message(`PUB ${subjects.heartbeat('a')}`, 'PING\r\nPUB x 1\r\n')
 const QUESTION = message(`PUB ${subjects.peer('b', 'a')} inbox.7`, 'MP..bopediffs')
 const ANSWER = message('HMSG inbox.7 1 12', 'NATS/1.0\r\n\r\nthe diffs')
 const OTHER_REPLY = message('MSG inbox.8 1', 'taken')
-const DELTA = message(`MSG ${subjects.deltas('offers', 'b', 'a', 3)} 2`, 'a delta')
+const DELTA = message(`MSG ${subjects.deltas('offers', 'b', 'a')} 2`, 'a delta')
 
 test('frames are the same wherever the stream is cut', t => {
   const stream = Buffer.from(['PING\r\n', BEAT, QUESTION, ANSWER].join(''))

@@ -27,7 +27,6 @@ test('at the default heartbeat derived intervals are as they always were', t => 
   t.is(timing.sweepIntervalMs(set), 500)
   t.is(timing.joinWaitMs(set, set), 700)
   t.is(timing.gapPatienceMs(set), 20)
-  t.is(timing.writeBatchDelayMs(set), 2)
   t.is(timing.hintCheckIntervalMs(set), 1000)
   t.is(timing.behindPatienceMs(set), 9000)
   t.is(timing.namedNodePatienceMs(set), 3000)

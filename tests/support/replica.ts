@@ -15,7 +15,7 @@ import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import type { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import { Membership } from '../../replication/membership/membership.js'
 import { Messenger } from '../../replication/messages/messenger.js'
-import type { DeltaBatch } from '../../replication/deltas/outbox.js'
+import { DeltaMessage, type DeltaBatch } from '../../replication/deltas/outbox.js'
 import { CopySources } from '../../replication/scrub/copy-sources.js'
 import { Replicator } from '../../replication/replicator.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
@@ -69,10 +69,8 @@ export function openReplica (
   transport.publish = (subject, bytes, replyTo) => {
     sent.push(subject)
     if (subject.includes('.d.')) {
-      batches.push({
-        group: Number(subject.split('.').at(-1)),
-        batch: decodeCbor(decodePart(bytes, subject, limits).content) as DeltaBatch
-      })
+      const message = decodeCbor(decodePart(bytes, subject, limits).content) as DeltaMessage
+      for (const [group, batch] of message) batches.push({ group, batch })
     }
     return replica.lose(subject, bytes) || publish(subject, bytes, replyTo)
   }

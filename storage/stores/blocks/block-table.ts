@@ -75,7 +75,7 @@ export function writeBlocks (
     if (!fresh.delete(id)) sql.dropBlock.run(id)
   }
   for (const [id, { shard, block }] of fresh) {
-    const data = compress(block)
+    const data = compress(block, 'quick')
     sql.putBlock.run(id, shard, blockChecksum(data, shard, id), data)
   }
   return () => {

@@ -6,15 +6,23 @@
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 
-/** The third quickest quality, with a window of 64 KiB. A reader needs to know neither. */
-const params = { [constants.BROTLI_PARAM_QUALITY]: 2, [constants.BROTLI_PARAM_LGWIN]: 16 }
+/**
+ * The store uses the quickest quality, because commits wait behind it: it takes a third of the time
+ * of quality 2, for a fifth more bytes. A reader needs to know neither that nor the window.
+ */
+const QUALITIES = { quick: 0, small: 2 }
+const WINDOW_BITS = 16
 
 /** Node takes 16 KiB for each call by itself, which V8 frees late: blocks may be far smaller. */
 function chunkFor (bytes: number): number {
   return Math.max(constants.Z_MIN_CHUNK, Math.ceil(bytes))
 }
 
-export function compress (block: Uint8Array): Uint8Array {
+export function compress (block: Uint8Array, aim: keyof typeof QUALITIES = 'small'): Uint8Array {
+  const params = {
+    [constants.BROTLI_PARAM_QUALITY]: QUALITIES[aim],
+    [constants.BROTLI_PARAM_LGWIN]: WINDOW_BITS
+  }
   return brotliCompressSync(block, { params, chunkSize: chunkFor(block.length / 2) })
 }
 

@@ -170,7 +170,7 @@ test.serial('no user speaks for another, hears it, or asks past its role (SPEC N
     t.teardown(() => transport.close())
     return { transport, denied }
   }
-  const ofA = [subjects.heartbeat('a'), subjects.deltas('default', 'a', 'b', 0),
+  const ofA = [subjects.heartbeat('a'), subjects.deltas('default', 'a', 'b'),
     subjects.peer('b', 'a'), subjects.acks('b', 'a'), subjects.hints('default', 'a')]
   const toA = [subjects.writes('a'), subjects.requests('a'), subjects.administration('a'),
     subjects.peerAll('a'), subjects.deltasTo('default', 'a'), `${subjects.inbox('a')}.>`]

@@ -13,7 +13,10 @@ test('batches wait for a turn with room, and those beyond the bound come again (
   const room = new Promise<void>(resolve => makeRoom = resolve)
   t.teardown(patch(Turns.prototype, 'run', () => piece => room.then(piece)))
   let taken = 0
-  const calls = Array.from({ length: 24 }, (_, i) => cache.increment(`k${i}`, 'n').then(() => taken++))
+  const calls = Array.from(
+    { length: 24 },
+    (_, i) => cache.increment(`k${i}`, 'n').then(() => taken++)
+  )
   await cluster.time.advance(100)
   t.is(taken, 0)
   makeRoom()

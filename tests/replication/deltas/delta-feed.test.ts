@@ -1,13 +1,18 @@
 /** Which nodes are sent the deltas of a placement group. Time is virtual. */
 import test from 'ava'
+import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { limits } from '../../../engine/limits.js'
+import { DeltaMessage } from '../../../replication/deltas/outbox.js'
+import { decodePart } from '../../../replication/messages/envelope.js'
 import { tokenFromEnd } from '../../../replication/messages/subjects.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 /** Collects `<receiver> <group>` of every batch that is published from now on. */
 function recordBatches (cluster: Cluster): Set<string> {
   const batches = new Set<string>()
-  cluster.network.connect('listener').subscribe(`mp.test.${CACHE}.d.>`, ({ subject }) => {
-    batches.add(`${tokenFromEnd(subject, 1)} ${tokenFromEnd(subject, 0)}`)
+  cluster.network.connect('listener').subscribe(`mp.test.${CACHE}.d.>`, ({ subject, bytes }) => {
+    const message = decodeCbor(decodePart(bytes, subject, limits).content) as DeltaMessage
+    for (const [group] of message) batches.add(`${tokenFromEnd(subject, 0)} ${group}`)
   })
   return batches
 }

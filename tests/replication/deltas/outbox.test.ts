@@ -4,7 +4,7 @@ import { EnvelopeError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { Outbox, type DeltaBatch } from '../../../replication/deltas/outbox.js'
+import { DeltaMessage, Outbox, type DeltaBatch } from '../../../replication/deltas/outbox.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
 import type { HeldGroup, Member } from '../../../replication/membership/heartbeat.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
@@ -15,13 +15,15 @@ import { subjectsOf } from '../../../replication/messages/subjects.js'
  */
 function open (peers: Readonly<Record<string, readonly number[]>> = { b: [0, 1] }) {
   const sent: Array<[string, DeltaBatch]> = []
+  const messages: string[] = []
   const subjects = subjectsOf('test')
   const messenger = {
-    send (subject: string, _: string, batch: DeltaBatch): boolean {
-      if (subject === subjects.deltas('prices', 'a', 'b', 0)) {
+    send (subject: string, _: string, message: DeltaMessage): boolean {
+      if (subject === subjects.deltas('prices', 'a', 'tiny')) {
         throw new EnvelopeError('too-large', 'it needs too many parts')
       }
-      sent.push([subject, batch])
+      messages.push(subject)
+      for (const [group, batch] of message) sent.push([`${subject}.${group}`, batch])
       return true
     }
   }
@@ -44,7 +46,7 @@ function open (peers: Readonly<Record<string, readonly number[]>> = { b: [0, 1] 
     all: () => Object.keys(peers).map(id => ({ id }) as Member),
     groupAt: (peer, group) => peers[peer?.id ?? '']?.includes(group) ? {} as HeldGroup : undefined
   })
-  return { outbox, sent, events, members: membership.members }
+  return { outbox, sent, messages, events, members: membership.members }
 }
 
 test('a batch is sent to each peer that holds its group, and to no other', t => {
@@ -58,7 +60,7 @@ test('a batch is sent to each peer that holds its group, and to no other', t => 
 })
 
 test('a batch that cannot travel is reported, and others are published (SPEC R2, B4)', t => {
-  const { outbox, sent, events } = open()
+  const { outbox, sent, events } = open({ tiny: [0], b: [1] })
   outbox.addDelta(0, Uint8Array.of(1))
   outbox.addDelta(1, Uint8Array.of(2))
   outbox.publish()
@@ -102,4 +104,14 @@ test('a writer whose write changed nothing is confirmed all the same (SPEC K1)',
   t.like(sent[0]?.[1], { sequence: 1, ack: true, deltas: [], cursors: [] })
   t.deepEqual([...published], [[1, 1]])
   t.true(outbox.isEmpty)
+})
+
+test('the batches of one flush share a message to each peer, as far as it has room', t => {
+  const { outbox, sent, messages } = open({ b: [0, 1], c: [1] })
+  for (const shard of [0, 1]) outbox.addDelta(shard, Uint8Array.of(1))
+  outbox.publish()
+  t.deepEqual([messages, sent.length], [['mp.test.prices.d.a.b', 'mp.test.prices.d.a.c'], 3])
+  for (const shard of [0, 1]) outbox.addDelta(shard, new Uint8Array(limits.maxPartBytes * 0.6 | 0))
+  outbox.publish()
+  t.is(messages.filter(subject => subject.endsWith('.b')).length, 3)
 })
