@@ -149,14 +149,14 @@ export class CommitLoop {
 
   /**
    * Whether a fold may hand in more. While commits fail it must: its snapshot makes room. While
-   * callers wait for commits, these have one block at a time, so that none waits long behind them.
+   * callers wait for commits, these have about one block each, so that none waits long behind them.
    */
   get takesBlocks (): boolean {
     if (this.#failures > 0) return true
-    if (this.#waiters === undefined && this.#commits > this.#awaitedUntil) {
-      return this.unstoredBytes < this.#options.limits.maxFoldAheadBytes
-    }
-    return !this.#queue.hasBlocks && this.#running?.queue.hasBlocks !== true
+    const { maxFoldAheadBytes, maxBlockBytes } = this.#options.limits
+    const isAwaited = this.#waiters !== undefined || this.#commits <= this.#awaitedUntil
+    const blockBytes = this.#queue.blockBytes + (this.#running?.queue.blockBytes ?? 0)
+    return this.unstoredBytes < maxFoldAheadBytes && (!isAwaited || blockBytes < maxBlockBytes / 2)
   }
 
   /**
@@ -171,7 +171,7 @@ export class CommitLoop {
     }
     // An urgent commit still waits for the end of this turn of the event loop: everything that is
     // handed in until then shares it.
-    const foldWaits = this.#queue.hasBlocks && !this.takesBlocks
+    const foldWaits = this.#queue.blockBytes > 0 && !this.takesBlocks
     const isUrgent = this.#waiters !== undefined || foldWaits || this.backlogged
     this.#arm(isUrgent ? 0 : this.#options.storeIntervalMs)
   }

@@ -56,8 +56,8 @@ export class Unstored {
 
   readonly #shards = new Map<number, ShardQueue>()
   #bytes = 0
-  /** Whether a fold has handed something in. */
-  hasBlocks = false
+  /** Of all blocks that folds have handed in. */
+  blockBytes = 0
 
   get bytes (): number {
     return this.#bytes
@@ -76,7 +76,7 @@ export class Unstored {
     const { nextBlocks } = this.#queue(given.shard)
     if (given.index === 0) this.#bytes -= sizeOfBlocks(nextBlocks.splice(0))
     nextBlocks.push(given)
-    this.hasBlocks = true
+    this.blockBytes += given.block.length
     this.#bytes += given.block.length
   }
 

@@ -41,8 +41,8 @@ test('an owner that fetches a group takes puts of it, and no operation (SPEC R18
   const { replicator, replicator: { held } } = replica
   await time.until(() => held.in('ready').length === SHAPE.groups, 'a to be ready')
   const shard = new Topology(SHAPE).shardOf('k')
-  const take = (body: Pick<Write, 'row' | 'operations'>, version: number): Promise<void> =>
-    time.wait(
+  const take = async (body: Pick<Write, 'row' | 'operations'>, version: number): Promise<void> =>
+    await time.wait(
       replicator.writes.take(shard, { key: 'k', version, stamp: version, ...body }, 'buffered', 100)
     )
   held.phase = () => 'syncing'
@@ -73,8 +73,8 @@ async function takenTogether (count: number, concern: WriteConcern) {
     deltas.push(delta)
     addDelta(shard, delta, notes)
   }
-  const take = (key: string): Promise<void> =>
-    writes.take(
+  const take = async (key: string): Promise<void> =>
+    await writes.take(
       topology.shardOf(key),
       { key, version: 1, stamp: 1, row: rowOf({ n: 1 }) },
       concern,

@@ -114,32 +114,6 @@ test('writes queued at once go to the holder of each', async t => {
   }
 })
 
-test('a write to be taken as it is takes no other one along (SPEC T2)', async t => {
-  const { time, clock, forwarder, batchesOf } = forwarding((key, version, { restamps }) =>
-    restamps && version < (standing.get(key) ?? 0)
-      ? {
-        code: 'OVERTAKEN',
-        message: '',
-        changed: 'no',
-        retryable: true,
-        above: standing.get(key) ?? 0
-      }
-      : null
-  )
-  const [first, later, foreign] = [clock.next(), clock.next(), clock.next()]
-  // Above the first one stands a later one of this process, above the other one a stranger's.
-  const standing = new Map([['own', later], ['other', foreign + 5000]])
-  await time.wait(
-    Promise.all(
-      // With a further field, or the two would coalesce.
-      [put('own', first), { ...put('own', later), row: rowOf({ n: 1, m: 1 }) },
-        put('other', foreign)].map(write => forwarder.submit(0, write, 'buffered', TIMEOUT_MS))
-    )
-  )
-  t.deepEqual(batchesOf('own').map(({ restamps }) => restamps), [true, false])
-  t.deepEqual(batchesOf('other').map(({ restamps }) => restamps), [true, true])
-})
-
 test('a batch has at most as many operations as it may have writes (SPEC B1, B6)', async t => {
   const { time, forwarder, batches } = forwarding()
   const operations = Array.from(

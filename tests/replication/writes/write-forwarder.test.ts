@@ -355,7 +355,7 @@ test('a writer that never pauses does not put the sending of its writes off', as
     1
   )
   for (let i = 0; i < 50; i++) forwarder.submit(0, increment, 'buffered', 1000).catch(() => {})
-  t.deepEqual(armed, [1000, 0, 0])
+  t.deepEqual(armed, [1000, 0])
   forwarder.close()
   await time.advance(10)
 })

@@ -19,6 +19,7 @@ const REFUSED = { code: 'FIELD_KIND', message: '', changed: 'no', retryable: fal
 
 interface Sent {
   readonly to: string
+  readonly restamps: boolean
   readonly writes: Write[]
   readonly shown: unknown[]
   readonly answer: (outcomes: OutcomeRanges) => void
@@ -35,7 +36,7 @@ function writer (bounds: Partial<Limits> = {}) {
     new Promise((answer, fail) => {
       const writes = decodeWrites(batch.writes as Uint8Array, 1, limits) as Write[]
       const shown = writes.map(({ key, row }) => [key, fieldsIn(row)])
-      sent.push({ to, writes, shown, answer, fail })
+      sent.push({ to, restamps: batch.restamps, writes, shown, answer, fail })
     })
   const messenger = { request, transport: { flush: async () => {} } }
   const context = { limits, ports, messenger, timing: timingWith({}), subjects: { writes: String } }
@@ -180,6 +181,19 @@ test('writes without an answer lose to their own successors, and none fails', as
   third.answer([null, 2])
   ;(await next()).answer([null])
   t.deepEqual(await Promise.all(calls), calls.map(() => 'taken'))
+})
+
+test('a write that is sent as it is takes no other one along (SPEC T2)', async t => {
+  const { put, next } = writer()
+  void [put('own', { a: 1 }), put('own', { a: 2, b: 2 }), put('other', { a: 1 })]
+  const first = await next()
+  first.fail(new TimeoutError('a write', 1, { changed: 'maybe' }))
+  const skipped = { ...REFUSED, isSkipped: true }
+  ;(await next()).answer([{ ...REFUSED, above: first.writes[1]?.version }, skipped, skipped])
+  t.like([await next(), await next()], [
+    { restamps: false, shown: [['own', { a: 1 }]] },
+    { restamps: true, shown: [['other', { a: 1 }]] }
+  ])
 })
 
 test('a delete without an answer fails if another process has written since', async t => {
