@@ -756,6 +756,11 @@ export const intervals = Object.freeze({
   /** The longest that writes gather behind unanswered batches, which may wait for other reasons. */
   maxWriteGatherMs: 10,
   /**
+   * Writers slow down if their batches queue at a replica for longer. Far below any timeout, and
+   * long enough for a node to stay busy while they do.
+   */
+  writeQueueTargetMs: 150,
+  /**
    * The time that a holder is given for a write counts in such steps, so that writes of nearly the
    * same time share a batch: finer than the patience of any caller, coarser than maxWriteGatherMs.
    */

@@ -4,7 +4,7 @@
  * A put replaces the last waiting write of its key if that is a put of the same fields, and both
  * calls then end together. The queue is bounded in bytes.
  *
- * A write keeps the version of its call, unless an earlier one of its key is restamped. A
+ * An event keeps the version of its call. Other writes may be restamped as they leave. A
  * `timeoutMs` that the caller gave counts from the call. The default one counts from the last
  * success of any write, so that a long burst does not time out while the cluster works it off.
  */
@@ -186,8 +186,11 @@ export class WriteQueue {
     this.#first = queued.next
     queued.next = undefined
     if (this.#first === undefined) this.#last = undefined
-    const above = this.#raised.get(write.key)
+    let above = this.#raised.get(write.key)
     if (this.#lastOfKey.get(write.key) === queued) {
+      // Others may have written the record meanwhile, and a rejection would cost a second attempt.
+      const isStale = nowMs - calledMs > intervals.writeQueueTargetMs
+      if (isStale && isPut(write) && hasNoEventTime(write)) above ??= write.version
       this.#lastOfKey.delete(write.key)
       this.#raised.delete(write.key)
     }

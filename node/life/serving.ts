@@ -128,11 +128,13 @@ export class Serving {
     if (this.#waitingBytes >= maxWaitingWriteBytes) return NO_ANSWER
     const sent = isPlainObject(batch) && isBytes(batch['writes']) ? batch['writes'].length : 0
     const bytes = Math.max(sent, Math.ceil(maxWaitingWriteBytes / maxWaitingRequests))
-    const served = this.#subscriptions
+    const [served, { clock }] = [this.#subscriptions, this.#context.ports]
+    const arrivedMs = clock.monotonicMs()
     this.#waitingBytes += bytes
     return await this.#queue.write(() => {
       this.#waitingBytes -= bytes
-      return served === this.#subscriptions ? writes.take(batch) : NO_ANSWER
+      const queuedMs = Math.floor(clock.monotonicMs() - arrivedMs)
+      return served === this.#subscriptions ? writes.take(batch, queuedMs) : NO_ANSWER
     })
   }
 

@@ -12,6 +12,8 @@
  * Two instances for one cache of a process would use the same numbers, and one would get the
  * outcomes of the other.
  */
+import { isCount } from '../../engine/checks/decoded-values.js'
+import { isPlainObject } from '../../engine/checks/plain.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import { answerReserveMs } from '../../engine/timing.js'
 import { encodeWrites } from '../../engine/write/write-bytes.js'
@@ -40,6 +42,8 @@ export interface Parcel extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
   readonly traces?: WriteTraces | undefined
   /** Whether a caller still waits for one of them. */
   readonly isWanted: () => boolean
+  /** Is told how long the batch has queued at its replica. */
+  onAnswer?: (queuedMs: number) => void
 }
 
 /** @param writes that can share a batch (write-sender.ts) */
@@ -127,7 +131,9 @@ export class HolderRequests {
           this.#isNeeded(batch) ? this.#messageOf(batch, isMissing) : undefined
       }
     )
-    const outcomes = outcomesIn(answer, parcel.count)
+    const { ranges, queuedMs } = isPlainObject(answer) ? answer : { ranges: answer, queuedMs: 0 }
+    const outcomes = outcomesIn(ranges, parcel.count)
+    if (outcomes !== undefined) parcel.onAnswer?.(isCount(queuedMs) ? queuedMs : 0)
     if (outcomes === undefined) {
       throw new EnvelopeError(
         'shape',

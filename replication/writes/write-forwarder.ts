@@ -20,6 +20,7 @@ import { RecordClock } from './record-clock.js'
 import { FollowedHolders } from './followed-holders.js'
 import { Restamping } from './restamping.js'
 import { WriteSender } from './write-sender.js'
+import { WriteWindow } from './write-window.js'
 
 export interface SubmitOptions {
   /** The error with which this node failed to take the write, where the write may stand here. */
@@ -42,6 +43,7 @@ export class WriteForwarder {
   readonly #queues: KeyQueues
   readonly #sender: WriteSender
   readonly #deadlines: Deadlines
+  readonly #window: WriteWindow
   readonly #followed = new FollowedHolders()
   #ended: OutgoingWrite[] = []
   #calls = 0
@@ -59,6 +61,7 @@ export class WriteForwarder {
     this.#context = context
     this.#router = router
     this.#queues = new KeyQueues(context.limits, writer)
+    this.#window = new WriteWindow(context.limits)
     this.#deadlines = new Deadlines(context.ports)
     this.recordClock = new RecordClock(clock, context.limits)
     this.restamping = new Restamping(this.recordClock, context.limits)
@@ -67,6 +70,7 @@ export class WriteForwarder {
       writer,
       restamping: this.restamping,
       followed: this.#followed,
+      window: this.#window,
       onBack: outgoing => {
         outgoing.isLeftOver = false
         this.#leftOver--
@@ -108,7 +112,7 @@ export class WriteForwarder {
     const { concern, timeoutMs, triedHere, signal } = terms
     // Neither refusal says anything about an attempt on this node.
     if (this.#closed) throw triedHere ?? new ClosedError('connection')
-    if (this.isFull) throw triedHere ?? this.#busy()
+    if (this.#exceeds(this.#context.limits.maxWritesInFlight)) throw triedHere ?? this.#busy()
     const outgoing = new OutgoingWrite({
       group: shard === undefined ? undefined : this.#router.topology.groupOf(shard),
       write,
@@ -161,11 +165,14 @@ export class WriteForwarder {
     for (const outgoing of ended) outgoing.tell()
   }
 
-  /** Whether `forward` would throw a BusyError. */
+  /** Whether further writes should wait. `forward` throws only beyond the largest window. */
   get isFull (): boolean {
-    const { maxWritesInFlight, maxWriteBytesInFlight } = this.#context.limits
-    return !this.#closed &&
-      (this.#calls + this.#leftOver >= maxWritesInFlight || this.#bytes >= maxWriteBytesInFlight)
+    return !this.#closed && this.#exceeds(this.#window.size)
+  }
+
+  #exceeds (writes: number): boolean {
+    return this.#calls + this.#leftOver >= writes ||
+      this.#bytes >= this.#context.limits.maxWriteBytesInFlight
   }
 
   /** Whether a write to this record is under way. The next one has to come this way too. */

@@ -73,6 +73,12 @@ export type WriteOutcomes = Array<WriteOutcome | null>
 const OutcomeRanges = v.array(v.union([v.count, v.nullable(WriteOutcome)]))
 export type OutcomeRanges = v.InferOutput<typeof OutcomeRanges>
 
+/** The answer to a batch. The longer form says how long it queued, where that was too long. */
+export type WriteAnswer = OutcomeRanges | {
+  readonly ranges: OutcomeRanges,
+  readonly queuedMs: number
+}
+
 export function inRanges (outcomes: WriteOutcomes): OutcomeRanges {
   const ranges: OutcomeRanges = []
   for (let from = 0, to = 1; from < outcomes.length; from = to++) {

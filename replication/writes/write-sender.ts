@@ -26,6 +26,7 @@ import { HolderRequests, parcelOf } from './holder-requests.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Restamping } from './restamping.js'
 import type { WriteOutcome } from './write-protocol.js'
+import { WriteWindow } from './write-window.js'
 
 const MAX_ROUNDS = 2
 
@@ -35,6 +36,7 @@ export interface WriteSenderParts {
   readonly writer: number
   readonly restamping: Restamping
   readonly followed: FollowedHolders
+  readonly window: WriteWindow
   /** The batch of a write that its caller gave up waits for no answer any more. */
   readonly onBack: (outgoing: OutgoingWrite) => void
 }
@@ -197,11 +199,13 @@ export class WriteSender {
   }
 
   async #send ({ holder, waitMs, writes, bytes }: Batch): Promise<void> {
-    const { router, writer, followed } = this.#parts
+    const { router, writer, followed, window } = this.#parts
     const free = this.#freeing(bytes)
     try {
       const life = { id: holder, incarnation: router.incarnationOf(holder) as number }
-      const outcomes = await this.#requests.send(life, parcelOf(writes, writer), waitMs)
+      const [parcel, { generation }] = [parcelOf(writes, writer), window]
+      parcel.onAnswer = queuedMs => window.answered(generation, writes.length, queuedMs)
+      const outcomes = await this.#requests.send(life, parcel, waitMs)
       const nowMs = this.#context.ports.clock.monotonicMs()
       followed.took(writes.map(({ write }) => write.key), holder, nowMs)
       this.#areBack(writes)

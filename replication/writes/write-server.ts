@@ -15,6 +15,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import * as v from '../../engine/checks/schema.js'
 import { checkKey } from '../../engine/base/values.js'
+import { intervals } from '../../engine/timing.js'
 import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
 import { checkOperations, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -22,8 +23,8 @@ import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js
 import { withTraces } from '../tracing/write-traces.js'
 import { TAKEN, type LocalWrites } from './local-writes.js'
 import { TakenBatches } from './taken-batches.js'
-import { MAY_SUCCEED_ELSEWHERE, inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
-  type WriteOutcomes } from './write-protocol.js'
+import { MAY_SUCCEED_ELSEWHERE, inRanges, WriteBatch, type WriteOutcome, type WriteOutcomes,
+  type WriteAnswer } from './write-protocol.js'
 
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
@@ -53,20 +54,28 @@ export class WriteServer {
   }
 
   /**
+   * @param queuedMs how long the batch has waited on this node
    * @throws EnvelopeError when it is not shaped as a batch; UnavailableError when the cache does
    *   not run here. Each write's own problem is in its outcome
    */
-  async take (value: unknown): Promise<OutcomeRanges | typeof MISSING | typeof NO_ANSWER> {
+  async take (
+    value: unknown,
+    queuedMs = 0
+  ): Promise<WriteAnswer | typeof MISSING | typeof NO_ANSWER> {
     const parsed = v.safeParse(WriteBatch, value)
     if (!parsed.success) {
       throw new EnvelopeError('shape', 'the batch of writes is malformed')
     }
     const batch = parsed.output
     if (batch.to !== this.#options.incarnation) return NO_ANSWER
+    // Its writer has gone on. To take it now would only make later batches late as well.
+    if (queuedMs > batch.timeoutMs + intervals.writeQueueTargetMs) return NO_ANSWER
     const replicator = this.#options.replicatorOf(batch.cache)
     const take = (writes: Uint8Array) => this.#takeAll(batch, writes, replicator)
     const answer = await this.#taken.once(batch, take) ?? NO_ANSWER
-    return Array.isArray(answer) ? inRanges(answer) : answer
+    if (!Array.isArray(answer)) return answer
+    const ranges = inRanges(answer)
+    return queuedMs > intervals.writeQueueTargetMs ? { ranges, queuedMs } : ranges
   }
 
   async #takeAll (

@@ -133,11 +133,11 @@ test('a snapshot from before blocks ends the start with one line', async t => {
 })
 
 test('a file without room for two snapshots takes the next in the place of the last', async t => {
-  const node = folding(openFile(join(temporaryFolder(t), 'a'), 470_000))
+  const node = folding(openFile(join(temporaryFolder(t), 'a'), 450_000))
   for (const length of [700, 701, 702]) {
     do node.putAll(length)
     while (!node.persister.wantsSnapshot(0))
-    node.finish()
+    node.shards.folds.now(node.shards.open(0))
     await node.sync()
     t.deepEqual(readBack(node.store).encode(), node.shards.open(0).encode())
   }

@@ -10,8 +10,8 @@ import type { Write } from '../../../engine/write/write.js'
 import type { CacheAccess } from '../../../replication/contexts.js'
 import type { Router } from '../../../replication/membership/router.js'
 import { WriteForwarder } from '../../../replication/writes/write-forwarder.js'
-import { inRanges, outcomesIn, type OutcomeRanges,
-  type WriteBatch } from '../../../replication/writes/write-protocol.js'
+import { inRanges, outcomesIn, type WriteBatch,
+  type WriteAnswer } from '../../../replication/writes/write-protocol.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
@@ -22,7 +22,7 @@ interface Sent {
   readonly restamps: boolean
   readonly writes: Write[]
   readonly shown: unknown[]
-  readonly answer: (outcomes: OutcomeRanges) => void
+  readonly answer: (outcomes: WriteAnswer) => void
   readonly fail: (error: Error) => void
 }
 
@@ -190,10 +190,13 @@ test('a write that is sent as it is takes no other one along (SPEC T2)', async t
   first.fail(new TimeoutError('a write', 1, { changed: 'maybe' }))
   const skipped = { ...REFUSED, isSkipped: true }
   ;(await next()).answer([{ ...REFUSED, above: first.writes[1]?.version }, skipped, skipped])
-  t.like([await next(), await next()], [
-    { restamps: false, shown: [['own', { a: 1 }]] },
-    { restamps: true, shown: [['other', { a: 1 }]] }
-  ])
+  t.like(
+    [await next(), await next()],
+    [{ restamps: false, shown: [['own', { a: 1 }]] }, {
+      restamps: true,
+      shown: [['other', { a: 1 }]]
+    }]
+  )
 })
 
 test('a delete without an answer fails if another process has written since', async t => {
@@ -221,4 +224,21 @@ test('writes and reads follow a write to a replica that is no longer the first',
   t.is(forwarder.holderToRead('k'), 'b')
   await time.advance(1000)
   t.is(forwarder.holderToRead('k'), undefined)
+})
+
+test('the window shrinks when batches queue at a replica, and grows again (SPEC K15)', async t => {
+  const { put, next, forwarder } = writer({ maxWritesInFlight: 2048 })
+  const roundOf = async (queuedMs: number): Promise<number> => {
+    const calls: Array<Promise<string>> = []
+    while (!forwarder.isFull) calls.push(put(`k${calls.length}`, { n: 1 }))
+    for (let batch: Sent | undefined; (batch = await next() as Sent | undefined) !== undefined;) {
+      batch.answer({ ranges: [null, batch.writes.length - 1], queuedMs })
+    }
+    await Promise.all(calls)
+    return calls.length
+  }
+  t.deepEqual([await roundOf(225), await roundOf(3000), await roundOf(3000)], [512, 256, 128])
+  let size = 0
+  for (let round = 0; round < 50; round++) size = await roundOf(100)
+  t.is(size, 2048)
 })

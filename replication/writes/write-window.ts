@@ -1,0 +1,46 @@
+/**
+ * How many writes of this process may be under way (SPEC K15). Further ones wait in the process,
+ * where they coalesce and their default timeout does not run.
+ *
+ * A replica says when a batch had to queue. The window then shrinks in proportion, and otherwise
+ * grows, as in TCP. So the queues of overloaded nodes stay far shorter than a timeout. The time of
+ * an answer is no such sign: a slow disk or a missing replica is best met with large batches.
+ */
+import type { Limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
+
+/** Shares of the largest window. */
+const FIRST = 1 / 4
+const LEAST = 1 / 128
+/** Smaller batches would cost their replica more than they spare it. */
+const FEW_WRITES = 128
+const MOST_SHRINKING = 1 / 8
+/** For each write that is answered without queueing. */
+const GROWTH = 1 / 16
+
+export class WriteWindow {
+  size: number
+  /** Changes when the window shrinks. Batches that left before tell nothing new. */
+  generation = 0
+  readonly #most: number
+  readonly #least: number
+
+  constructor ({ maxWritesInFlight }: Pick<Limits, 'maxWritesInFlight'>) {
+    this.#most = maxWritesInFlight
+    this.#least = Math.min(maxWritesInFlight, Math.max(FEW_WRITES, maxWritesInFlight * LEAST))
+    this.size = Math.max(this.#least, maxWritesInFlight * FIRST)
+  }
+
+  /**
+   * @param generation when the batch left
+   * @param queuedMs how long it waited at its replica before that looked at it
+   */
+  answered (generation: number, writes: number, queuedMs: number): void {
+    const share = intervals.writeQueueTargetMs / queuedMs
+    if (share >= 1) this.size = Math.min(this.#most, this.size + writes * GROWTH)
+    else if (generation === this.generation) {
+      this.generation++
+      this.size = Math.max(this.#least, this.size * Math.max(MOST_SHRINKING, share * 0.75))
+    }
+  }
+}
