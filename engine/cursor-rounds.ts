@@ -21,6 +21,7 @@ export function bringsNothing (
   given: Map<string, boolean>
 ): boolean {
   if (head.next === null || isAfterRound(entry, round)) return false
+  if (head.first !== null) return wasGiven(head, seen, round) // a packed record has few entries
   const known = given.get(entry.key) ?? wasGiven(head, seen, round)
   given.set(entry.key, known)
   return known

@@ -26,7 +26,7 @@ import { HolderRequests, parcelOf } from './holder-requests.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Restamping } from './restamping.js'
 import type { WriteOutcome } from './write-protocol.js'
-import { WriteWindow } from './write-window.js'
+import type { WriteWindow } from './write-window.js'
 
 const MAX_ROUNDS = 2
 

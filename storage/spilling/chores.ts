@@ -3,6 +3,7 @@
  * meanwhile, unless it is oversize and its blocks will do.
  *
  *   a cold tail has grown long   the shard is folded
+ *   reads keep meeting a tail    the shard is folded
  *   a field is due               all that has expired in the shard is unset
  *   all tails together are long  some are folded, so that a start has few deltas to read
  *   a cold parent lacks room     it is folded: its tail may have ended much of what is stored
@@ -70,6 +71,13 @@ export class Chores {
   /** Folds a shard whose tail is so long, as TailSizes.coldLength tells it. */
   foldFrom (shard: number, length: number): void {
     if (this.#isLong(shard, length)) this.#fold(shard, length)
+  }
+
+  /** Folds a cold shard whose tail makes its reads slow. */
+  foldForReads (shard: number): void {
+    const { table, persister, folds } = this.#context
+    const isDue = (): boolean => table.isSpilled(shard) && !persister.isFailing
+    this.add(shard, isDue, () => this.#parts.foldCold(shard), async () => folds.soon(shard))
   }
 
   /** Folds a shard that has any tail. Only once: under writers it has a tail again at once. */

@@ -98,7 +98,11 @@ export class ColdShards {
     const turns = new ColdTurns(turnsOf(ports))
     const context = this.context = { ...given, account, turns, isRunning, onFailed: this.#failed }
     const stored = this.stored = new StoredShardReads(context)
-    const readers = this.readers = new Readers(context, stored)
+    const readers = this.readers = new Readers(
+      context,
+      stored,
+      shard => this.chores.foldForReads(shard)
+    )
     this.guestBytes = Math.max(limits.minGuestBytes, budget.bytes * GUEST_SHARE)
     const windows = this.windows = new KeyWindows(
       context,

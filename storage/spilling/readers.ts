@@ -14,10 +14,13 @@ import { inTurns } from '../../engine/steps.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 
 /** Of the memory budget. The reader that was used last stays, whatever its size. */
-const BUDGET_SHARE = 1 / 32
+const BUDGET_SHARE = 1 / 8
 /** A reader without its tail, and each block in its directory. */
 const READER_BYTES = 2048
 const LISTED_BLOCK_BYTES = 80
+
+/** To compact a stored byte takes about as long as to read so many bytes into a reader. */
+const COMPACTION_COST = 4
 
 interface KeptReader {
   readonly opening: Promise<SnapshotReader>
@@ -32,7 +35,17 @@ export class Readers {
   /** The one that was not used for longest is the first. */
   readonly #kept = new Map<number, KeptReader>()
 
-  constructor (context: SpillingContext, stored: StoredShardReads) {
+  /** By shard, what its tail has taken in readers since its last compaction. */
+  readonly #tailBytesRead = new Map<number, number>()
+  readonly #onCostlyTail: (shard: number) => void
+
+  /** @param onCostlyTail reading the tail again and again has cost as much as a compaction would */
+  constructor (
+    context: SpillingContext,
+    stored: StoredShardReads,
+    onCostlyTail: (shard: number) => void
+  ) {
+    this.#onCostlyTail = onCostlyTail
     this.#context = context
     this.#stored = stored
   }
@@ -66,7 +79,18 @@ export class Readers {
         (checksums.length === 1 ? blockBytes : checksums.length * LISTED_BLOCK_BYTES)
     })
     await inTurns(steps, this.#context, { inTurn: opened.source.inTurn })
+    this.#countTail(shard, reader.bytes)
     return reader
+  }
+
+  #countTail (shard: number, bytes: number): void {
+    const { persister, limits } = this.#context
+    const read = bytes + (this.#tailBytesRead.get(shard) ?? 0)
+    const isCostly = read > persister.bytesOf(shard) * COMPACTION_COST
+    // A short tail costs no more than the block that the same read needs.
+    if (isCostly || bytes < limits.maxBlockBytes) this.#tailBytesRead.delete(shard)
+    else this.#tailBytesRead.set(shard, read)
+    if (isCostly && bytes >= limits.maxBlockBytes) this.#onCostlyTail(shard)
   }
 
   /** Whether it has heard of every delta of the shard. */

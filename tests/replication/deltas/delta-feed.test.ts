@@ -2,7 +2,7 @@
 import test from 'ava'
 import { decodeCbor } from '../../../engine/bytes/cbor.js'
 import { limits } from '../../../engine/limits.js'
-import { DeltaMessage } from '../../../replication/deltas/outbox.js'
+import type { DeltaMessage } from '../../../replication/deltas/outbox.js'
 import { decodePart } from '../../../replication/messages/envelope.js'
 import { tokenFromEnd } from '../../../replication/messages/subjects.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'

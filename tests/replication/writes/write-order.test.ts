@@ -185,7 +185,9 @@ test('writes without an answer lose to their own successors, and none fails', as
 
 test('a write that is sent as it is takes no other one along (SPEC T2)', async t => {
   const { put, next } = writer()
-  void [put('own', { a: 1 }), put('own', { a: 2, b: 2 }), put('other', { a: 1 })]
+  void put('own', { a: 1 })
+  void put('own', { a: 2, b: 2 })
+  void put('other', { a: 1 })
   const first = await next()
   first.fail(new TimeoutError('a write', 1, { changed: 'maybe' }))
   const skipped = { ...REFUSED, isSkipped: true }
