@@ -4,9 +4,10 @@
  *
  *   wanted --its turn--> under way --the last block--> stored
  *
- * A fold goes as fast as the store takes its blocks. It also has to overtake the writers of its
- * shard, while the deltas of the shards behind it pile up. So each byte of a delta makes two bytes
- * of blocks due, and these do not wait for the store.
+ * A fold has to overtake the writers of its shard, while the deltas of the shards behind it pile
+ * up. So each byte of a delta makes two bytes of blocks due, and these do not wait for the store.
+ * Beyond that, a fold goes as fast as the store takes its blocks. But one that only saves disk
+ * space holds back while callers wait for commits, because it would delay each of them.
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
@@ -26,6 +27,11 @@ const LEAST_SHARE = 0.25
 /** A shard has only grown while it has logged at most so many entries for each live one. */
 const LOGGED_PER_LIVE = 1.125
 
+/** After so many flushes in which nobody has waited for a commit, patient folds go on. */
+const CALM_FLUSHES = 4
+/** They make a block in one of so many flushes in any case. */
+const FLUSHES_PER_PATIENT_BLOCK = 32
+
 export interface FoldsOptions {
   readonly table: ShardTable
   readonly persister: Persister
@@ -42,7 +48,14 @@ export class Folds {
   readonly #held = new Map<number, boolean>()
   /** Each with the number of works that it waits for. */
   readonly #paused = new Map<number, number>()
+  /** Those that only save disk space. */
+  readonly #patient = new Set<number>()
+  /** Below 0 after a block that was larger than what was due. */
   #dueBytes = 0
+  /** The persister's count of waits at the last flush, and the flushes since it has changed. */
+  #waits = 0
+  #calmFlushes = Infinity
+  #flushes = 0
 
   constructor (options: FoldsOptions) {
     this.#options = options
@@ -64,10 +77,16 @@ export class Folds {
 
   /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
   soon (shard: number): void {
+    this.#patient.delete(shard)
     if (this.#held.has(shard)) this.#held.set(shard, true)
     if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
     this.#options.onPending()
+  }
+
+  /** Something waits for the fold of the shard, if it has one. */
+  hurry (shard: number): void {
+    this.#patient.delete(shard)
   }
 
   /** Only `now` folds the shard, until it is released (journals.ts). */
@@ -107,7 +126,11 @@ export class Folds {
     const { persister, table } = this.#options
     if (this.#wanted.has(shard) || !persister.wantsSnapshot(shard)) return
     if (persister.mayGrow(shard) && hasOnlyGrown(onlyIfResident(table.at(shard)))) return
-    for (const each of [shard, ...persister.neighboursToFold(shard)]) this.soon(each)
+    for (const each of [shard, ...persister.neighboursToFold(shard)]) {
+      const isNew = !this.#wanted.has(each)
+      if (isNew) this.soon(each)
+      if (isNew && this.#wanted.has(each)) this.#patient.add(each)
+    }
   }
 
   /** Folds a whole shard at once: its next delta would not continue what is stored. */
@@ -134,21 +157,34 @@ export class Folds {
    */
   work (isOver: () => boolean): boolean {
     const { persister, limits } = this.#options
-    const leastBytes = this.#dueBytes * LEAST_SHARE
+    const leastBytes = Math.max(0, this.#dueBytes) * LEAST_SHARE
+    const patientBytes = this.#patientBytes()
     let shards = 0
     let madeBytes = 0
     for (const shard of this.#wanted.keys()) {
-      if (this.#paused.has(shard)) continue
+      const mayGoOn = (): boolean =>
+        this.#dueBytes > 0 || !this.#patient.has(shard) || madeBytes < patientBytes
+      if (!mayGoOn() && this.#patient.size === this.#wanted.size) return true
+      if (this.#paused.has(shard) || !mayGoOn()) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
-      while (this.#wanted.has(shard)) {
-        if (madeBytes > leastBytes && isOver()) return this.#dueBytes === 0
+      while (this.#wanted.has(shard) && mayGoOn()) {
+        if (madeBytes > leastBytes && isOver()) return this.#dueBytes <= 0
         const hasRoom = persister.takesBlocks && madeBytes < limits.maxCommitBytes
-        if (this.#dueBytes === 0 && !hasRoom) return true
+        if (this.#dueBytes <= 0 && !hasRoom) return true
         madeBytes += this.#step(shard)
       }
     }
-    this.#dueBytes = 0
+    this.#dueBytes = Math.min(0, this.#dueBytes)
     return true
+  }
+
+  /** Up to how many bytes of this flush a patient fold may begin another block. */
+  #patientBytes (): number {
+    const { waits, isFailing } = this.#options.persister
+    this.#calmFlushes = waits === this.#waits ? this.#calmFlushes + 1 : 0
+    this.#waits = waits
+    if (isFailing || this.#calmFlushes >= CALM_FLUSHES) return Infinity
+    return Number(++this.#flushes % FLUSHES_PER_PATIENT_BLOCK === 0)
   }
 
   /** @returns the bytes of the block. */
@@ -163,7 +199,7 @@ export class Folds {
     this.#wanted.set(shard, fold)
     const { index, block, snapshot } = fold.step()
     persister.block(shard, index, block)
-    this.#dueBytes = Math.max(0, this.#dueBytes - block.length)
+    if (this.#dueBytes > 0) this.#dueBytes -= block.length
     if (snapshot !== null) {
       persister.snapshot(shard, snapshot)
       persister.tails.hasLateBlocks(shard, fold.lateBlocks)
@@ -173,6 +209,7 @@ export class Folds {
   }
 
   forget (shard: number): void {
+    this.#patient.delete(shard)
     this.#wanted.delete(shard)
   }
 }

@@ -71,7 +71,7 @@ export class Outbox {
   #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
   /** Oldest first, over all groups. */
-  readonly #kept = new Map<string, { batch: DeltaBatch, bytes: number }>()
+  readonly #kept = new Map<number, { batch: DeltaBatch, bytes: number }>()
   #keptBytes = 0
 
   constructor (context: CacheContext, peers: Pick<CachePeers, 'all' | 'groupAt'>) {
@@ -187,7 +187,7 @@ export class Outbox {
       unsent.getOrInsert(id, []).push({ group, batch, bytes: sentBytes })
     }
     const oldest = sequence - this.#context.limits.maxResendBatches
-    if (this.#kept.size > 0) this.#forget(`${group}/${oldest}`)
+    if (this.#kept.size > 0) this.#forget(this.#nameOf(group, oldest))
     // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
     if (membership.members.size > 0) this.#keep(group, batch, bytes)
   }
@@ -195,7 +195,7 @@ export class Outbox {
   #keep (group: number, batch: DeltaBatch, ofDeltas: number): void {
     const bytes = ofDeltas + bytesOfNotes(batch.traces)
     const { maxResendBytes } = this.#context.limits
-    this.#kept.set(`${group}/${batch.sequence}`, { batch, bytes })
+    this.#kept.set(this.#nameOf(group, batch.sequence), { batch, bytes })
     this.#keptBytes += bytes
     if (this.#keptBytes <= maxResendBytes) return // an iterator would pass all that was deleted
     for (const name of this.#kept.keys()) {
@@ -204,7 +204,11 @@ export class Outbox {
     }
   }
 
-  #forget (name: string): void {
+  #nameOf (group: number, sequence: number): number {
+    return sequence * this.#context.topology.shape.groups + group
+  }
+
+  #forget (name: number): void {
     this.#keptBytes -= this.#kept.get(name)?.bytes ?? 0
     this.#kept.delete(name)
   }
@@ -213,7 +217,7 @@ export class Outbox {
   batchesFrom (group: number, from: number): DeltaBatch[] | null {
     const batches: DeltaBatch[] = []
     for (let sequence = from; sequence <= this.sequence(group); sequence++) {
-      const kept = this.#kept.get(`${group}/${sequence}`)
+      const kept = this.#kept.get(this.#nameOf(group, sequence))
       if (kept === undefined) return null
       batches.push(kept.batch)
     }

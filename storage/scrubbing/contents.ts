@@ -161,6 +161,7 @@ export class ShardContents {
   async #untilStored (shard: number, onHeldUp: () => void): Promise<void> {
     const { folds, context: { persister } } = this.#shards
     while (await this.#pace.inTurn(() => folds.concerns(shard))) {
+      folds.hurry(shard)
       if (folds.isHeld(shard)) onHeldUp()
       await pause(this.#pace.ports.timers, intervals.scrubRestMs)
     }

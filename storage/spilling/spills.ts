@@ -143,6 +143,7 @@ export class Spills {
     const { folds, persister } = this.#context
     if (!persister.tails.isPlain(shard)) folds.soon(shard)
     this.#parts.log(shard)
+    folds.hurry(shard)
     return !folds.concerns(shard) && !persister.isReplacing(shard)
   }
 

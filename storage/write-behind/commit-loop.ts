@@ -70,6 +70,8 @@ interface Waiters {
 }
 
 export class CommitLoop {
+  /** How often a caller has waited for a commit. */
+  waits = 0
   readonly #options: CommitLoopOptions
   #queue = new Unstored()
   /** Callers that wait for everything that is in the queue now. */
@@ -181,6 +183,7 @@ export class CommitLoop {
    * @throws StoreError when an attempt to store it failed; it stays queued and is tried again
    */
   async synced (): Promise<void> {
+    this.waits++
     this.#awaitedUntil = this.#commits + AWAITED_COMMITS
     if (this.#queue.isEmpty) {
       if (this.#running === undefined) return

@@ -3,6 +3,7 @@
  * thread begins requests in the order in which they were sent.
  */
 import type { MessagePort } from 'node:worker_threads'
+import { listOf } from '../../../engine/base/pieces.js'
 import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError, type Changed } from '../../../engine/errors.js'
 import { bytesInBatch, type StoreBatch, type StoredShard } from '../../store.js'
@@ -85,13 +86,15 @@ export function errorOfFailure ({ message, changed, retryable, cause }: Failure)
 
 /**
  * A batch on its way to the thread. To copy an object and its view costs more than to store a small
- * delta, so deltas travel as numbers.
+ * delta, so deltas and cursors travel as numbers.
  */
-export interface PackedBatch extends Omit<StoreBatch, 'deltas'> {
-  /** All blobs, the deltas first. It can be handed over. */
+export interface PackedBatch extends Omit<StoreBatch, 'deltas' | 'cursors'> {
+  /** All blobs, the deltas first and then the cursors. It can be handed over. */
   readonly buffer: ArrayBuffer
   /** The shard and the length of each delta. */
   readonly deltas: Float64Array
+  /** The shard, the consumer group and the length of each cursor; -1 for one that is deleted. */
+  readonly cursors: ReadonlyArray<number | string>
 }
 
 /** A blob is often a view, and a message would copy all that lies around it. */
@@ -105,6 +108,12 @@ export function packedBatch (given: StoreBatch): PackedBatch {
     deltas[i * 2] = shard
     deltas[i * 2 + 1] = delta.length
   })
+  const cursors: Array<number | string> = []
+  for (const { shard, consumerGroup, cursor } of given.cursors) {
+    if (cursor !== null) all.set(cursor, at)
+    at += cursor?.length ?? 0
+    cursors.push(shard, consumerGroup, cursor?.length ?? -1)
+  }
   const put = (blob: Uint8Array): Uint8Array => {
     all.set(blob, at)
     return all.subarray(at, at += blob.length)
@@ -114,19 +123,24 @@ export function packedBatch (given: StoreBatch): PackedBatch {
     deltas,
     blocks: given.blocks.map(row => ({ ...row, block: put(row.block) })),
     snapshots: given.snapshots.map(({ shard, snapshot }) => ({ shard, snapshot: put(snapshot) })),
-    cursors: given.cursors.map(row => ({ ...row, cursor: row.cursor && put(row.cursor) })),
+    cursors,
     drops: given.drops
   }
 }
 
-export function unpackedBatch ({ buffer, deltas: numbers, ...rest }: PackedBatch): StoreBatch {
-  const deltas = []
-  for (let i = 0, at = 0; i < numbers.length; i += 2) {
-    const length = numbers[i + 1] as number
-    deltas.push({ shard: numbers[i] as number, delta: new Uint8Array(buffer, at, length) })
-    at += length
-  }
-  return { ...rest, deltas }
+export function unpackedBatch (packed: PackedBatch): StoreBatch {
+  const { buffer, deltas: numbers, cursors: items, ...rest } = packed
+  let at = 0
+  const next = (length: number): Uint8Array =>
+    new Uint8Array(buffer, (at += length) - length, length)
+  const deltas = listOf(numbers.length / 2, i => (
+    { shard: numbers[i * 2] as number, delta: next(numbers[i * 2 + 1] as number) }
+  ))
+  const cursors = listOf(items.length / 3, i => {
+    const [shard, consumerGroup, length] = items.slice(i * 3, i * 3 + 3) as [number, string, number]
+    return { shard, consumerGroup, cursor: length === -1 ? null : next(length) }
+  })
+  return { ...rest, deltas, cursors }
 }
 
 /**
