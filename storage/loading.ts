@@ -22,7 +22,7 @@ import type { Store, StoredShard } from './store.js'
 /** About 300 records. The first of them meet code that is not compiled yet, and take 10 ms. */
 const BYTES_PER_STEP = 32 * 1024
 /**
- * A delta counts for this at least: each is a transaction of Yjs, however small. A key that changes
+ * A delta counts for this at least: each is a merge of its own, however small. A key that changes
  * all the time leaves hundreds in the bytes of a step, and they took 90 ms.
  */
 const LEAST_DELTA_BYTES = 1024

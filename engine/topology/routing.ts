@@ -33,7 +33,7 @@ export function pathOf (key: string, first: number, splits: number): number {
   return place
 }
 
-/** The placement group of a shard, in [0, groups): the unit of placement, subject and batch. */
+/** The placement group of a shard, in [0, groups): the unit of placement and of batches. */
 export function groupOf (shard: number, groups: number): number {
   return shard % groups
 }

@@ -8,7 +8,7 @@
  * That write is for good. So a node that has only its own clock waits for the nodes that it knew,
  * until one is back or their stores are lost (SPEC T3).
  *
- * A shard that cannot write it down (its log takes nothing, it cannot be read back) is reported and
+ * A shard that cannot be read back for it is reported and
  * passed over; the next sweep tries it again.
  */
 import type { Timer } from '../../engine/ports.js'

@@ -188,7 +188,7 @@ function changesOf (
   }
 }
 
-/** The page of a shard that nothing was ever written to here: no Y.Doc is made for being asked. */
+/** The page of a shard that nothing was ever written to here: it is not created by being read. */
 function emptyPage (cursor: Cursor): ChangePage {
   return cursor.witness.size > 0
     ? BEHIND

@@ -21,7 +21,7 @@ test('a shard that cannot write down an expiry stops neither sweep nor node', as
   const asked = [0, 0]
   shards.expire = shard => {
     asked[shard] = (asked[shard] ?? 0) + 1
-    if (shard === 0) throw new LogError('the log takes no entries', undefined)
+    if (shard === 0) throw new LogError('the shard cannot be loaded', undefined)
     return expire(shard)
   }
   await time.advance(5000)
