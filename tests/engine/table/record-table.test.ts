@@ -13,7 +13,7 @@ const plain = (head: Entry | undefined) =>
   ])
 
 for (const [keys, longest] of [[6, 20], [300, 3000], [40, 20_000]] as const) {
-  test(`packed records merge as objects do: ${keys} keys, values to ${longest} bytes (SPEC E24)`, t => {
+  test(`${keys} packed records of up to ${longest} bytes merge as objects do (SPEC E24)`, t => {
     const seed = pickSeed()
     t.log(describeSeed(seed))
     const random = seededRandom(seed)
