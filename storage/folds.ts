@@ -6,8 +6,8 @@
  *
  * A fold has to overtake the writers of its shard, while the deltas of the shards behind it pile
  * up. So each byte of a delta makes two bytes of blocks due, and these do not wait for the store.
- * Beyond that, a fold goes as fast as the store takes its blocks. But one that only saves disk
- * space holds back while callers wait for commits, because it would delay each of them.
+ * Beyond that, a fold goes as fast as the store takes its blocks. But a long one that only saves
+ * disk space holds back while callers wait for commits, because it would delay each of them.
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
@@ -48,7 +48,7 @@ export class Folds {
   readonly #held = new Map<number, boolean>()
   /** Each with the number of works that it waits for. */
   readonly #paused = new Map<number, number>()
-  /** Those that only save disk space. */
+  /** The long ones that only save disk space. */
   readonly #patient = new Set<number>()
   /** Below 0 after a block that was larger than what was due. */
   #dueBytes = 0
@@ -129,7 +129,8 @@ export class Folds {
     for (const each of [shard, ...persister.neighboursToFold(shard)]) {
       const isNew = !this.#wanted.has(each)
       if (isNew) this.soon(each)
-      if (isNew && this.#wanted.has(each)) this.#patient.add(each)
+      const isLarge = persister.bytesOf(each) > this.#options.limits.maxFoldAheadBytes
+      if (isNew && isLarge && this.#wanted.has(each)) this.#patient.add(each)
     }
   }
 

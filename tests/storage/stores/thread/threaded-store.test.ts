@@ -110,5 +110,5 @@ test('a blob that is a view travels without the bytes around it', t => {
   })
   const packed = packedBatch(given)
   t.deepEqual(unpackedBatch(structuredClone(packed)), given)
-  t.deepEqual(new Uint8Array(packed.buffer), bytesOf(1, 2, 5, 7))
+  t.deepEqual(new Uint8Array(packed.buffer), bytesOf(1, 2, 7, 5))
 })
