@@ -558,10 +558,10 @@ const usual = Object.freeze({
    */
   maxFailureCodes: 32,
   /**
-   * How often the removal of a set element gets a later timestamp because someone added the
-   * element. Once is enough for clock skew, and others may keep adding it.
+   * How often a rejected write gets a later timestamp. Once is enough for clock skew. After that it
+   * is taken as it is, because others may keep writing the record.
    */
-  maxTimesAnew: 3,
+  maxRestamps: 3,
   /**
    * Writes or operations in one batch. The replica applies them in one turn of a few milliseconds.
    */

@@ -157,7 +157,7 @@ export class ShardState implements AdmitSinks, PartSink {
     this.report({ type: 'shard-large', shard: this.shard, records: this.table.size })
   }
 
-  /** An entry's object is about to become another entry of the same record. */
+  /** An entry leaves the log: it is dead, or its object is about to become another entry. */
   leaving ({ incarnation, clock }: Entry): void {
     if (incarnation !== 0) this.#compacted += this.log.bury(incarnation, clock)
   }

@@ -100,10 +100,10 @@ export class Shard {
     return this.#state.log.holes
   }
   /** The memory that it holds outside the heap, and what is left on it. */
-  get memory (): Pick<RecordTable, 'shapes'> & { packedBytes: number, objectEntries: number } {
+  get memory (): Pick<RecordTable, 'shapes'> & { tableBytes: number, objectEntries: number } {
     const { table, log } = this.#state
     return {
-      packedBytes: table.bytes + log.bytes,
+      tableBytes: table.bytes + log.bytes,
       objectEntries: log.objects,
       shapes: table.shapes
     }
@@ -283,7 +283,7 @@ export class Shard {
     }
   }
 
-  /** The first entry of a record as an object that is the shard's own, until the next flush. */
+  /** For tests that damage a record: its first entry as the shard's own object, until a flush. */
   objectsOf (key: string): Entry | undefined {
     return this.#state.index.get(key)
   }

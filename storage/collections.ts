@@ -33,7 +33,10 @@ export function* collection (
   options: CollectOptions
 ): Steps<number> {
   if (table.isInSplit(shard)) return 0 // the cursors of a parent are those of its children by now
-  if (folds.isUnderWay(shard)) return 0 // the next round comes back to it
+  if (folds.isUnderWay(shard)) {
+    folds.hurry(shard)
+    return 0 // the next round comes back to it
+  }
   const found = table.withRecords(shard)
   if (found === undefined) return 0
   const resume = folds.pause(shard)

@@ -27,10 +27,10 @@ const LEAST_SHARE = 0.25
 /** A shard has only grown while it has logged at most so many entries for each live one. */
 const LOGGED_PER_LIVE = 1.125
 
-/** After so many flushes in which nobody has waited for a commit, patient folds go on. */
+/** After so many flushes in which nobody has waited for a commit, unhurried folds go on. */
 const CALM_FLUSHES = 4
 /** They make a block in one of so many flushes in any case. */
-const FLUSHES_PER_PATIENT_BLOCK = 32
+const FLUSHES_PER_UNHURRIED_BLOCK = 32
 
 export interface FoldsOptions {
   readonly table: ShardTable
@@ -49,7 +49,7 @@ export class Folds {
   /** Each with the number of works that it waits for. */
   readonly #paused = new Map<number, number>()
   /** The long ones that only save disk space. */
-  readonly #patient = new Set<number>()
+  readonly #unhurried = new Set<number>()
   /** Below 0 after a block that was larger than what was due. */
   #dueBytes = 0
   /** The persister's count of waits at the last flush, and the flushes since it has changed. */
@@ -77,7 +77,7 @@ export class Folds {
 
   /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
   soon (shard: number): void {
-    this.#patient.delete(shard)
+    this.#unhurried.delete(shard)
     if (this.#held.has(shard)) this.#held.set(shard, true)
     if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
@@ -86,7 +86,7 @@ export class Folds {
 
   /** Something waits for the fold of the shard, if it has one. */
   hurry (shard: number): void {
-    this.#patient.delete(shard)
+    this.#unhurried.delete(shard)
   }
 
   /** Only `now` folds the shard, until it is released (journals.ts). */
@@ -130,7 +130,7 @@ export class Folds {
       const isNew = !this.#wanted.has(each)
       if (isNew) this.soon(each)
       const isLarge = persister.bytesOf(each) > this.#options.limits.maxFoldAheadBytes
-      if (isNew && isLarge && this.#wanted.has(each)) this.#patient.add(each)
+      if (isNew && isLarge && this.#wanted.has(each)) this.#unhurried.add(each)
     }
   }
 
@@ -159,13 +159,13 @@ export class Folds {
   work (isOver: () => boolean): boolean {
     const { persister, limits } = this.#options
     const leastBytes = Math.max(0, this.#dueBytes) * LEAST_SHARE
-    const patientBytes = this.#patientBytes()
+    const unhurriedBytes = this.#unhurriedBytes()
     let shards = 0
     let madeBytes = 0
     for (const shard of this.#wanted.keys()) {
       const mayGoOn = (): boolean =>
-        this.#dueBytes > 0 || !this.#patient.has(shard) || madeBytes < patientBytes
-      if (!mayGoOn() && this.#patient.size === this.#wanted.size) return true
+        this.#dueBytes > 0 || !this.#unhurried.has(shard) || madeBytes < unhurriedBytes
+      if (!mayGoOn() && this.#unhurried.size === this.#wanted.size) return true
       if (this.#paused.has(shard) || !mayGoOn()) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
       while (this.#wanted.has(shard) && mayGoOn()) {
@@ -179,13 +179,13 @@ export class Folds {
     return true
   }
 
-  /** Up to how many bytes of this flush a patient fold may begin another block. */
-  #patientBytes (): number {
+  /** How many bytes of blocks this flush may make for unhurried folds. 1 allows a single block. */
+  #unhurriedBytes (): number {
     const { waits, isFailing } = this.#options.persister
     this.#calmFlushes = waits === this.#waits ? this.#calmFlushes + 1 : 0
     this.#waits = waits
     if (isFailing || this.#calmFlushes >= CALM_FLUSHES) return Infinity
-    return Number(++this.#flushes % FLUSHES_PER_PATIENT_BLOCK === 0)
+    return Number(++this.#flushes % FLUSHES_PER_UNHURRIED_BLOCK === 0)
   }
 
   /** @returns the bytes of the block. */
@@ -210,7 +210,7 @@ export class Folds {
   }
 
   forget (shard: number): void {
-    this.#patient.delete(shard)
+    this.#unhurried.delete(shard)
     this.#wanted.delete(shard)
   }
 }

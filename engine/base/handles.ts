@@ -1,3 +1,6 @@
+/** A place in each of two arrays, with their room to grow. */
+const FREE_HANDLE_BYTES = 20
+
 /** Gives objects small numbers from 1 on, so that typed arrays can refer to them. */
 export class Handles<T> {
   #items: Array<T | undefined> = []
@@ -5,6 +8,11 @@ export class Handles<T> {
 
   get size (): number {
     return this.#items.length - this.#free.length
+  }
+
+  /** The memory of unused handles, which is given back only when no handle is in use. */
+  get spareBytes (): number {
+    return this.#free.length * FREE_HANDLE_BYTES
   }
 
   add (item: T): number {

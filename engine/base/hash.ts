@@ -81,3 +81,17 @@ export function hashOfKey (key: string, seed: number): number {
   hash = Math.imul(hash ^ hash >>> 16, 0x85ebca6b)
   return hash ^ hash >>> 13
 }
+
+/**
+ * 53 bits that stand for a key in a list of recent ones. The key itself could keep a long text in
+ * memory (own-text.ts).
+ */
+export function fingerprintOf (key: string): number {
+  let [low, high] = [0x811c9dc5 | 0, key.length]
+  for (let i = 0; i < key.length; i++) {
+    const unit = key.charCodeAt(i)
+    low = Math.imul(low ^ unit, 0x01000193)
+    high = Math.imul(high ^ high >>> 15 ^ unit, 0x85ebca6b)
+  }
+  return (high >>> 11) * 2 ** 32 + (low >>> 0)
+}

@@ -71,7 +71,7 @@ function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {
   return bytes
 }
 
-/** A guess for entries of which only their number and their bytes in the store are known. */
+/** A guess for packed entries of which only their number and their bytes in the store are known. */
 export function heapOfStored (entries: number, storedBytes: number): number {
   return entries * PACKED_ENTRY_BYTES + storedBytes
 }
@@ -86,12 +86,15 @@ export function heapOfRow (
   { stateVector, facts }: Omit<ShardRow, 'floor'>,
   storedBytes: number
 ): number {
-  return SHARD_BYTES + stateVector.size * LIFE_HEAP_BYTES +
-    heapOfStored(facts.liveEntries, storedBytes)
+  const { liveEntries, keys, records, claimedFields } = facts
+  // Any record may have a counter or set, if one has. Deleted records are objects too.
+  const objects = claimedFields?.length === 0 ? Math.max(0, keys - records) : liveEntries
+  return SHARD_BYTES + stateVector.size * LIFE_HEAP_BYTES + heapOfObjects(objects, 0) +
+    heapOfStored(Math.max(0, liveEntries - objects), storedBytes)
 }
 
 /**
- * All but `memory.packedBytes`. The shard may change between two steps.
+ * All but `memory.tableBytes`. The shard may change between two steps.
  * @param indexed the fields that have a secondary index
  */
 export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<number> {

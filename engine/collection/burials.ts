@@ -54,7 +54,7 @@ export function* buriedIn (
 export function repeatBurial (state: ShardState, bytes: Uint8Array): Floor {
   const burial = new Map<Entry, number>()
   for (const [incarnation, clock, buriedAt] of buriedIn(bytes)) {
-    state.log.eachObject(incarnation, clock, entry => {
+    state.log.eachLive(incarnation, clock, entry => {
       if (entry.clock === clock && isMute(entry)) burial.set(entry, buriedAt)
       return false
     })

@@ -9,6 +9,7 @@ import { eachInSteps, type Steps } from '../steps.js'
 import { idleCheck, isMute, isStable, removesSequenced, writtenAt, type Ages,
   type CollectOptions } from '../garbage/garbage.js'
 import { amongLeast } from '../garbage/least.js'
+import { PART_HEADER_BYTES } from '../table/parts.js'
 
 /** About what the numbers of an entry, or a claim, take in a block. */
 const ITEM_BYTES = 12
@@ -23,14 +24,16 @@ export interface Survey {
 }
 
 export function* survey (state: ShardState, options: CollectOptions): Steps<Survey> {
-  const { log, table: index, limits } = state
+  const { log, table, limits } = state
   const { mayWait = Infinity, mayWaitPerRecord = 0 } = options
   const now = state.now()
-  const isIdle = idleCheck(index, options, now)
+  const isIdle = idleCheck(table, options, now)
   const [found, waiting, times]: [Entry[], Entry[], number[]] = [[], [], []]
-  let [records, liveBytes, { forcedBefore }] = [index.size, index.packedBytes, options]
+  const packedEntries = state.liveEntries - state.pending.size - log.objects
+  const packedBytes = table.packedBytes - packedEntries * (PART_HEADER_BYTES - ITEM_BYTES)
+  let [records, liveBytes, { forcedBefore }] = [table.size, packedBytes, options]
   yield* eachLogged(log, limits, entry => {
-    if (isMute(entry) && index.get(entry.key) === entry && isDeleted(entry, now)) records--
+    if (isMute(entry) && table.get(entry.key) === entry && isDeleted(entry, now)) records--
     const mustWait = (): boolean => removesSequenced(entry) && !isStable(entry, options)
     if (!isIdle(entry) || mustWait()) liveBytes += storedBytesOf(entry)
     else if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) found.push(entry)

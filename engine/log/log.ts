@@ -52,7 +52,7 @@ export class ShardLog {
 
   /** The memory of its chunks. */
   get bytes (): number {
-    let bytes = 0
+    let bytes = this.#objects.spareBytes
     for (const slots of this.#slots.values()) bytes += slots.bytes
     return bytes
   }

@@ -7,6 +7,7 @@
  * The further numbers are the stamp where it differs from the version, the expiry, and the three
  * numbers of a copy's lineage. These bytes never leave memory, so their layout may change freely.
  */
+import { latin1Of } from '../bytes/byte-reader.js'
 import type { WrittenBuffer } from '../bytes/byte-writer.js'
 import { NO_CLAIMS } from '../fields/claims.js'
 import { Entry } from '../record/entry.js'
@@ -24,7 +25,7 @@ const SHAPE_SHIFT = 19
 const INCARNATION_AT = 4
 const CLOCK_AT = 8
 const VERSION_AT = 14
-const FIXED_BYTES = 22
+export const PART_HEADER_BYTES = 22
 const NUMBER_BYTES = 8
 const HALF = 2 ** 32
 
@@ -39,7 +40,8 @@ function flagsOf (entry: Entry): number {
 }
 
 function valuesOffset (head: number): number {
-  return FIXED_BYTES + NUMBER_BYTES * ((head >> 15 & 1) + (head >> 16 & 1) + (head >> 17 & 1) * 3)
+  return PART_HEADER_BYTES +
+    NUMBER_BYTES * ((head >> 15 & 1) + (head >> 16 & 1) + (head >> 17 & 1) * 3)
 }
 
 export function sizeOfPart (entry: Entry): number {
@@ -84,7 +86,7 @@ export function orderAgainst ({ view }: Page, at: number, version: number, stamp
   const own = view.getFloat64(at + VERSION_AT, true)
   if (version !== own) return version > own ? 1 : -1
   const hasStamp = (view.getInt32(at, true) & HAS_STAMP) !== 0
-  return Math.sign(stamp - (hasStamp ? view.getFloat64(at + FIXED_BYTES, true) : own))
+  return Math.sign(stamp - (hasStamp ? view.getFloat64(at + PART_HEADER_BYTES, true) : own))
 }
 
 /** @returns where the part ends */
@@ -93,7 +95,7 @@ export function writePart (page: Page, at: number, entry: Entry, shapeNumber: nu
   view.setInt32(at, shapeNumber << SHAPE_SHIFT | flags | bytes.length, true)
   setDot(page, at, entry.incarnation, entry.clock)
   view.setFloat64(at + VERSION_AT, entry.version, true)
-  let end = at + FIXED_BYTES
+  let end = at + PART_HEADER_BYTES
   if ((flags & HAS_STAMP) !== 0) end = writeNumber(view, end, entry.stamp)
   if ((flags & EXPIRES) !== 0) end = writeNumber(view, end, entry.extra?.expires ?? 0)
   if (copied !== null) {
@@ -115,22 +117,24 @@ export interface PageText {
   readonly from: number
 }
 
-/** @param text has the part */
+/** @param text has the part. Without it, the values get a string of their own */
 export function readPart (
   page: Page,
   at: number,
   key: string,
   shape: Shape,
-  text: PageText
+  text?: PageText
 ): Entry {
   const { view } = page
   const [head, version] = [view.getInt32(at, true), view.getFloat64(at + VERSION_AT, true)]
-  const stamp = (head & HAS_STAMP) === 0 ? version : view.getFloat64(at + FIXED_BYTES, true)
+  const stamp = (head & HAS_STAMP) === 0 ? version : view.getFloat64(at + PART_HEADER_BYTES, true)
   const incarnation = incarnationAt(page, at)
   const entry = new Entry(key, version, stamp, NO_ROW, clears(head), incarnation, clockAt(page, at))
   const from = at + valuesOffset(head)
   entry.shape = shape
-  entry.bytes = text.text.slice(from - text.from, from - text.from + (head & LENGTH_MASK))
+  const to = from + (head & LENGTH_MASK)
+  entry.bytes = text?.text.slice(from - text.from, to - text.from) ??
+    latin1Of({ bytes: page.bytes, from, to })
   if ((head & EXPIRES) !== 0) {
     const expires = view.getFloat64(at + valuesOffset(head & HAS_STAMP), true)
     entry.extra = { expires, late: 0, claims: NO_CLAIMS }

@@ -48,6 +48,12 @@ export interface PartSink {
   onSuperseded(incarnation: number, clock: number): void
 }
 
+/**
+ * The last lookup: a write looks its key up several times. There is one for all tables, because a
+ * caller's key may keep a long text in memory (base/own-text.ts).
+ */
+const last = { index: undefined as KeyIndex | undefined, key: '', hash: 0, id: 0 }
+
 export class RecordTable implements Records {
   /** A place below 0 is the negated handle of a first entry. */
   readonly #index = new KeyIndex()
@@ -56,10 +62,6 @@ export class RecordTable implements Records {
   readonly #objects = new Handles<Entry>()
   readonly #limits: Pick<Limits, 'maxRecordBytes'>
   readonly #seed: number
-  /** A write looks its key up several times. */
-  #lastKey: string | undefined
-  #lastHash = 0
-  #lastId = 0
 
   /** @param seed random, so that nobody can choose keys that collide */
   constructor (limits: Pick<Limits, 'maxRecordBytes'>, seed: number) {
@@ -73,7 +75,7 @@ export class RecordTable implements Records {
 
   /** The memory of its pages and its index. */
   get bytes (): number {
-    return this.#pages.bytes + this.#index.bytes
+    return this.#pages.bytes + this.#index.bytes + this.#objects.spareBytes
   }
 
   /** The bytes of the packed records alone. */
@@ -87,13 +89,14 @@ export class RecordTable implements Records {
 
   /** The id of a record, or 0. */
   find (key: string): number {
-    if (key === this.#lastKey) return this.#lastId
+    if (last.index === this.#index && last.key === key) return last.id
     const hash = hashOfKey(key, this.#seed)
     let id = this.#index.next(hash, 0)
     while (id !== 0 && !this.#hasKey(id, key)) id = this.#index.next(hash, id)
-    this.#lastKey = key
-    this.#lastHash = hash
-    return this.#lastId = id
+    last.index = this.#index
+    last.key = key
+    last.hash = hash
+    return last.id = id
   }
 
   #hasKey (id: number, key: string): boolean {
@@ -111,7 +114,7 @@ export class RecordTable implements Records {
 
   /** For the key that `find` has just missed. */
   #newId (): number {
-    return this.#lastId = this.#index.add(this.#lastHash)
+    return last.id = this.#index.add(last.hash)
   }
 
   isPacked (id: number): boolean {
@@ -136,19 +139,23 @@ export class RecordTable implements Records {
     const place = this.#index.placeOf(id)
     if (place < 0) return this.#objects.get(-place)
     const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
-    const [end, text] = [page.endOf(cell), textOfCell(page, cell)]
-    const key = knownKey ?? keyIn(page, cell, text)
+    const text = textOfCell(page, cell)
+    return this.#readAll(page, cell, knownKey ?? keyIn(page, cell, text), text)
+  }
+
+  #readAll (page: Page, cell: number, key: string, text?: PageText): Entry {
+    const end = page.endOf(cell)
     let at = partsAt(page, cell)
     const first = this.#read(page, at, key, text)
     first.first = first
-    for (let last = first; (at += lengthOf(headAt(page, at))) < end;) {
-      last = last.next = this.#read(page, at, key, text)
-      last.first = first
+    for (let entry = first; (at += lengthOf(headAt(page, at))) < end;) {
+      entry = entry.next = this.#read(page, at, key, text)
+      entry.first = first
     }
     return first
   }
 
-  #read (page: Page, at: number, key: string, text: PageText): Entry {
+  #read (page: Page, at: number, key: string, text?: PageText): Entry {
     return readPart(page, at, key, this.#shapes.at(shapeNumberOf(headAt(page, at))), text)
   }
 
@@ -310,7 +317,7 @@ export class RecordTable implements Records {
   unpack (id: number): Entry {
     const place = this.#index.placeOf(id)
     const [page, cell] = [this.#pages.pageOf(place), offsetOf(place)]
-    const head = this.headAt(id, keyIn(page, cell))
+    const head = this.#readAll(page, cell, keyIn(page, cell))
     for (let at = partsAt(page, cell); at < page.endOf(cell); at += lengthOf(headAt(page, at))) {
       this.#shapes.release(shapeNumberOf(headAt(page, at)))
     }
@@ -348,7 +355,7 @@ export class RecordTable implements Records {
     const id = this.find(key)
     this.#objects.delete(-this.#index.placeOf(id))
     this.#index.delete(id)
-    this.#lastId = 0
+    last.id = 0
   }
 
   /** Gives back memory of which much is unused. The work is bounded by what was freed since. */
@@ -368,15 +375,17 @@ function partsAt ({ view }: Page, cell: number): number {
   return cell + KEY_AT + view.getUint16(cell + CELL_HEADER_BYTES, true)
 }
 
-function textOfCell (page: Page, cell: number): PageText {
+/** Undefined for a large cell: any piece of its text would keep all of it in memory. */
+function textOfCell (page: Page, cell: number): PageText | undefined {
   const from = cell + KEY_AT
+  if (page.endOf(cell) - from > SMALL_CELL_BYTES) return undefined
   return { text: latin1Of({ bytes: page.bytes, from, to: page.endOf(cell) }), from }
 }
 
-/** @param text of the cell. A key that is cut out of it keeps it in memory, so it must be short */
+/** @param text of the cell, to cut the key out of */
 function keyIn (page: Page, cell: number, text?: PageText): string {
   const [{ bytes }, from, to] = [page, cell + KEY_AT, partsAt(page, cell)]
-  let all = text === undefined || text.text.length > SMALL_CELL_BYTES ? 0x80 : 0
+  let all = text === undefined ? 0x80 : 0
   for (let at = from; all < 0x80 && at < to; at++) all |= bytes[at] as number
   return text !== undefined && all < 0x80 ? text.text.slice(0, to - from) : textOf(bytes, from, to)
 }

@@ -70,7 +70,7 @@ function isBeforeUnlogged (entry: Pending): boolean {
 export function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
   const delta = encodeUpdate([run])
   if (delta.length <= maxBytes || run.entries === null) return [delta]
-  const half = cutOf(run.entries)
+  const half = middleOf(run.entries)
   if (half === 0) return [delta]
   return [
     ...deltasOf({ ...run, length: half, entries: run.entries.slice(0, half) }, maxBytes),
@@ -84,7 +84,7 @@ export function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
 }
 
 /** The place between two records that is nearest to the middle; 0 where there is one record. */
-function cutOf (entries: readonly Entry[]): number {
+function middleOf (entries: readonly Entry[]): number {
   const middle = entries.length >>> 1
   const isCut = (at: number): boolean =>
     at > 0 && at < entries.length && entries[at - 1]?.key !== entries[at]?.key

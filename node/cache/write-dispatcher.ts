@@ -25,7 +25,7 @@ import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { RecordClock } from '../../replication/writes/record-clock.js'
-import { restamped } from '../../replication/writes/restamping.js'
+import { Restamps } from '../../replication/writes/restamping.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
 import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
 import { assertIfForgotten, eventVersion, expiring, expiryOf, type Dating } from './dating.js'
@@ -75,11 +75,11 @@ export class WriteDispatcher {
       ports,
       limits,
       canSend: (write, terms) => this.#hasRoom(write, terms),
-      restamp: (write, above) => restamped(write, above, this.#records),
+      records: this.#records,
       send: (write, terms, outcomes) => this.#dispatch(write, terms, outcomes),
       onBusy: () => this.#reading.begin()
     })
-    forwarder.restamping.onRestamped = (key, version) => queue.raise(key, version)
+    forwarder.restamping.onRestamped = (key, restamps) => queue.raise(key, restamps)
     this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
   }
 
@@ -363,7 +363,11 @@ export class WriteDispatcher {
    */
   #datedFor (local: Replicator, shard: number, write: Write): Write {
     const above = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
-    return above === 0 ? write : restamped(write, above, this.#records)
+    if (above === 0) return write
+    const restamps = new Restamps(this.#records, above)
+    const dated = restamps.next(write)
+    this.#queue.raise(write.key, restamps)
+    return dated
   }
 
   /**

@@ -18,7 +18,9 @@ import type { TurnPorts } from '../../engine/turns.js'
 import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import { isSameConcern } from '../../replication/deltas/write-concern.js'
 import { sizeOf } from '../../replication/writes/outgoing-write.js'
-import type { WriteTerms } from '../../replication/writes/write-forwarder.js'
+import type { RecordClock } from '../../replication/writes/record-clock.js'
+import { Restamps } from '../../replication/writes/restamping.js'
+import { CALL_BYTES, type WriteTerms } from '../../replication/writes/write-forwarder.js'
 import type { WriteCall } from './write-call.js'
 
 export interface CallTerms extends WriteTerms {
@@ -31,16 +33,12 @@ export interface WriteQueueParts {
   readonly ports: TurnPorts
   readonly limits: Pick<Limits, 'maxQueuedWriteBytes'>
   readonly canSend: (write: Write, terms: WriteTerms) => boolean
-  /** As `restamped` in replication/writes/restamping.ts. */
-  readonly restamp: (write: Write, above: number) => Write
+  readonly records: RecordClock
   /** It may throw. */
   readonly send: (write: Write, terms: WriteTerms, outcomes: WriteOutcomes) => void
   /** Is called when the queue stops being empty. @returns what to call when it is empty again */
   readonly onBusy: () => () => void
 }
-
-/** About the memory of a waiting call, beside its key and values. */
-const CALL_BYTES = 512
 
 class QueuedWrite implements WriteOutcomes {
   next: QueuedWrite | undefined
@@ -90,8 +88,8 @@ export class WriteQueue {
   readonly #parts: WriteQueueParts
   readonly #deadlines: Deadlines
   readonly #lastOfKey = new Map<string, QueuedWrite>()
-  /** By key, the version that its waiting writes must be stamped above. */
-  readonly #raised = new Map<string, number>()
+  /** The keys whose waiting writes are restamped as they leave. */
+  readonly #raised = new Map<string, Restamps>()
   #first: QueuedWrite | undefined
   #last: QueuedWrite | undefined
   #bytes = 0
@@ -113,8 +111,10 @@ export class WriteQueue {
   }
 
   /** An earlier write to a key was restamped. Those that wait here have to stay after it. */
-  raise (key: string, version: number): void {
-    if (this.has(key)) this.#raised.set(key, version)
+  raise (key: string, restamps: Restamps): void {
+    const earlier = this.#raised.get(key)
+    if (earlier !== undefined) restamps.include(earlier)
+    if (this.has(key)) this.#raised.set(key, restamps)
   }
 
   /** Some write of the cache has succeeded. */
@@ -186,11 +186,13 @@ export class WriteQueue {
     this.#first = queued.next
     queued.next = undefined
     if (this.#first === undefined) this.#last = undefined
-    let above = this.#raised.get(write.key)
+    let restamps = this.#raised.get(write.key)
     if (this.#lastOfKey.get(write.key) === queued) {
       // Others may have written the record meanwhile, and a rejection would cost a second attempt.
       const isStale = nowMs - calledMs > intervals.writeQueueTargetMs
-      if (isStale && isPut(write) && hasNoEventTime(write)) above ??= write.version
+      if (isStale && isPut(write) && hasNoEventTime(write)) {
+        restamps ??= new Restamps(this.#parts.records, write.version)
+      }
       this.#lastOfKey.delete(write.key)
       this.#raised.delete(write.key)
     }
@@ -202,7 +204,7 @@ export class WriteQueue {
     }
     queued.stopWaiting()
     try {
-      const sent = above === undefined ? write : this.#parts.restamp(write, above)
+      const sent = restamps?.next(write) ?? write
       this.#parts.send(sent, { ...terms, timeoutMs: timeoutOf(leftMs, terms) }, queued)
     } catch (error) {
       queued.failed(write, error)

@@ -4,7 +4,7 @@
  *
  *   an upgrade is needed  the shard stands before an entry of a newer release. It is asked
  *                         of a peer again once a minute: its entry may be history by then
- *   any other refusal     the diff was damaged or too large, or the log took nothing. The shard
+ *   any other refusal     the diff was damaged or too large. The shard
  *                         is asked of a peer again after 10 s
  *
  * A placement group of which only such shards are left is compared with the peer every 10 s, for

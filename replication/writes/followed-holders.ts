@@ -5,10 +5,11 @@
  * Most writers never read what they wrote. So the keys of a batch are only listed, and are indexed
  * when a read asks.
  */
+import { fingerprintOf } from '../../engine/base/hash.js'
 import { intervals } from '../../engine/timing.js'
 
 interface TakenKeys {
-  readonly keys: string[]
+  readonly keys: readonly number[]
   readonly holder: string
   /** On the monotonic clock. */
   readonly atMs: number
@@ -18,16 +19,16 @@ export class FollowedHolders {
   /** The oldest first. */
   readonly #listed: TakenKeys[] = []
   /** In two generations: the old one goes at once, without a delete for each key. */
-  #young = new Map<string, TakenKeys>()
-  #old = new Map<string, TakenKeys>()
+  #young = new Map<number, TakenKeys>()
+  #old = new Map<number, TakenKeys>()
   #turnedMs = -Infinity
 
   get isEmpty (): boolean {
     return this.#listed.length + this.#young.size + this.#old.size === 0
   }
 
-  /** @param keys the list is kept */
-  took (keys: string[], holder: string, nowMs: number): void {
+  /** @param keys their fingerprints. The list is kept */
+  took (keys: readonly number[], holder: string, nowMs: number): void {
     this.#forget(nowMs)
     this.#listed.push({ keys, holder, atMs: nowMs })
   }
@@ -40,7 +41,8 @@ export class FollowedHolders {
         for (const each of taken.keys) this.#young.set(each, taken)
       }
     }
-    const taken = this.#young.get(key) ?? this.#old.get(key)
+    const print = fingerprintOf(key)
+    const taken = this.#young.get(print) ?? this.#old.get(print)
     return taken === undefined || nowMs - taken.atMs > intervals.followMs ? undefined : taken.holder
   }
 

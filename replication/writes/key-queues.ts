@@ -3,8 +3,8 @@
  *
  * The first write of a queue is sent, and takes those behind it along in the same batch. Writes
  * that come meanwhile wait for its answer, and coalesce. A replica takes the writes of a key in
- * order, and skips the rest once it has refused one. So they take effect in the order of their
- * calls, whatever is retried or restamped.
+ * order, and skips the rest once it has refused one that may be tried again. So they take effect in
+ * the order of their calls, whatever is retried or restamped.
  *
  *   invariants   a key has writes in at most one batch, apart from those whose callers gave up
  *                a write that has failed, and may stand, stays until all before it have ended
@@ -52,7 +52,10 @@ export class KeyQueues {
     const superseded = last && this.#supersededBy(outgoing, last)
     if (superseded !== undefined) return superseded
     outgoing.previous = last
-    if (last !== undefined) last.next = outgoing
+    if (last !== undefined) {
+      last.next = outgoing
+      outgoing.progress = last.progress ??= { atMs: -Infinity }
+    }
     this.#replaceLast(outgoing.hash, last, outgoing)
     return undefined
   }

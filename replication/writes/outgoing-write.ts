@@ -45,6 +45,8 @@ export interface OutgoingWriteOptions {
   readonly deadlineMs: number
   /** Is called once. */
   readonly onEnded: (outgoing: OutgoingWrite) => void
+  /** Is asked when its time is up. @returns whether it has been given more */
+  readonly renew?: ((outgoing: OutgoingWrite) => boolean) | undefined
 }
 
 /** Whether there can be other attempts. */
@@ -63,10 +65,10 @@ export class OutgoingWrite {
   readonly concern: WriteConcern
   readonly timeoutMs: number
   /** On the monotonic clock. */
-  readonly deadlineMs: number
+  deadlineMs: number
   /** About as many as it takes in a batch. */
   bytes: number
-  /** The version that its call gave it. */
+  /** Writes of other processes from this version on came after its call. */
   calledAt: number
   /** Its neighbours in the queue of its key, and whether it has left that (key-queues.ts). */
   previous: OutgoingWrite | undefined
@@ -84,14 +86,16 @@ export class OutgoingWrite {
   followsSinceMs: number | undefined
   /** Whether a holder was sent it and has not answered: it may take the write yet. */
   isAsked = false
-  /** Whether its caller has given it up, while its batch still waits for an answer. */
-  isLeftOver = false
+  isInWindow = false
+  /** When a write of its queue last succeeded. A queue of one write has none. */
+  progress: { atMs: number } | undefined
   /** Why it has failed, once it has. */
   error: Error | undefined
   /** The forwarder keeps these here until the end: a map for them would cost more. */
   caller: WriteCaller | undefined
   deadline: Timer | undefined
   stopListening: (() => void) | undefined
+  readonly renew: OutgoingWriteOptions['renew']
   readonly #onEnded: (outgoing: OutgoingWrite) => void
   #write: Write
   /** The callers of puts that were coalesced into it. */
@@ -111,7 +115,7 @@ export class OutgoingWrite {
   #last: Error | undefined
 
   constructor (
-    { group, write, concern, timeoutMs, deadlineMs, onEnded }: OutgoingWriteOptions
+    { group, write, concern, timeoutMs, deadlineMs, onEnded, renew }: OutgoingWriteOptions
   ) {
     this.calledAt = write.version
     this.group = group
@@ -121,6 +125,7 @@ export class OutgoingWrite {
     this.deadlineMs = deadlineMs
     this.bytes = sizeOf(write)
     this.#onEnded = onEnded
+    this.renew = renew
   }
 
   get write (): Write {
@@ -194,13 +199,18 @@ export class OutgoingWrite {
     this.followsSinceMs = earlier.followsSinceMs
   }
 
+  /** It shares a batch with the write before it, which may be an event of the future. */
+  comesAfter ({ calledAt, write }: OutgoingWrite): void {
+    this.calledAt = Math.max(this.calledAt, calledAt, write.version + 1)
+  }
+
   restampsNoMore (): void {
     this.#restamps = false
   }
 
   /** Whether it is alone in its queue, and nothing has happened to it yet. */
   get isFresh (): boolean {
-    return this.holder === undefined && this.#attempts === 0 && this.next === undefined
+    return this.holder === undefined && this.#attempts === 0 && this.progress === undefined
   }
 
   /** Attempts that failed so far. */
@@ -310,7 +320,7 @@ export class OutgoingWrite {
 
   /** The time that the write was given is up. */
   expire (): void {
-    if (this.#isSettled) return
+    if (this.#isSettled || this.renew?.(this) === true) return
     const waited = this.previous === undefined ? '' : ' (behind an earlier write to that key)'
     const why = this.#last === undefined ? waited : ` (${this.#last.message})`
     this.#mayStand ||= this.isAsked

@@ -12,6 +12,7 @@
  *                without event time of this process to its key and now
  *                while a raise is remembered, a later event time never gets a lower version
  */
+import { fingerprintOf } from '../../engine/base/hash.js'
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import { ownText } from '../../engine/base/own-text.js'
 import type { Limits } from '../../engine/limits.js'
@@ -27,10 +28,10 @@ interface RecentWrite {
  * The writes of a stretch of time. Few programs write events too, so the index is made on demand.
  */
 class Generation {
-  readonly #keys: string[] = []
+  readonly #keys: number[] = []
   /** `called` and `version` in turn. */
   readonly #times: number[] = []
-  #places: Map<string, number> | undefined
+  #places: Map<number, number> | undefined
   #indexed = 0
 
   get writes (): number {
@@ -38,12 +39,12 @@ class Generation {
   }
 
   add (key: string, called: number, version: number): void {
-    this.#keys.push(key)
+    this.#keys.push(fingerprintOf(key))
     this.#times.push(called, version)
   }
 
   lastOf (key: string): RecentWrite | undefined {
-    const place = this.#index().get(key)
+    const place = this.#index().get(fingerprintOf(key))
     if (place === undefined) return undefined
     return {
       called: this.#times[place * 2] as number,
@@ -51,10 +52,10 @@ class Generation {
     }
   }
 
-  #index (): Map<string, number> {
-    const places = this.#places ??= new Map<string, number>()
+  #index (): Map<number, number> {
+    const places = this.#places ??= new Map<number, number>()
     while (this.#indexed < this.writes) {
-      places.set(this.#keys[this.#indexed] as string, this.#indexed++)
+      places.set(this.#keys[this.#indexed] as number, this.#indexed++)
     }
     return places
   }
@@ -98,6 +99,19 @@ export class RecentWrites {
     const mayFollow = write !== undefined && event % VERSION_UNITS_PER_MS === 0 &&
       write.called <= event && event < write.version && event <= this.#clock.lastWall
     if (mayFollow) this.#raiseAbove(key, write)
+    return this.#raised(key, event)
+  }
+
+  /**
+   * Writes were restamped from one version up to another. Events of the key that were above the
+   * first stay above them. @returns the version of this event
+   */
+  afterRestamp (key: string, from: number, to: number, event: number): number {
+    this.#raiseAbove(key, { called: from + 1, version: to })
+    return this.#raised(key, event)
+  }
+
+  #raised (key: string, event: number): number {
     let raised = event
     for (const { called, version } of this.#raises.get(key) ?? NONE) {
       if (event < called) continue

@@ -62,6 +62,11 @@ export class RecordClock {
     return this.#recent.versionOf(key, event)
   }
 
+  /** As RecentWrites.afterRestamp. */
+  afterRestamp (key: string, from: number, to: number, event: number): number {
+    return this.#recent.afterRestamp(key, from, to, event)
+  }
+
   #give (key: string, ofClock: number): number {
     const version = this.#after(key, ofClock)
     this.#recent.note(key, version)

@@ -15,11 +15,11 @@ import type { RecordClock } from './record-clock.js'
 
 export class Restamping {
   readonly #records: RecordClock
-  readonly #limits: Pick<Limits, 'maxTimesAnew'>
-  /** Is told the new version, for writes of the key that have not reached its queue yet. */
-  onRestamped: ((key: string, version: number) => void) | undefined
+  readonly #limits: Pick<Limits, 'maxRestamps'>
+  /** Is told of each restamp, for writes of the key that have not reached its queue yet. */
+  onRestamped: ((key: string, restamps: Restamps) => void) | undefined
 
-  constructor (records: RecordClock, limits: Pick<Limits, 'maxTimesAnew'>) {
+  constructor (records: RecordClock, limits: Pick<Limits, 'maxRestamps'>) {
     this.#records = records
     this.#limits = limits
   }
@@ -34,20 +34,15 @@ export class Restamping {
     // New calls would otherwise be rejected in turn.
     this.#records.observe(write.key, above)
     if (outgoing.mayStand) return this.#keepVersion(outgoing, above, lead)
-    const isRemoval = write.operations?.every(({ kind }) => kind === 'remove') === true
-    if (isRemoval && outgoing.timesRestamped >= this.#limits.maxTimesAnew) {
-      return outgoing.restampsNoMore()
-    }
-    outgoing.timesRestamped++
+    // It is above all that stood there at its call. Those that beat it now came later, and a
+    // writer that is nearer to the replica could go on doing so for ever.
+    if (outgoing.timesRestamped++ >= this.#limits.maxRestamps) return outgoing.restampsNoMore()
     try {
-      outgoing.becomes(restamped(write, above, this.#records))
-      let { version } = outgoing.write
-      for (let later = outgoing.next; later !== undefined; later = later.next) {
-        if (later.mayStand || later.isSettled) continue
-        later.becomes(restamped(later.write, version, this.#records))
-        version = later.write.stamp
+      const restamps = new Restamps(this.#records, above)
+      for (let each: OutgoingWrite | undefined = outgoing; each; each = each.next) {
+        if (!each.mayStand && !each.isSettled) each.becomes(restamps.next(each.write))
       }
-      this.onRestamped?.(write.key, version)
+      this.onRestamped?.(write.key, restamps)
     } catch (error) {
       if (!(error instanceof ShadowedError || error instanceof FutureVersionError)) throw error
       outgoing.abandon(error)
@@ -83,17 +78,53 @@ function laterWriteAt ({ next }: OutgoingWrite, version: number): OutgoingWrite 
   return undefined
 }
 
-/**
- * The write with a stamp above a version. Only an event keeps its own version.
- * @throws ShadowedError if that is further ahead than a write may be; FutureVersionError if the
- *   clock of this process is
- */
-export function restamped (write: Write, above: number, records: RecordClock): Write {
-  const [{ clock }, { key }] = [records, write]
-  if (!records.observe(key, above)) {
-    throw new ShadowedError(key, `${clock.secondsAhead(above)} s ahead of ${clock.timeName}`)
+/** Gives the writes of one key later versions, and keeps their order. */
+export class Restamps {
+  readonly #records: RecordClock
+  /** The next write gets a stamp above it. */
+  #above: number
+  /** Writes without an event time were moved from this version on, up to `#to`. */
+  #from = Infinity
+  #to = 0
+
+  constructor (records: RecordClock, above: number) {
+    this.#records = records
+    this.#above = above
   }
-  if (!hasNoEventTime(write)) return { ...write, stamp: records.eventStamp(key, write.version) }
-  const version = records.next(key)
-  return { ...write, version, stamp: version }
+
+  /** Takes in what was restamped before, for writes that waited behind both. */
+  include (earlier: Restamps): void {
+    this.#above = Math.max(this.#above, earlier.#above)
+    this.#from = Math.min(this.#from, earlier.#from)
+    this.#to = Math.max(this.#to, earlier.#to)
+  }
+
+  /**
+   * The next write in the order of the calls. An event keeps its version, unless it would have won
+   * over a write before it and now would not (SPEC T6).
+   * @throws ShadowedError if it would be further ahead than a write may be; FutureVersionError if
+   *   the clock of this process is
+   */
+  next (write: Write): Write {
+    const [records, { key }] = [this.#records, write]
+    if (hasNoEventTime(write)) {
+      this.#follow(key)
+      this.#from = Math.min(this.#from, write.version)
+      this.#above = this.#to = records.next(key)
+      return { ...write, version: this.#to, stamp: this.#to }
+    }
+    const wasAbove = write.version > this.#from
+    const version = wasAbove
+      ? records.afterRestamp(key, this.#from, this.#to, write.version)
+      : write.version
+    if (wasAbove) this.#above = Math.max(this.#above, version)
+    this.#follow(key)
+    return { ...write, version, stamp: this.#above = records.eventStamp(key, version) }
+  }
+
+  #follow (key: string): void {
+    const { clock } = this.#records
+    if (this.#records.observe(key, this.#above)) return
+    throw new ShadowedError(key, `${clock.secondsAhead(this.#above)} s ahead of ${clock.timeName}`)
+  }
 }

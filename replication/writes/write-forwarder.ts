@@ -3,10 +3,10 @@
  * in the queue of its key (key-queues.ts) until it is sent (write-sender.ts), and ends when its
  * time is up, whatever the replicas do (SPEC K1).
  *
- * The writes under way are bounded by the write window: the caller holds further ones back while
- * `isFull`. A write that its caller gave up takes room until its batch is answered or forgotten,
- * because it may be taken yet.
+ * The writes under way are bounded by the write window, and by their memory. The caller holds
+ * further ones back while `isFull`.
  */
+import { fingerprintOf } from '../../engine/base/hash.js'
 import { BusyError, ClosedError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Write } from '../../engine/write/write.js'
@@ -22,6 +22,9 @@ import { Restamping } from './restamping.js'
 import { WriteSender } from './write-sender.js'
 import { WriteWindow } from './write-window.js'
 
+/** About the memory of a waiting call, beside its key and values. */
+export const CALL_BYTES = 512
+
 export interface SubmitOptions {
   /** The error with which this node failed to take the write, where the write may stand here. */
   readonly triedHere?: Error
@@ -32,6 +35,8 @@ export interface SubmitOptions {
 export interface WriteTerms extends SubmitOptions {
   readonly concern: WriteConcern
   readonly timeoutMs: number
+  /** False where the caller gave none. Default: true. */
+  readonly hasOwnTimeout?: boolean
 }
 
 export class WriteForwarder {
@@ -48,8 +53,6 @@ export class WriteForwarder {
   #ended: OutgoingWrite[] = []
   #calls = 0
   #bytes = 0
-  /** Writes that were given up, and take room. */
-  #leftOver = 0
   readonly #idle: Array<() => void> = []
   #closed = false
 
@@ -71,10 +74,7 @@ export class WriteForwarder {
       restamping: this.restamping,
       followed: this.#followed,
       window: this.#window,
-      onBack: outgoing => {
-        outgoing.isLeftOver = false
-        this.#leftOver--
-      }
+      renew: outgoing => outgoing.renew?.(outgoing)
     })
   }
 
@@ -119,7 +119,8 @@ export class WriteForwarder {
       concern,
       timeoutMs,
       deadlineMs: this.#context.ports.clock.monotonicMs() + timeoutMs,
-      onEnded: this.#onEnded
+      onEnded: this.#onEnded,
+      renew: terms.hasOwnTimeout === false ? this.#renew : undefined
     })
     if (triedHere !== undefined) outgoing.triedHere(triedHere, this.#router.here)
     // First: a signal of the program's own making may throw, and then nothing has begun.
@@ -135,10 +136,21 @@ export class WriteForwarder {
 
   #busy (): BusyError {
     return new BusyError(
-      `${this.#calls + this.#leftOver} writes (${this.#bytes} bytes) are already in flight, ` +
-        `including ${this.#leftOver} that their callers no longer wait for. Write again when ` +
+      `${this.#window.used} writes are already in flight, including any that their callers no ` +
+        `longer wait for, and all that are under way take ${this.#bytes} bytes. Write again when ` +
         'some have finished'
     )
+  }
+
+  /** A default timeout does not count the time behind earlier writes that succeed (SPEC K14). */
+  readonly #renew = (outgoing: OutgoingWrite): boolean => {
+    const { progress, deadlineMs, timeoutMs, attempts, isAsked } = outgoing
+    const hasWaited = progress !== undefined && progress.atMs > deadlineMs - timeoutMs
+    if (!hasWaited || attempts > 0 || isAsked) return false
+    outgoing.deadline?.cancel()
+    outgoing.deadlineMs = this.#context.ports.clock.monotonicMs() + timeoutMs
+    outgoing.deadline = this.#deadlines.watch(timeoutMs, outgoing)
+    return true
   }
 
   /** Not at once: the other outcomes of its batch are judged first. */
@@ -147,13 +159,15 @@ export class WriteForwarder {
   }
 
   #tellEnded (): void {
-    const ended = this.#ended
+    const [ended, nowMs] = [this.#ended, this.#context.ports.clock.monotonicMs()]
     this.#ended = []
     for (const outgoing of ended) {
       outgoing.deadline?.cancel()
       outgoing.stopListening?.()
-      if (outgoing.isAsked) this.#leftOver++
-      outgoing.isLeftOver = outgoing.isAsked
+      if (!outgoing.isAsked) this.#window.leave(outgoing)
+      if (outgoing.progress !== undefined && outgoing.error === undefined) {
+        outgoing.progress.atMs = nowMs
+      }
       this.#calls -= outgoing.calls
       this.#bytes -= outgoing.bytes
       const next = this.#queues.remove(outgoing)
@@ -171,8 +185,9 @@ export class WriteForwarder {
   }
 
   #exceeds (writes: number): boolean {
-    return this.#calls + this.#leftOver >= writes ||
-      this.#bytes >= this.#context.limits.maxWriteBytesInFlight
+    const waitingCalls = Math.max(0, this.#calls - this.#window.used)
+    return this.#window.used >= writes ||
+      this.#bytes + waitingCalls * CALL_BYTES >= this.#context.limits.maxWriteBytesInFlight
   }
 
   /** Whether a write to this record is under way. The next one has to come this way too. */
@@ -206,7 +221,7 @@ export class WriteForwarder {
   takenHere ({ key, operations }: Write): void {
     const { here } = this.#router
     if (here === undefined || (operations === undefined && this.#followed.isEmpty)) return
-    this.#followed.took([key], here, this.#context.ports.clock.monotonicMs())
+    this.#followed.took([fingerprintOf(key)], here, this.#context.ports.clock.monotonicMs())
   }
 
   close (): void {

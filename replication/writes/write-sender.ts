@@ -12,11 +12,11 @@
  * The bytes that leave at a time are bounded. Heartbeats wait behind them on the connection, and a
  * node whose heartbeats come late is taken for gone.
  */
+import { fingerprintOf } from '../../engine/base/hash.js'
 import { asError } from '../../engine/base/thrown.js'
 import { ClosedError, type UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { isFutureEvent } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import { isSameConcern } from '../deltas/write-concern.js'
 import { noHolder, type Router } from '../membership/router.js'
@@ -37,8 +37,8 @@ export interface WriteSenderParts {
   readonly restamping: Restamping
   readonly followed: FollowedHolders
   readonly window: WriteWindow
-  /** The batch of a write that its caller gave up waits for no answer any more. */
-  readonly onBack: (outgoing: OutgoingWrite) => void
+  /** Gives a write its time anew, if it has waited for earlier ones that have succeeded. */
+  readonly renew: (outgoing: OutgoingWrite) => void
 }
 
 /** Writes for one replica that share a write concern, and the time for their answer. */
@@ -82,6 +82,7 @@ export class WriteSender {
     const { previous, isAsked, isScheduled, isSettled, pauseMs } = outgoing
     if (previous !== undefined || isAsked || isScheduled || isSettled) return
     outgoing.isScheduled = true
+    this.#parts.window.enter(outgoing)
     outgoing.pauseMs = 0
     if (pauseMs === 0) this.#enqueue(outgoing)
     else this.#context.ports.timers.after(pauseMs, () => this.#enqueue(outgoing))
@@ -147,6 +148,7 @@ export class WriteSender {
   }
 
   #put (outgoing: OutgoingWrite, batch: Batch): void {
+    this.#parts.window.enter(outgoing)
     outgoing.isAsked = true
     outgoing.holder = batch.holder
     batch.writes.push(outgoing)
@@ -169,10 +171,13 @@ export class WriteSender {
   /** Puts a write into a batch, with as many of the same key as may follow it there. */
   #add (first: OutgoingWrite, holder: string, nowMs: number, batches: Batch[]): Batch {
     const { maxDeltaBytes } = this.#context.limits
+    this.#parts.renew(first)
     let [last, room, waitMs] = [first, this.#roomOf(first), this.#attempts.waitMs(first, nowMs)]
-    for (let { next } = first; next !== undefined && mayFollow(next, last); next = next.next) {
+    for (let { next } = first; next !== undefined; next = next.next) {
       if (next.isSettled) continue
-      if (room + this.#roomOf(next) > maxDeltaBytes) break
+      if (!areAlike(next, first) || room + this.#roomOf(next) > maxDeltaBytes) break
+      next.comesAfter(last)
+      this.#parts.renew(next)
       room += this.#roomOf(last = next)
       waitMs = Math.max(waitMs, this.#attempts.waitMs(next, nowMs))
     }
@@ -207,11 +212,11 @@ export class WriteSender {
       parcel.onAnswer = queuedMs => window.answered(generation, writes.length, queuedMs)
       const outcomes = await this.#requests.send(life, parcel, waitMs)
       const nowMs = this.#context.ports.clock.monotonicMs()
-      followed.took(writes.map(({ write }) => write.key), holder, nowMs)
-      this.#areBack(writes)
+      followed.took(writes.map(({ write }) => fingerprintOf(write.key)), holder, nowMs)
+      this.#endAttempts(writes)
       writes.forEach((outgoing, i) => this.#answered(outgoing, holder, outcomes[i] ?? null, nowMs))
     } catch (error) {
-      this.#areBack(writes)
+      this.#endAttempts(writes)
       for (const outgoing of writes) {
         outgoing.failedAt(holder)
         this.#failed(outgoing, asError(error))
@@ -222,10 +227,10 @@ export class WriteSender {
     }
   }
 
-  #areBack (writes: readonly OutgoingWrite[]): void {
+  #endAttempts (writes: readonly OutgoingWrite[]): void {
     for (const outgoing of writes) {
       outgoing.isAsked = false
-      if (outgoing.isLeftOver) this.#parts.onBack(outgoing)
+      if (outgoing.isSettled) this.#parts.window.leave(outgoing)
     }
   }
 
@@ -280,12 +285,4 @@ export class WriteSender {
 
 function areAlike (a: OutgoingWrite, b: OutgoingWrite): boolean {
   return a.restamps === b.restamps && isSameConcern(a.concern, b.concern)
-}
-
-/**
- * A write behind an event of the future waits for its answer. It will have to be restamped above
- * the event, which it could not be after an attempt without an answer.
- */
-function mayFollow (next: OutgoingWrite, last: OutgoingWrite): boolean {
-  return next.isSettled || (areAlike(next, last) && !isFutureEvent(last.write))
 }

@@ -1,6 +1,7 @@
 /**
  * How many writes of this process may be under way (SPEC K15). Further ones wait in the process,
- * where they coalesce and their default timeout does not run.
+ * where they coalesce. Writes that only wait behind an earlier one of their key do not count, or
+ * one stuck key would hold up all others.
  *
  * A replica says when a batch had to queue. The window then shrinks in proportion, and otherwise
  * grows, as in TCP. So the queues of overloaded nodes stay far shorter than a timeout. The time of
@@ -8,6 +9,7 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
+import type { OutgoingWrite } from './outgoing-write.js'
 
 /** Shares of the largest window. */
 const FIRST = 1 / 4
@@ -20,6 +22,8 @@ const GROWTH = 1 / 16
 
 export class WriteWindow {
   size: number
+  /** Writes that are due or sent. One that was given up counts until its batch is answered. */
+  used = 0
   /** Changes when the window shrinks. Batches that left before tell nothing new. */
   generation = 0
   readonly #most: number
@@ -29,6 +33,16 @@ export class WriteWindow {
     this.#most = maxWritesInFlight
     this.#least = Math.min(maxWritesInFlight, Math.max(FEW_WRITES, maxWritesInFlight * LEAST))
     this.size = Math.max(this.#least, maxWritesInFlight * FIRST)
+  }
+
+  enter (outgoing: OutgoingWrite): void {
+    if (!outgoing.isInWindow) this.used++
+    outgoing.isInWindow = true
+  }
+
+  leave (outgoing: OutgoingWrite): void {
+    if (outgoing.isInWindow) this.used--
+    outgoing.isInWindow = false
   }
 
   /**

@@ -197,7 +197,7 @@ export class Account {
     const objectShare = memory.objectEntries / Math.max(1, liveEntries)
     const grown = heapOfObjects(heapEntries() - tenant.heapEntries, tenant.deltaBytes * objectShare)
     const isStale = tenant.weighedBytes === 0 ||
-      Math.abs(grown) >= (tenant.weighedBytes + memory.packedBytes) * STALE_SHARE ||
+      Math.abs(grown) >= (tenant.weighedBytes + memory.tableBytes) * STALE_SHARE ||
       loggedEntries - tenant.loggedEntries > 2 * liveEntries * STALE_SHARE
     if (isStale) {
       const weighedBytes = yield* heapOfShard(found, indexed)
@@ -209,7 +209,7 @@ export class Account {
         loggedEntries
       })
     }
-    const bytes = memory.packedBytes + tenant.weighedBytes + (isStale ? 0 : Math.round(grown))
+    const bytes = memory.tableBytes + tenant.weighedBytes + (isStale ? 0 : Math.round(grown))
     if (this.#tenants[shard] === tenant) {
       this.bytes += bytes - tenant.bytes
       this.#hot.resize(this.#idOf(shard), tenant.bytes = bytes)

@@ -71,7 +71,7 @@ test('the memory of a shard follows its data, up and down', t => {
   const fill = (version: number, text: string) => {
     for (let n = 0; n < 5000; n++) shard.write(put(`k${n}`, version, { text }))
     shard.flush()
-    return shard.memory.packedBytes / 5000
+    return shard.memory.tableBytes / 5000
   }
   for (let length = 100; length <= 400; length += 20) {
     t.true(fill(length, 'x'.repeat(length)) < (length + 40) * 1.5 + 60, `${length} bytes`)
@@ -79,7 +79,7 @@ test('the memory of a shard follows its data, up and down', t => {
   t.true(fill(1000, '') < 200)
   for (let n = 0; n < 5000; n++) if (n % 50 > 0) shard.write(del(`k${n}`, 2000))
   shard.flush()
-  t.true(shard.memory.packedBytes < 5000 * 90)
+  t.true(shard.memory.tableBytes < 5000 * 90)
   t.deepEqual(shard.get('k50'), { text: '' })
   assertWhole(t, shard)
 })

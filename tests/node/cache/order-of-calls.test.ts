@@ -257,3 +257,53 @@ test('writes that miss their write concern keep the order of their calls (SPEC T
   await cluster.time.wait(Promise.all(Array.from({ length: 400 }, (_, i) => judge(`k${i}`))))
   await t.throwsAsync(cluster.time.wait(cache.flush()))
 })
+
+test('an event of now stays above the restamped write before it (SPEC T2, T6)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const now = () => Math.floor(time.ports('w').clock.wallMs())
+  await time.wait(cache.putMany([['put', { z: 0 }], ['gone', { z: 0 }]], { at: now() + 5000 }))
+  await time.wait(Promise.all([
+    cache.put('put', { z: 'put' }),
+    cache.put('put', { z: 'event' }, { at: now() }),
+    cache.put('put', { z: 'old event' }, { at: now() - 1000 }),
+    cache.delete('gone'),
+    cache.put('gone', { z: 'event' }, { at: now() })
+  ]))
+  t.deepEqual(await time.wait(cache.getMany(['put', 'gone'])), [{ z: 'event' }, { z: 'event' }])
+})
+
+test('a burst on one key outlasts the default timeout while it succeeds (SPEC K14)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [50, 50] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  // Each change of the write concern takes a round trip.
+  const calls = Array.from({ length: 75 }, (_, n) => [
+    cache.put('k', { n }),
+    cache.increment('k', 'sum', 1, { ack: 'buffered' })
+  ])
+  await time.wait(Promise.all(calls.flat()))
+  t.deepEqual(await time.wait(cache.get('k')), { n: 74, sum: 75 })
+})
+
+test('a key that waits for a missing replica holds up no other key (SPEC K15)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  cluster.kill('b')
+  await time.advance(5000)
+  const stuck = [cache.put('k', { n: 0 }, { ack: 'all' })]
+  for (let n = 1; n <= 5000; n++) stuck.push(cache.put('k', { n }))
+  await t.notThrowsAsync(time.wait(cache.put('other', { n: 1 }, { timeoutMs: 1000 })))
+  await time.wait(Promise.allSettled(stuck))
+})
+
+test('a distant writer is not starved by one on the node (SPEC T2)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [5, 5] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const ends: string[] = []
+  cache.put('k', { by: 'far' }).then(() => ends.push('done'), () => ends.push('failed'))
+  for (let n = 0; n < 100; n++) {
+    await time.wait(cluster.cache('a').put('k', { by: 'near' }, { ack: 'buffered' }))
+    await time.advance(2)
+  }
+  t.deepEqual(ends, ['done'])
+})
