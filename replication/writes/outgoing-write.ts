@@ -87,8 +87,11 @@ export class OutgoingWrite {
   /** Whether a holder was sent it and has not answered: it may take the write yet. */
   isAsked = false
   isInWindow = false
-  /** When a write of its queue last succeeded. A queue of one write has none. */
-  progress: { atMs: number } | undefined
+  /**
+   * When a write of its queue last succeeded, and why the last attempt since has failed. A queue of
+   * one write has none.
+   */
+  progress: { atMs: number, error?: Error | undefined } | undefined
   /** Why it has failed, once it has. */
   error: Error | undefined
   /** The forwarder keeps these here until the end: a map for them would cost more. */
@@ -303,6 +306,7 @@ export class OutgoingWrite {
     if (error instanceof TimeoutError) this.#silences++
     this.#mayStand ||= mayHaveChanged(error)
     this.#last = error
+    if (this.progress !== undefined) this.progress.error = error
     if (this.#mayStand && countsTwice(this.write)) {
       this.#fail(new OutcomeUnknownError(this.write.key, error))
       return null
@@ -322,14 +326,15 @@ export class OutgoingWrite {
   expire (): void {
     if (this.#isSettled || this.renew?.(this) === true) return
     const waited = this.previous === undefined ? '' : ' (behind an earlier write to that key)'
-    const why = this.#last === undefined ? waited : ` (${this.#last.message})`
+    const cause = this.#last ?? this.progress?.error
+    const why = cause === undefined ? waited : ` (${cause.message})`
     this.#mayStand ||= this.isAsked
     const late = new TimeoutError(
       `write of ${JSON.stringify(this.write.key)}${why}`,
       this.timeoutMs,
       {
         changed: this.#mayStand ? 'maybe' : 'no',
-        cause: this.#last
+        cause
       }
     )
     this.#fail(

@@ -167,6 +167,7 @@ export class WriteForwarder {
       if (!outgoing.isAsked) this.#window.leave(outgoing)
       if (outgoing.progress !== undefined && outgoing.error === undefined) {
         outgoing.progress.atMs = nowMs
+        outgoing.progress.error = undefined
       }
       this.#calls -= outgoing.calls
       this.#bytes -= outgoing.bytes

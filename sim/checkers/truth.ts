@@ -8,7 +8,9 @@ import { Entry } from '../../engine/record/entry.js'
 import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
 import type { Shard } from '../../engine/shard.js'
+import { RecordTable } from '../../engine/table/record-table.js'
 import { describe, type Model, type Op } from '../model.js'
+import { all } from '../mutants/mutant.js'
 import { patch, type Undo } from '../patch.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
@@ -112,20 +114,33 @@ const LOGGED = new WeakMap<Op, Logged[]>()
  * An entry that has lost everywhere leaves no other trace than its dot in the state vectors.
  */
 export function watchLogging (model: Model): Undo {
-  return patch(
-    Entry.prototype,
-    'setDot',
-    original =>
-      function (this: Entry, incarnation: number, clock: number): void {
-        original.call(this, incarnation, clock)
-        if (!this.live) return
-        const { key, version, stamp, fields } = this
-        for (const [field, value] of Object.entries(fields)) {
-          const op = model.opOf(value)
-          if (op?.key !== key) continue
-          LOGGED.set(op, [...LOGGED.get(op) ?? [], { field, incarnation, clock, version, stamp }])
+  const note = ({ key, incarnation, clock, version, stamp, fields }: Entry): void => {
+    for (const [field, value] of Object.entries(fields)) {
+      const op = model.opOf(value)
+      if (op?.key !== key) continue
+      LOGGED.set(op, [...LOGGED.get(op) ?? [], { field, incarnation, clock, version, stamp }])
+    }
+  }
+  return all(
+    patch(
+      Entry.prototype,
+      'setDot',
+      original =>
+        function (this: Entry, incarnation: number, clock: number): void {
+          original.call(this, incarnation, clock)
+          if (this.live) note(this)
         }
-      }
+    ),
+    patch(
+      RecordTable.prototype,
+      'assignDots',
+      original =>
+        function (this: RecordTable, id, incarnation, firstClock, logged): void {
+          const { length } = logged
+          original.call(this, id, incarnation, firstClock, logged)
+          logged.slice(length).forEach(note)
+        }
+    )
   )
 }
 

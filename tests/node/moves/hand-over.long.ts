@@ -144,11 +144,13 @@ test('a node gives up a group only after all its owners hold all of it (SPEC R7)
   await fill(cluster, cluster.cache('a'))
   const opening = cluster.startNode('c')
   let writes = 0
+  let writtenMs = 0
   let checked = 0
   const drops: string[] = []
   const seen = new Set<unknown>()
   await cluster.time.until(async () => {
-    if (cluster.time.nowMs % 7 < 1) {
+    if (cluster.time.nowMs % 7 < 1 && cluster.time.nowMs > writtenMs) {
+      writtenMs = cluster.time.nowMs
       cluster.cache('a').put(`w${writes % 40}`, { n: writes++ }).catch(() => {})
     }
     for (const entry of cluster.events) {

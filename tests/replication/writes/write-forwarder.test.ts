@@ -364,7 +364,9 @@ test('a write that failed here says so when it cannot be sent elsewhere either (
   const { forwarder } = forwarding(async () => {})
   const triedHere = new StoreError('the disk is full')
   while (forwarder.onTheirWay < limits.maxWritesInFlight) {
-    void forwarder.submit(0, put, 'durable', 1000).catch(() => {})
+    void forwarder.submit(0, { ...put, key: `k${forwarder.onTheirWay}` }, 'durable', 1000).catch(
+      () => {}
+    )
   }
   const submit = (options: object) => () => forwarder.submit(0, put, 'durable', 1000, options)
   t.throws(submit({}), { instanceOf: BusyError })
