@@ -37,6 +37,8 @@ export interface Write extends WriteBody {
    * shard: its process life, and the stamp.
    */
   readonly entered?: Entered
+  /** In its writer only: its version before it was raised or restamped, if it was. */
+  readonly firstVersion?: number
   /** Whether it is taken although a forgotten delete may be newer (forgotten-deletes.ts). */
   readonly takesForgotten?: boolean
   /** Whether the key is known to be no part of a longer text (base/own-text.ts). */

@@ -108,7 +108,8 @@ export class WriteDispatcher {
     const time = eventVersion(clock, at)
     const expires = ttlMs === undefined ? undefined : expiryOf(time, ttlMs)
     const stamp = this.#records.eventStamp(key)
-    const dated = this.#event(key, row, this.#records.ofEvent(key, time), stamp)
+    const event = this.#event(key, row, this.#records.ofEvent(key, time), stamp)
+    const dated = event.version === time ? event : { ...event, firstVersion: time }
     return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
   }
 

@@ -119,11 +119,14 @@ export class KeyQueues {
   }
 }
 
-/** A call with a signal may end alone, and a traced one needs its own place. */
+/**
+ * A call with a signal may end alone, and a traced one needs its own place. A put that was rejected
+ * has used up restamps that a new call is owed.
+ */
 function mayCoalesce (outgoing: OutgoingWrite): boolean {
   const { write, isAsked, mayStand, isSettled, stopListening } = outgoing
   return isPut(write) && !isAsked && !mayStand && !isSettled && stopListening === undefined &&
-    write.traceparent === undefined
+    write.traceparent === undefined && outgoing.timesRestamped === 0
 }
 
 function supersedes (later: OutgoingWrite, earlier: OutgoingWrite): boolean {

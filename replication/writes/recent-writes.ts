@@ -21,7 +21,13 @@ import type { Limits } from '../../engine/limits.js'
 interface RecentWrite {
   /** The start of the millisecond of its call, by the local clock, as a version. */
   readonly called: number
-  readonly version: number
+  version: number
+}
+
+/** The versions of a write before and after it was restamped. */
+export interface Restamp {
+  readonly from: number
+  readonly to: number
 }
 
 /**
@@ -99,19 +105,23 @@ export class RecentWrites {
     const mayFollow = write !== undefined && event % VERSION_UNITS_PER_MS === 0 &&
       write.called <= event && event < write.version && event <= this.#clock.lastWall
     if (mayFollow) this.#raiseAbove(key, write)
-    return this.#raised(key, event)
+    return this.raised(key, event)
   }
 
   /**
-   * Writes were restamped from one version up to another. Events of the key that were above the
-   * first stay above them. @returns the version of this event
+   * An event had won over a write that was restamped since. Unless it is in the future, it stays
+   * above that write, as if it had been called after the restamp.
    */
-  afterRestamp (key: string, from: number, to: number, event: number): number {
-    this.#raiseAbove(key, { called: from + 1, version: to })
-    return this.#raised(key, event)
+  afterRestamp (key: string, { from, to }: Restamp, event: number): void {
+    const known = this.#raises.get(key)?.find(write => write.version === from)
+    if (known !== undefined) known.version = to
+    else if (event <= this.#clock.lastWall) {
+      this.#raiseAbove(key, { called: Math.min(from + 1, event), version: to })
+    }
   }
 
-  #raised (key: string, event: number): number {
+  /** The version of an event, by the raises that are remembered. */
+  raised (key: string, event: number): number {
     let raised = event
     for (const { called, version } of this.#raises.get(key) ?? NONE) {
       if (event < called) continue

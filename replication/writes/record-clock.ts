@@ -12,7 +12,8 @@
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { ownText } from '../../engine/base/own-text.js'
 import type { Limits } from '../../engine/limits.js'
-import { RecentWrites } from './recent-writes.js'
+import type { Write } from '../../engine/write/write.js'
+import { RecentWrites, type Restamp } from './recent-writes.js'
 
 export class RecordClock {
   readonly clock: HybridClock
@@ -62,9 +63,20 @@ export class RecordClock {
     return this.#recent.versionOf(key, event)
   }
 
-  /** As RecentWrites.afterRestamp. */
-  afterRestamp (key: string, from: number, to: number, event: number): number {
-    return this.#recent.afterRestamp(key, from, to, event)
+  /**
+   * @param restamps of earlier writes to the key, oldest first. Those that the event had won over
+   *   are taken out, since they are remembered from now on
+   * @returns the version that keeps the event above those writes
+   */
+  afterRestamps ({ key, version, firstVersion = version }: Write, restamps: Restamp[]): number {
+    let followed: number | undefined
+    for (let [next] = restamps; next !== undefined; [next] = restamps) {
+      // A write that was restamped twice is listed twice.
+      if (version <= next.from && followed !== next.from) break
+      this.#recent.afterRestamp(key, next, firstVersion)
+      followed = restamps.shift()?.to
+    }
+    return Math.max(version, this.#recent.raised(key, firstVersion))
   }
 
   #give (key: string, ofClock: number): number {

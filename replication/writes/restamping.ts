@@ -7,10 +7,12 @@
  * it. Then it keeps its version. It is sent as it is where losing is right, and fails if that is
  * not certain.
  */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
+import type { Restamp } from './recent-writes.js'
 import type { RecordClock } from './record-clock.js'
 
 export class Restamping {
@@ -83,9 +85,10 @@ export class Restamps {
   readonly #records: RecordClock
   /** The next write gets a stamp above it. */
   #above: number
-  /** Writes without an event time were moved from this version on, up to `#to`. */
-  #from = Infinity
-  #to = 0
+  /** Of writes without an event time that no event has followed yet. */
+  #done: Restamp[] = []
+  /** The last of them, from its first version. */
+  #last: Restamp | undefined
 
   constructor (records: RecordClock, above: number) {
     this.#records = records
@@ -95,8 +98,7 @@ export class Restamps {
   /** Takes in what was restamped before, for writes that waited behind both. */
   include (earlier: Restamps): void {
     this.#above = Math.max(this.#above, earlier.#above)
-    this.#from = Math.min(this.#from, earlier.#from)
-    this.#to = Math.max(this.#to, earlier.#to)
+    this.#done = earlier.#done.concat(this.#done)
   }
 
   /**
@@ -107,19 +109,23 @@ export class Restamps {
    */
   next (write: Write): Write {
     const [records, { key }] = [this.#records, write]
+    const firstVersion = write.firstVersion ?? write.version
     if (hasNoEventTime(write)) {
+      // Events dated between two writes must fit between them, at one unit for each millisecond.
+      const { from, to: lastTo } = this.#last ?? { from: firstVersion, to: 0 }
+      const room = Math.ceil(Math.max(0, firstVersion - from) / VERSION_UNITS_PER_MS) + 1
+      this.#above = Math.max(this.#above, lastTo + room)
       this.#follow(key)
-      this.#from = Math.min(this.#from, write.version)
-      this.#above = this.#to = records.next(key)
-      return { ...write, version: this.#to, stamp: this.#to }
+      const to = this.#above = records.next(key)
+      this.#done.push({ from: write.version, to })
+      this.#last = { from: firstVersion, to }
+      return { ...write, version: to, stamp: to, firstVersion }
     }
-    const wasAbove = write.version > this.#from
-    const version = wasAbove
-      ? records.afterRestamp(key, this.#from, this.#to, write.version)
-      : write.version
-    if (wasAbove) this.#above = Math.max(this.#above, version)
+    const version = records.afterRestamps(write, this.#done)
+    if (version > write.version) this.#above = Math.max(this.#above, version)
     this.#follow(key)
-    return { ...write, version, stamp: this.#above = records.eventStamp(key, version) }
+    const stamp = this.#above = records.eventStamp(key, version)
+    return { ...write, version, stamp, firstVersion }
   }
 
   #follow (key: string): void {

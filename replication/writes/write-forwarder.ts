@@ -8,6 +8,7 @@
  */
 import { fingerprintOf } from '../../engine/base/hash.js'
 import { BusyError, ClosedError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Write } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
@@ -147,9 +148,13 @@ export class WriteForwarder {
     const { progress, deadlineMs, timeoutMs, attempts, isAsked } = outgoing
     const hasWaited = progress !== undefined && progress.atMs > deadlineMs - timeoutMs
     if (!hasWaited || attempts > 0 || isAsked) return false
+    const [nowMs, stepMs] = [this.#context.ports.clock.monotonicMs(), intervals.writeWaitStepMs]
+    // Rounded, because only writes with the same time left share a timer.
+    const leftMs = Math.ceil((progress.atMs + timeoutMs - nowMs) / stepMs) * stepMs
+    if (leftMs <= 0) return false
     outgoing.deadline?.cancel()
-    outgoing.deadlineMs = this.#context.ports.clock.monotonicMs() + timeoutMs
-    outgoing.deadline = this.#deadlines.watch(timeoutMs, outgoing)
+    outgoing.deadlineMs = nowMs + leftMs
+    outgoing.deadline = this.#deadlines.watch(leftMs, outgoing)
     return true
   }
 

@@ -173,8 +173,10 @@ export class WriteSender {
     const { maxDeltaBytes } = this.#context.limits
     this.#parts.renew(first)
     let [last, room, waitMs] = [first, this.#roomOf(first), this.#attempts.waitMs(first, nowMs)]
-    for (let { next } = first; next !== undefined; next = next.next) {
+    let { spare } = this.#parts.window
+    for (let { next } = first; next !== undefined && spare > 0; next = next.next) {
       if (next.isSettled) continue
+      spare--
       if (!areAlike(next, first) || room + this.#roomOf(next) > maxDeltaBytes) break
       next.comesAfter(last)
       this.#parts.renew(next)

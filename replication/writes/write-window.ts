@@ -35,6 +35,11 @@ export class WriteWindow {
     this.size = Math.max(this.#least, maxWritesInFlight * FIRST)
   }
 
+  /** How many writes may yet follow others of their key. A full window must not stop them. */
+  get spare (): number {
+    return this.size * 2 - this.used
+  }
+
   enter (outgoing: OutgoingWrite): void {
     if (!outgoing.isInWindow) this.used++
     outgoing.isInWindow = true

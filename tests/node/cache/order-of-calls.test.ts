@@ -307,3 +307,55 @@ test('a distant writer is not starved by one on the node (SPEC T2)', async t => 
   }
   t.deepEqual(ends, ['done'])
 })
+
+test('events keep their order with all writes that are restamped (SPEC T2)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [15, 15] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const now = () => Math.floor(time.ports('w').clock.wallMs())
+  const keys = ['put', 'gone', 'events']
+  const interfere = () => cluster.cache('a').putMany(keys.map(key => [key, { by: 'near' }]))
+  await time.wait(cache.put('connected', { n: 1 }))
+  const calls = keys.map(key => cache.put(key, { by: 'far' }))
+  await time.advance(4)
+  const old = now()
+  calls.push(interfere())
+  await time.advance(6)
+  calls.push(
+    cache.put('put', { v: 'new' }),
+    cache.delete('gone'),
+    cache.put('events', { v: 'new' }, { at: now() }),
+    ...keys.map(key => cache.put(key, { v: 'old' }, { at: old }))
+  )
+  await time.advance(28)
+  await time.wait(Promise.all([...calls, interfere()]))
+  const values = await time.wait(cache.getMany(keys))
+  t.deepEqual(values.map(value => value?.v), ['new', undefined, 'new'])
+})
+
+test('an event of the future is not raised with a restamped write (SPEC T6)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const now = Math.floor(time.ports('w').clock.wallMs())
+  await time.wait(cache.put('k', { s: 0, v: 'newer' }, { at: now + 5000 }))
+  await time.wait(Promise.all([
+    cache.put('k', { s: 1 }),
+    cache.put('k', { v: 'older' }, { at: now + 1000 })
+  ]))
+  t.deepEqual(await time.wait(cache.get('k')), { s: 1, v: 'newer' })
+})
+
+test('a default timeout runs from the last success on its key (SPEC K14)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { faults: { delayMs: [5, 5] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  cluster.kill('b')
+  await time.advance(5000)
+  const ends: string[] = []
+  const calls = [
+    cache.put('k', { a: 1 }),
+    cache.put('k', { b: 1 }, { ack: 'all', timeoutMs: 30_000 }).catch(() => undefined),
+    cache.put('k', { c: 1 }).catch(() => ends.push('failed'))
+  ]
+  await time.advance(9000)
+  t.deepEqual(ends, ['failed'])
+  await time.wait(Promise.all(calls))
+})
