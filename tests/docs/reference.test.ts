@@ -133,11 +133,12 @@ test('each flag in the tables of settings and commands exists', t => {
   t.deepEqual(shown.filter(flag => !known.includes(flag)), [])
 })
 
-test('each metric and event that the manual names exists', t => {
+test('each metric and event that the manual names exists, unless it is called gone', t => {
   const metrics = matches([...readPages().values()].join('\n'), /`(millpond_\w+)`/g)
+  const gone = matches(readSource('CHANGELOG.md'), /`(millpond_\w+)` (?:is|are) gone/g)
   const events = rowsOf(sectionOf(readSource('docs/monitoring.md'), 'Logs and events'))
     .flatMap(([names = '']) => spansOf(names))
   t.true(metrics.length > 20 && events.length > 20)
-  t.deepEqual(metrics.filter(name => !new RegExp(`\\b${name}\\b`).test(product)), [])
+  t.deepEqual(metrics.filter(name => !new RegExp(`\\b${name}\\b`).test(product)), gone)
   t.deepEqual(events.filter(name => !product.includes(`type: '${name}'`)), [])
 })
