@@ -359,3 +359,40 @@ test('a default timeout runs from the last success on its key (SPEC K14)', async
   t.deepEqual(ends, ['failed'])
   await time.wait(Promise.all(calls))
 })
+
+test('a new put does not share the used-up restamps of an earlier one (SPEC K12)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [4, 4] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const near = (key: string) =>
+    cluster.cache('a').put(
+      key,
+      { v: 'near' },
+      { at: Math.floor(time.ports('a').clock.wallMs()) + 500, ack: 'buffered' }
+    )
+  const contest = async (key: string, rejections: number) => {
+    const first = cache.put(key, { v: 'first' })
+    // The put of another key shares the batch, so it resolves between a rejection and the retry.
+    for (let n = 0; n < rejections; n++) await Promise.all([near(key), cache.put('other', { n })])
+    await near(key)
+    await Promise.all([first, cache.put(key, { v: 'last' })])
+    t.deepEqual(await cache.get(key), { v: 'last' }, `after ${rejections} rejections`)
+  }
+  await time.wait(cache.put('connected', { n: 1 }))
+  for (let n = 1; n <= 5; n++) await time.wait(contest(`k${n}`, n))
+})
+
+test('the write window also bounds a burst on few keys (SPEC K15)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [50, 50] } })
+  const [{ time }, cache] = [cluster, await cluster.client('w')]
+  const keys = Array.from({ length: 100 }, (_, i) => `k${i}`)
+  const sum = async () =>
+    (await time.wait(cluster.cache('a').getMany(keys)))
+      .reduce((total, record) => total + Number(record?.n ?? 0), 0)
+  await time.wait(cache.put('connected', { n: 1 }))
+  const calls = keys.flatMap(key => Array.from({ length: 200 }, () => cache.increment(key, 'n', 1)))
+  await time.advance(90)
+  const inFirstRound = await sum()
+  t.true(inFirstRound > 0 && inFirstRound < 10_000, `${inFirstRound} writes`)
+  await time.wait(Promise.all(calls))
+  t.is(await sum(), 20_000)
+})
