@@ -525,6 +525,7 @@ const usual = Object.freeze({
   /**
    * Unacknowledged writes per cache in one process. Their batches wait for replicas, so they do not
    * count toward `maxRequestsInFlight`. An abandoned write counts until its batch has finished.
+   * Writes that follow others of their key may double the number.
    */
   maxWritesInFlight: 16_384,
   /**

@@ -37,7 +37,7 @@ export interface WriteSenderParts {
   readonly restamping: Restamping
   readonly followed: FollowedHolders
   readonly window: WriteWindow
-  /** Gives a write its time anew, if it has waited for earlier ones that have succeeded. */
+  /** Restarts the timeout of a write, if it has waited for earlier ones that have succeeded. */
   readonly renew: (outgoing: OutgoingWrite) => void
 }
 

@@ -1,7 +1,7 @@
 /**
  * The resident shards of one cache: what each takes in memory, when it was used last, and which
- * are guests (memory-budget.ts). Packed records are counted exactly. To weigh the others takes a
- * walk over them. So their growth is guessed from the deltas, until an eighth may have changed.
+ * are only loaded temporarily (memory-budget.ts). Packed records are counted exactly. Measuring the
+ * others takes a scan, so their growth is estimated from the deltas, until an eighth has changed.
  */
 import type { BudgetUser, MemoryBudget } from './memory-budget.js'
 import type { Clock } from '../../engine/ports.js'
