@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type MillpondNode,
   type NodeConfig } from '../../../index.js'
+import type { Inside } from '../../../node/inside.js'
 import { waitFor } from '../../../testing/wait-for.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { openBare } from '../../storage/stores/drivers/bare-file.js'
@@ -15,6 +16,7 @@ const RECORD = { text: 'x'.repeat(1024) }
 async function filled (t: ExecutionContext, ...names: string[]) {
   const folder = temporaryFolder(t)
   const network = createNetwork()
+  const insides: Inside[] = []
   const open = async (name: string, more: Partial<NodeConfig> = {}): Promise<MillpondNode> => {
     const node = await openNode(
       {
@@ -24,7 +26,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
         dataDir: join(folder, name),
         ...more
       },
-      { network, onEvent: () => {} }
+      { network, onEvent: () => {}, onInside: inside => insides.push(inside) }
     )
     t.teardown(() => node.close())
     return node
@@ -42,8 +44,12 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   const cache = (nodes[0] as MillpondNode).cache('c')
   await Promise.all(KEYS.map(key => cache.put(key, RECORD, { ack: 'all' })))
   await cache.replace('sum', { unit: 'piece' })
-  // The folds end meanwhile: each flush makes a block at least.
   for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
+  // Damage to a block of an unfinished compaction would lose nothing.
+  await waitFor(
+    () => insides.every(({ replicas }) => replicas.get('c')?.replicator.shards.isFolding === false),
+    'the compaction'
+  )
   await Promise.all(nodes.map(node => node.close()))
   /** Accepts the loss without a salvage, as `millpond forget` does. */
   const accept = async (...damaged: MillpondNode[]): Promise<void> => {
