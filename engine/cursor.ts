@@ -21,7 +21,8 @@
  *
  * Within a generation, the cursor of the member with the later term stands, even if the other one
  * is further on. They differ only after a partition. A target that compares tokens has then ignored
- * the other member, so what only that one delivered has to come again (SPEC C38).
+ * the other member, so what only that one delivered has to come again (SPEC C38). If members took
+ * the cursor over on both sides, neither stands: see `reconcile`.
  */
 import { messageOf } from './base/thrown.js'
 import type { Limits } from './limits.js'
@@ -31,6 +32,7 @@ import { compareHeights, heightsOf, covers, decodeStateVector, EMPTY_VECTOR as N
   encodeStateVector, join, meet, sameVector, type StateVector } from './base/state-vector.js'
 import { ByteReader } from './bytes/byte-reader.js'
 import { ByteWriter } from './bytes/byte-writer.js'
+import { hasBypassed, joinTakeovers, type Takeovers } from './takeovers.js'
 
 /**
  * The way of a reader from one end to the next. The first page fixes how far the round goes. A
@@ -99,8 +101,10 @@ export interface Cursor {
    * put it on one cursor of each placement group, and tell it to no consumer.
    */
   readonly switchedAt?: number
-  /** The term of the member that committed this position. Only replicas see it. */
+  /** The term of the member that took over or committed this position. Only replicas see it. */
   readonly term?: number
+  /** The members that led to this position. Only with `term`, and only replicas see it. */
+  readonly takeovers?: Takeovers
   /**
    * The latest term under which a member has used the shard's slice. Replicas put it on the cursor
    * of the slice's first shard, and only they see it (pubsub/requests/answer/fencing.ts).
@@ -196,6 +200,29 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   return isSwitched ? { ...joined, switchedAt } : joined
 }
 
+/**
+ * The join, unless one cursor has bypassed a member of the other. That member's tokens may then lie
+ * above newer deliveries, so the group goes back behind both, in a new generation. Each replica
+ * that finds this does the same, and the result descends from both cursors.
+ */
+export function reconcile (a: Cursor, b: Cursor): Cursor {
+  const joined = joinCursors(a, b)
+  if (a.takeovers === undefined || b.takeovers === undefined) return joined
+  const order = a.generation - b.generation || (a.term ?? 0) - (b.term ?? 0)
+  const [later, earlier] = order > 0 ? [a.takeovers, b.takeovers] : [b.takeovers, a.takeovers]
+  if (order === 0 || !hasBypassed(later, earlier)) return joined
+  const { round: _, ...kept } = joined
+  const { seen, retired, witness } = beforeBoth(a, b)
+  return inGeneration({
+    ...kept,
+    seen,
+    retired,
+    witness: join(joined.witness, witness),
+    term: Math.max(a.term ?? 0, b.term ?? 0),
+    takeovers: joinTakeovers(later, earlier)
+  }, joined.generation + 1)
+}
+
 function joinPositions (a: Cursor, b: Cursor): Cursor {
   if (a.generation !== b.generation) return a.generation > b.generation ? a : b
   if (a.isForgotten !== b.isForgotten) return a.isForgotten === true ? b : a
@@ -206,7 +233,7 @@ function joinPositions (a: Cursor, b: Cursor): Cursor {
 
 /** The cursor as consumers see it: without what replicas keep on it for themselves. */
 export function withoutReplicaState (cursor: Cursor): Cursor {
-  const { usedAt, switchedAt, term, latestTerm, ...rest } = cursor
+  const { usedAt, switchedAt, term, takeovers: _, latestTerm, ...rest } = cursor
   return (usedAt ?? switchedAt ?? term ?? latestTerm) === undefined ? cursor : rest
 }
 
@@ -218,7 +245,8 @@ function joinReaders (a: Cursor, b: Cursor): Cursor {
   // The readers may have begun at different times: each knew only of tombstones from before that.
   const floor = meet(a.floor, b.floor)
   const origin = joinOrigins(a, b)
-  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin }
+  const takeovers = a.term === b.term ? joinedTakeovers(a, b) : {}
+  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin, ...takeovers }
   const rounds = [a.round, b.round].filter(round => round !== undefined)
   const [round] = rounds.sort(compareRounds)
   return {
@@ -226,8 +254,16 @@ function joinReaders (a: Cursor, b: Cursor): Cursor {
     witness,
     floor,
     ...origin,
+    ...takeovers,
     ...round === undefined ? {} : { round }
   }
+}
+
+function joinedTakeovers (a: Cursor, b: Cursor): Pick<Cursor, 'takeovers'> {
+  const takeovers = b.takeovers === undefined
+    ? a.takeovers
+    : joinTakeovers(a.takeovers, b.takeovers)
+  return takeovers === undefined ? {} : { takeovers }
 }
 
 /** Without an origin, a cursor knows where it began only until it has come to the end. */
@@ -271,10 +307,10 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, the dates, the terms, checksum of the parts before]. A round is
- * [since, until or empty when equal to the witness, rotation], an origin [began, skipped]. The
- * format says which are there. A forgotten group has only its generation and latest term. One
- * cursor has one encoding.
+ * empty, the round, the origin, the dates, the terms, the takeovers, checksum of the parts before].
+ * A round is [since, until or empty when equal to the witness, rotation], an origin [began,
+ * skipped]. The format says which are there. A forgotten group has only its generation and latest
+ * term. One cursor has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
   const { origin, isForgotten, usedAt, switchedAt, term, latestTerm } = cursor
@@ -292,6 +328,10 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
   }
   for (const count of [usedAt, switchedAt, term, latestTerm]) {
     if (count !== undefined) body.count(count)
+  }
+  if (term !== undefined) {
+    body.count(cursor.takeovers?.since ?? 0)
+    if (cursor.takeovers !== undefined) body.bytes(encodeStateVector(cursor.takeovers.terms))
   }
   const parts = body.end()
   const writer = ByteWriter.begin()
@@ -350,6 +390,10 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     if ((first & SWITCHED) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
     if ((first & WITH_TERM) !== 0) cursor = { ...cursor, term: reader.count() }
     if ((first & WITH_LATEST_TERM) !== 0) cursor = { ...cursor, latestTerm: reader.count() }
+    const since = (first & WITH_TERM) === 0 ? 0 : reader.count()
+    if (since > 0) {
+      cursor = { ...cursor, takeovers: { since, terms: decodeStateVector(reader.bytes(), limits) } }
+    }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {
       throw new CursorError('cursor is damaged: its checksum does not match')

@@ -88,6 +88,8 @@ export class Replicator {
   readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
   /** How many keys were read from this replica since the node started. Readers count them. */
   keysRead = 0
+  /** Of this node. */
+  readonly incarnation: number
   readonly #tally: RepairTally
   readonly #repairs: Repairs
   readonly #store: OwnStore
@@ -114,6 +116,7 @@ export class Replicator {
   constructor (context: CacheContext, parts: ReplicatorParts) {
     const { persister, createShards, saveRoster, sources } = parts
     this.cache = context.cache
+    this.incarnation = context.self.incarnation
     this.shape = context.shape
     this.topology = context.topology
     this.#time = context.membership.time

@@ -8,7 +8,8 @@
  * missed it. It travels and rests as any cursor does, and holds back no tombstone.
  */
 import { hash32 } from '../engine/base/hash.js'
-import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/cursor.js'
+import { decodeCursor, encodeCursor, joinCursors, reconcile,
+  type Cursor } from '../engine/cursor.js'
 import { withShortWitness } from '../engine/cursor-floors.js'
 import { NO_FLOOR, type FloorMarks } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
@@ -172,7 +173,7 @@ export class CommittedCursors {
   }
 
   #joined (a: Cursor, b: Cursor): Cursor {
-    const joined = joinCursors(a, b)
+    const joined = reconcile(a, b)
     const haveSameLives = joined.witness.size === Math.min(a.witness.size, b.witness.size)
     if (haveSameLives) return joined // nearly always, and the look at the eras takes its time
     return withShortWitness(joined, this.#options.floorOf?.(a.shard) ?? NO_FLOOR)

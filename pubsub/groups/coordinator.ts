@@ -26,7 +26,7 @@ import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-p
 type Answer = Omit<Assignment, 'now' | 'slices'> & { readonly slices: SliceTerm[] }
 
 /** The last digits of a term are those of its node, so two coordinators give different ones. */
-export const TERM_STEP = 1000
+const TERM_STEP = 1000
 
 export interface CoordinatingNode {
   /** Drawn for its process. */

@@ -5,7 +5,6 @@
  */
 import type { Change } from '../../engine/changes.js'
 import type { Fields } from '../../engine/base/values.js'
-import { TERM_STEP } from '../../pubsub/groups/coordinator.js'
 import { goneBack, type Shown } from '../judges/going-back.js'
 import type { Model } from '../model.js'
 import type { Generations } from '../../engine/topology/generations.js'
@@ -14,11 +13,6 @@ interface Row {
   readonly shard: number
   readonly token: string
   readonly state: string
-  /**
-   * It was delivered in a partition, and a third coordinator gave greater terms before that ended.
-   * That takes a second fault, and the row may stay (docs/failures.md).
-   */
-  isOutranked?: true
 }
 
 export class Deliveries {
@@ -26,8 +20,6 @@ export class Deliveries {
   readonly #states = new Map<string, Set<string>>()
   /** Per key, the delivery with the greatest token since the last reset of its shard. */
   readonly #copy = new Map<string, Row>()
-  /** Those of them that were delivered since the nodes last all saw each other. */
-  #inPartition: Row[] = []
   count = 0
   resets = 0
 
@@ -42,22 +34,6 @@ export class Deliveries {
   #isIn (shard: number, key: string, shownIn: number): boolean {
     return shard === shownIn ||
       shard === this.generations?.shardAfter(this.generations.ageOf(shard), key)
-  }
-
-  /** Call it behind each batch. @param isPartitioned whether some node misses one that runs */
-  noteView (changes: readonly Change[], isPartitioned: boolean): void {
-    const [first] = changes
-    if (!isPartitioned) this.#inPartition = []
-    if (!isPartitioned || first === undefined) return
-    const coordinatorOf = (token: string): number => parseInt(token) % TERM_STEP
-    this.#inPartition = this.#inPartition.filter(row => {
-      if (row.token > first.token || coordinatorOf(row.token) === coordinatorOf(first.token)) {
-        return true
-      }
-      row.isOutranked = true
-      return false
-    })
-    this.#inPartition.push(...changes.flatMap(({ key }) => this.#copy.get(key) ?? []))
   }
 
   /** A watch begins with an empty copy, and with tokens of its own. */
@@ -120,9 +96,8 @@ export class Deliveries {
   /** A final record that the copy lacks or has in another state, or null. */
   stale (records: ReadonlyMap<string, Fields>, isExcused = (_key: string) => false): string | null {
     for (const [key, fields] of records) {
-      const [final, { state = 'nothing', isOutranked = false } = {}] = [stateOf(fields),
-        this.#copy.get(key)]
-      if (state === final || isOutranked || isExcused(key)) continue
+      const [final, state] = [stateOf(fields), this.#copy.get(key)?.state ?? 'nothing']
+      if (state === final || isExcused(key)) continue
       const states = `${state.slice(0, 200)} in place of ${final.slice(0, 200)}`
       return `the copy of group ${this.group} has ${key} as ${states}`
     }
@@ -134,8 +109,8 @@ export class Deliveries {
     records: ReadonlyMap<string, Fields>,
     isExcused = (_key: string) => false
   ): string | null {
-    for (const [key, { state, isOutranked = false }] of this.#copy) {
-      if (state === DELETED || records.has(key) || isOutranked || isExcused(key)) continue
+    for (const [key, { state }] of this.#copy) {
+      if (state === DELETED || records.has(key) || isExcused(key)) continue
       return `group ${this.group} was shown ${key} and never told that it was deleted`
     }
     return null

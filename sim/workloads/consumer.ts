@@ -129,7 +129,6 @@ export class ConsumerGroup {
           `on ${host.name}: ${problem}`
         )
       }
-      this.deliveries.noteView(batch.changes, this.#isPartitioned)
       if (batch.resets.length > 0) this.#world.coverage.hit('consumer-reset', batch.resets.length)
       if (this.#random.chance(commitChance)) {
         try {
@@ -141,11 +140,6 @@ export class ConsumerGroup {
         }
       }
     }
-  }
-
-  get #isPartitioned (): boolean {
-    const nodes = this.#hosts().flatMap(({ inside }) => inside?.replicas.size ? [inside] : [])
-    return nodes.some(({ membership }) => membership.members.size < nodes.length - 1)
   }
 
   /**

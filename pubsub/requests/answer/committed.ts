@@ -5,7 +5,7 @@ import type { Limits } from '../../../engine/limits.js'
 import { finish } from '../../../engine/steps.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
-import type { Fence } from './fencing.js'
+import { termsAfter, type Fence } from './fencing.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 import { assertKeepsPause } from './pauses.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
@@ -112,8 +112,8 @@ export function commitCursors (
     const isSpent = cursor.generation > 0 && fence?.laterTerm(shard) !== undefined &&
       before?.generation === cursor.generation
     // A commit that is not from a member, such as a reset, competes by its position alone.
-    const term = isStart(cursor) ? 0 : Math.max(fence?.termOf(shard) ?? 0, before?.term ?? 0)
-    replicator.writes.commitCursor(shard, consumerGroup, term === 0 ? cursor : { ...cursor, term })
+    const terms = isStart(cursor) ? {} : termsAfter(replicator, before, fence?.termOf(shard) ?? 0)
+    replicator.writes.commitCursor(shard, consumerGroup, { ...cursor, ...terms })
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
     if (mayLackDeletes(standing)) others.push([shard, standing.generation, 'lacks-deletes'])

@@ -5,10 +5,13 @@
  * stored, replicated, moved and split with the cursors, and terms never fall, whatever the clock of
  * a later coordinator says. Delivery tokens rely on that (SPEC C38).
  */
-import { startOf } from '../../../engine/cursor.js'
+import { comparePositions, decodeCursor, startOf, type Cursor } from '../../../engine/cursor.js'
+import type { Limits } from '../../../engine/limits.js'
+import { withTakeover } from '../../../engine/takeovers.js'
 import type { Clock } from '../../../engine/ports.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { greatestTerm, type SliceTerm } from '../../groups/member-protocol.js'
+import type { Asked } from '../request-protocol.js'
 import { assertHeld } from './held-shards.js'
 
 export interface MemberRequest {
@@ -75,4 +78,38 @@ export function admitAnnounced (
     return isHere && cursors.standing(shard, consumerGroup) !== undefined ? [[shard]] : []
   })
   admit(replicator, request, known, clock)
+}
+
+/** What replicas keep on a cursor that a member with this term puts in the place of `before`. */
+export function termsAfter (
+  { incarnation }: Replicator,
+  before: Cursor | undefined,
+  term: number
+): Pick<Cursor, 'term' | 'takeovers'> {
+  if (term > (before?.term ?? 0)) {
+    return { term, takeovers: withTakeover(before?.takeovers, incarnation, term) }
+  }
+  if (before?.term === undefined) return {}
+  return { term: before.term, ...before.takeovers && { takeovers: before.takeovers } }
+}
+
+/**
+ * A member takes a cursor over with its first poll. Its first commit would be too late: it may die
+ * after a delivery, or a partition may end before it has had anything to commit.
+ */
+export function takeOver (
+  replicator: Replicator,
+  { consumerGroup = '', shards }: Asked<'poll'>,
+  fence: Fence,
+  limits: Limits
+): void {
+  for (const [shard, bytes] of shards) {
+    const standing = replicator.shards.cursors.standing(shard, consumerGroup)
+    const term = fence.termOf(shard)
+    if (standing?.term === undefined || standing.term >= term || bytes === null) continue
+    const own = decodeCursor(bytes, shard, limits)
+    if (comparePositions(own, standing) !== 0) continue
+    const taken = { ...standing, ...termsAfter(replicator, standing, term) }
+    replicator.writes.commitCursor(shard, consumerGroup, taken)
+  }
 }

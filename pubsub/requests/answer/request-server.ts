@@ -13,7 +13,7 @@ import { exportPage, importUpdates, standingRecords } from './export-and-import.
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups } from '../../groups/served-groups.js'
-import { admit, admitAnnounced } from './fencing.js'
+import { admit, admitAnnounced, takeOver } from './fencing.js'
 import { fencedPages, poll } from './poll.js'
 import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
@@ -208,8 +208,9 @@ export class RequestServer {
     const fence = admit(replicator, request, request.shards, clock)
     // A restart must not forget a term that tokens already carry.
     const stored = fence && replicator.writes.startsStored()
-    const pages = (fence && fencedPages(request, fence)) ??
-      poll(replicator, request, limits, isLocal)
+    const refused = fence && fencedPages(request, fence)
+    if (fence !== undefined && refused === undefined) takeOver(replicator, request, fence, limits)
+    const pages = refused ?? poll(replicator, request, limits, isLocal)
     return stored === undefined ? pages : Promise.all([pages, stored]).then(([all]) => all)
   }
 

@@ -89,6 +89,30 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
     t.deepEqual(values(), KEYS.map(() => 30))
   })
 
+  test(`a backlog that ${quiet} delivers late does not outrank ${busy} (SPEC C38)`, async t => {
+    const { cluster, time, put, copy, store, values } = await open(t, ['a', 'b'], { shards: 1 })
+    await put(cluster.cache('a'), 1)
+    const first = cluster.cache(busy).handle({ group: 'g' }, store)
+    await time.advance(2000)
+    first.pause()
+    await put(cluster.cache('a'), 2, ['slow'])
+    await time.advance(1000)
+    await put(cluster.cache('a'), 2) // the backlog of both sides
+    cluster.network.partition('a', 'b')
+    await time.advance(10_000)
+    await put(cluster.cache(busy), 3)
+    first.resume()
+    await time.advance(1000)
+    await time.wait(first.drain())
+    await copy(cluster.cache(quiet))
+    await put(cluster.cache(busy), 3, ['other'])
+    await copy(cluster.cache(busy))
+    cluster.network.heal()
+    await cluster.untilSettled()
+    await copy(cluster.cache('a'))
+    t.deepEqual(values(), KEYS.map(() => 3))
+  })
+
   test(`late work after a partition does not skip what ${quiet} took (SPEC C38)`, async t => {
     const { cluster, time, put, store, values } = await open(t, ['a', 'b'], { shards: 1 })
     await put(cluster.cache('a'), 1)
