@@ -3,15 +3,14 @@
  * target is missed.
  */
 import { Argument, Command, Option } from 'commander'
+import { callsTable, runCalls } from './calls/calls.js'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
 import { growthTable, runGrowth } from './growth/growth.js'
 import { heartbeatsTable, runHeartbeats } from './heartbeats/heartbeats.js'
-import { targetsTable } from './measure.js'
 import { metricsTable, runMetrics } from './metrics/metrics.js'
-import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { placementTable, runPlacement } from './placement/placement.js'
 import { regionsTable, runRegions } from './regions/regions.js'
 import { repairTable, runRepair } from './repair/repair.js'
@@ -28,7 +27,6 @@ interface Options {
   readonly quick: boolean
   readonly base: string
   readonly only: string
-  readonly plain: boolean
   readonly records?: string
   readonly rate?: string
   readonly shards: string
@@ -41,6 +39,10 @@ interface Measured {
 }
 
 const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured> } = {
+  calls: async ({ quick, only, records }) => {
+    const report = await runCalls(quick, only, records === undefined ? undefined : Number(records))
+    return { report, text: callsTable(report) }
+  },
   dashboard: async ({ quick }) => {
     const report = await runDashboard(quick)
     return { report, text: dashboardTable(report) }
@@ -64,13 +66,6 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   metrics: async ({ quick }) => {
     const report = await runMetrics(quick)
     return { report, text: metricsTable(report) }
-  },
-  pipeline: async options => {
-    const report = await runPipeline({
-      ...options,
-      onRow: targets => console.error(targetsTable(targets))
-    })
-    return { report, text: pipelineTable(report) }
   },
   placement: ({ quick }) => {
     const report = runPlacement(quick)
@@ -130,14 +125,13 @@ await new Command('bench')
   .option('--base <commit>', 'the commit that `versions` holds this tree against', 'HEAD')
   .option(
     '--only <text>',
-    'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`, ' +
+    'measure only what has this text in its name (`versions`, `storage`, `calls`, `growth`, ' +
       '`repair`, `regions`, `sizing`, `versus`)',
     ''
   )
-  .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)
   .option(
     '--records <number>',
-    'the records of `turns` (default: 200000), `split` and `versus` (1000000)'
+    'the records of `turns` (default: 200000), `calls`, `split` and `versus` (1000000)'
   )
   .option('--shards <number>', 'the shards of `versus`', '64')
   .option('--runs <number>', 'how often `versus` measures each system', '3')

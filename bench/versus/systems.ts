@@ -10,24 +10,17 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Redis, type ChainableCommander } from 'ioredis'
-import { startNode } from '../../chaos/machines/millpond.js'
-import { startNatsServer } from '../../chaos/network/nats-server.js'
 import { connect } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
+import { CACHE, CLUSTER, startCluster, type Place } from '../cluster.js'
 import { ensureServer } from '../ensure-server.js'
-import { startRedis } from '../pipeline/redis-system.js'
+import { startRedis } from './redis-server.js'
 import type { Row } from './workloads.js'
 
 export const BATCH = 1000
-const REPLICAS = 2
-const [CLUSTER, CACHE] = ['versus', 'records']
 
-export interface Place {
-  /** An empty folder. The first replica keeps its files in `0` below it. */
-  readonly folder: string
+interface ShardedPlace extends Place {
   readonly shards: number
-  /** Is given all that has to be stopped in the end. */
-  readonly teardown: (stop: () => unknown) => void
 }
 
 export interface Running {
@@ -46,27 +39,14 @@ export interface Running {
 }
 
 export interface System {
-  readonly start: (place: Place) => Promise<Running>
+  readonly start: (place: ShardedPlace) => Promise<Running>
   /** Connects. The function then reads for ever, and gives the field `sent` of each record. */
   readonly consumer: (address: string) => Promise<(take: (sent: unknown) => void) => Promise<void>>
 }
 
 const millpond: System = {
   async start (place) {
-    ensureServer('nats-server')
-    const nats = await startNatsServer()
-    place.teardown(() => nats.stop())
-    const nodes = await Promise.all(
-      Array.from(
-        { length: REPLICAS },
-        (_, n) =>
-          startNode(place, ['--nats', nats.url, '--cluster', CLUSTER, '--cache', CACHE, '--name',
-            `n${n}`, '--data', join(place.folder, String(n)), '--shards', String(place.shards)])
-      )
-    )
-    const client = await connect({ cluster: CLUSTER, nats: { servers: nats.url } })
-    place.teardown(() => client.close())
-    const cache = client.cache(CACHE)
+    const { nats, nodes, cache } = await startCluster(place, ['--shards', String(place.shards)])
     return {
       version: `Node.js ${process.versions.node}`,
       address: nats.url,

@@ -1,9 +1,9 @@
 /** One run of one system: writer, servers and consumer are processes of their own. Linux only. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { inPlace, residentBytes } from '../cluster.js'
 import { BenchProcess } from '../engine/engine-rounds.js'
 import { machineMs, quantile } from '../measure.js'
 import type { ConsumerReport, ConsumerTask } from './consumer-process.js'
@@ -50,11 +50,7 @@ export async function runTrial (
   workload: Workload,
   size: TrialSize
 ): Promise<{ readonly version: string, readonly figures: Figures }> {
-  const stops = new AsyncDisposableStack()
-  try {
-    const folder = mkdtempSync(join(tmpdir(), 'millpond-versus-'))
-    const teardown = (stop: () => unknown): void => stops.defer(stop as () => Promise<void>)
-    teardown(() => rmSync(folder, { recursive: true, maxRetries: 5 }))
+  return await inPlace(async ({ folder, teardown }) => {
     const system = await SYSTEMS[name].start({ folder, shards: size.shards, teardown })
     const consumer = new BenchProcess<ConsumerTask, ConsumerReport>(
       CONSUMER,
@@ -70,9 +66,7 @@ export async function runTrial (
       ...await trial.consume(task => consumer.ask(task))
     }
     return { version: system.version, figures }
-  } finally {
-    await stops.disposeAsync()
-  }
+  })
 }
 
 class Trial {
@@ -192,10 +186,6 @@ function processorUs (pids: readonly number[]): number {
   return pids.flatMap(pid =>
     readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ').slice(11, 15) ?? []
   ).reduce((sum, ticks) => sum + Number(ticks) * US_PER_TICK, 0)
-}
-
-function residentBytes (pid: number): number {
-  return Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) * 1024
 }
 
 function bytesIn (folder: string): number {

@@ -25,7 +25,7 @@ const STATUSES = ['NEW', 'PAID', 'PACKED', 'SHIPPED']
 const REGIONS = ['eu-west-1', 'us-east-1', 'ap-south-1']
 
 /** Records of about 200 bytes, which two feeds update evenly. */
-const ORDERS: Workload = {
+export const ORDERS: Workload = {
   keyOf: n => `order.${String(n).padStart(8, '0')}`,
   whole: n => ({
     id: `ord-${n}`,
