@@ -43,7 +43,9 @@ export async function measureInterfaces (
       scan: bulk(async () => (await Array.fromAsync(cache.scan(), () => 0)).length),
       handle: bulk(async () => {
         let count = 0
-        await cache.handle({ group: 'handle', stopWhenIdleMs: 0 }, () => { count++ }).ended
+        await cache.handle({ group: 'handle', stopWhenIdleMs: 0 }, () => {
+          count++
+        }).ended
         return count
       }),
       Source: bulk(() => drained(new Source(cache, { group: 'source', stopWhenIdleMs: 0 }))),

@@ -19,7 +19,7 @@ import type { Shape } from '../row/shape.js'
 import { heapOfShape } from '../table/shape-numbers.js'
 
 /** An empty shard, and each incarnation in it. */
-const SHARD_BYTES = 1900
+const SHARD_BYTES = 2900
 const LIFE_HEAP_BYTES = 200
 /** A packed entry beside its stored bytes: its header, its slots, and unused room. */
 const PACKED_ENTRY_BYTES = 70
@@ -28,9 +28,9 @@ const ENTRY_BYTES = 135
 /** The head of a key, and the handle of its record. */
 const KEY_BYTES = 32
 const EXTRA_BYTES = 64
-const CLAIM_BYTES = 140
+const CLAIM_BYTES = 210
 /** The place of a claim or an entry in the index of a crowd. */
-const CROWDED_BYTES = 40
+const CROWDED_BYTES = 80
 /** A record in one secondary index. */
 const INDEXED_BYTES = 90
 /** An element of a set or array in one secondary index. */

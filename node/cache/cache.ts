@@ -17,7 +17,7 @@ import type { Meter } from '../../engine/calls/meters.js'
 import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
-import { decodeRows } from '../../pubsub/requests/record-bytes.js'
+import { getAlone, GetBatches } from '../../pubsub/requests/ask/get-batches.js'
 import type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema, WhereOf } from './cache-schema.js'
 import { givenAtOnce } from '../guards/checks.js'
 import type { CacheOptions } from './cache-admin.js'
@@ -52,11 +52,13 @@ const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS,
 export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
+  readonly #gets: GetBatches
 
   constructor (options: CacheOptions) {
     super(options)
     this.#options = options
     this.#turns = turnsOf(options.readers.ports)
+    this.#gets = new GetBatches(options.readers)
   }
 
   /**
@@ -92,7 +94,11 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
     const meter = this.#options.readers.meters?.get
-    if (!this.#turns.isOverAtLast()) return this.#get(checked, options, part, undefined, meter)
+    // The gets of a client wait for the network, so a loop of them never keeps the event loop.
+    const waitsAnyway = this.#options.local === undefined && areDefault(options)
+    if (waitsAnyway || !this.#turns.isOverAtLast()) {
+      return this.#get(checked, options, part, undefined, meter)
+    }
     const read = this.#getLater(checked, options, part)
     return meter?.until(meter.begin(), read) ?? read
   }
@@ -117,7 +123,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     meter?: Meter
   ): Promise<RecordOf<S> | undefined> {
     const { readers, local } = this.#options
-    const { router, requests, limits } = readers
+    const { router, requests } = readers
     const begunMs = meter?.begin() ?? 0
     try {
       if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
@@ -131,17 +137,14 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
         const ofLarge = part === undefined ? this.#whole : this.#only(part)
         return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
       }
-      const whole = { cache: this.name, keys: [key] }
-      const request = part === undefined ? whole : { ...whole, part }
-      const rows = await requests.askHolder(
-        router,
-        group,
-        'get',
-        request,
-        call ?? requests.begin(options),
-        place === HERE ? router.here : place // a cold shard is asked for as any holder's
-      )
-      return decodeRows(rows, 1, limits)[0] as RecordOf<S> | undefined
+      // A cold shard of this node is asked for as that of any other.
+      const wanted = { key, group, first: place === HERE ? router.here : place }
+      const isShared = place !== HERE && part === undefined && areDefault(options)
+      return await (isShared
+        ? this.#gets.get(wanted)
+        : getAlone(readers, wanted, call ?? requests.begin(options), part)) as
+          | RecordOf<S>
+          | undefined
     } finally {
       meter?.end(begunMs)
     }
@@ -326,4 +329,8 @@ function isIn (fields: Fields | undefined, field: string, element: Element): boo
   if (elements === undefined) return false
   if (Array.isArray(elements)) return elements.includes(element)
   throw new KindError(`field ${field} is not a set; its value is ${describe(elements)}`)
+}
+
+function areDefault ({ signal, timeoutMs }: CallOptions): boolean {
+  return signal === undefined && timeoutMs === undefined
 }

@@ -11,6 +11,7 @@ import { temporaryFolder } from '../stores/temporary-folder.js'
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 const RECORDS = 30_000
+const AT_ONCE = 50
 
 function heapUsed (): number {
   for (let i = 0; i < 3; i++) collect()
@@ -56,7 +57,10 @@ for (const [name, { shards = 64, indexes = {}, write }] of Object.entries(LOADS)
     })
     kept.add(node)
     t.teardown(() => node.node.close())
-    for (let i = 0; i < RECORDS; i++) await write(node.cache, itemKey(i), i)
+    for (let from = 0; from < RECORDS; from += AT_ONCE) {
+      const some = Array.from({ length: AT_ONCE }, (_, i) => from + i)
+      await Promise.all(some.flatMap(i => write(node.cache, itemKey(i), i)))
+    }
     await node.spillAll() // the buffers of the writes go with it
     await node.hydrateAll()
     for (const { shard } of node.shards.residents()) node.shards.indexes.of(shard)?.refresh()
@@ -64,7 +68,9 @@ for (const [name, { shards = 64, indexes = {}, write }] of Object.entries(LOADS)
     const [full, { bytes }] = [heapUsed(), node.residency]
     await node.spillAll()
     const ratio = (bytes - node.residency.bytes) / (full - heapUsed())
-    t.log(ratio.toFixed(2))
+    t.log(
+      `${ratio.toFixed(2)}: ${Math.round((bytes - node.residency.bytes) / RECORDS)} bytes a write`
+    )
     t.true(ratio > 0.75 && ratio < 1.25)
   })
 }
