@@ -633,6 +633,11 @@ const usual = Object.freeze({
    * millisecond.
    */
   maxBlockBytes: 64 * KIB,
+  /**
+   * The same for a large shard on a node whose records do not all fit into memory. Small blocks
+   * make gets from disk several times as fast, and compactions and the file somewhat more costly.
+   */
+  maxColdBlockBytes: 8 * KIB,
   /** Unstored bytes at which compaction pauses, because durable writes queue behind them. */
   maxFoldAheadBytes: MIB,
   /** Blocks and key pages after which a page of changes from disk ends: each takes up to 0.6 ms. */

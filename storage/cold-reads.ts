@@ -32,6 +32,14 @@ export interface StoredTail {
   readonly deltas: PackedBlobs
 }
 
+/** What a read of single records needs of a tail. A store may give more. */
+export interface TailFilter {
+  /** Deltas that have none of these keys may be left out. */
+  readonly keys: readonly string[]
+  /** If not, the snapshot may be given as null. */
+  readonly needsSnapshot: boolean
+}
+
 export interface ShardDamage {
   readonly shard: number
   /** The number of damaged blobs, as in `StoredShard.damaged`. */
@@ -57,9 +65,10 @@ export interface ColdReads {
   rows(page: number): Promise<RowPage | null>
   /**
    * Reads a shard's snapshot and the deltas after it.
+   * @param filter a store that ignores it is correct, but its gets from large cold shards are slow
    * @returns undefined if the snapshot or a delta is damaged or missing
    */
-  tail(shard: number): Promise<StoredTail | undefined>
+  tail(shard: number, filter?: TailFilter): Promise<StoredTail | undefined>
   /**
    * Reads the committed cursors of the given shards.
    * @returns undefined if they cannot be read until `mend` has run
@@ -80,12 +89,12 @@ export interface ColdReads {
   saveHotSet(bytes: Uint8Array): Promise<void>
 }
 
-/** For adapters that pass every call on. No method has more than one argument. */
+/** For adapters that pass every call on. Only `tail` has a second argument. */
 export function coldReadsBy (
-  call: (method: keyof ColdReads, argument: unknown) => Promise<unknown>
+  call: (method: keyof ColdReads, argument: unknown, filter?: TailFilter) => Promise<unknown>
 ): ColdReads {
-  const by = <T>(method: keyof ColdReads) => (argument?: unknown) =>
-    call(method, argument) as Promise<T>
+  const by = <T>(method: keyof ColdReads) => (argument?: unknown, filter?: TailFilter) =>
+    call(method, argument, filter) as Promise<T>
   return {
     bytes: by('bytes'),
     rows: by('rows'),

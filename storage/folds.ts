@@ -11,7 +11,7 @@
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
-import { ShardFold, folding } from '../engine/blocks/fold.js'
+import { ShardFold, coldBlockBytes, folding } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { onlyIfResident, ColdShardError } from './residency/residency.js'
@@ -196,7 +196,11 @@ export class Folds {
       this.forget(shard)
       return 0
     }
-    const fold = this.#wanted.get(shard) ?? new ShardFold(found, limits)
+    const fold = this.#wanted.get(shard) ?? new ShardFold(
+      found,
+      limits,
+      table.rows.size > 0 ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
+    )
     this.#wanted.set(shard, fold)
     const { index, block, snapshot } = fold.step()
     persister.block(shard, index, block)

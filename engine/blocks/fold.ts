@@ -34,9 +34,21 @@ export interface FoldStep {
   readonly snapshot: Uint8Array | null
 }
 
+/** A shard of up to so many ordinary blocks keeps them: it is quickly loaded whole. */
+const FEW_BLOCKS = 4
+
+/** For the indexed blocks of a shard that is likely to be read from disk. */
+export function coldBlockBytes (storedBytes: number, limits: Limits): number {
+  const { maxBlockBytes, maxColdBlockBytes } = limits
+  return storedBytes > FEW_BLOCKS * maxBlockBytes
+    ? Math.min(maxBlockBytes, maxColdBlockBytes)
+    : maxBlockBytes
+}
+
 export class ShardFold {
   readonly #source: FoldSource
   readonly #limits: Limits
+  readonly #indexedBytes: number
   /** Where the indexed blocks end. */
   readonly #began: StateVector
   readonly #written = new Map<number, number>()
@@ -48,7 +60,9 @@ export class ShardFold {
   #pagesMade = 0
   #blockBytes = 0
 
-  constructor (shard: Shard | FoldSource, limits: Limits) {
+  /** @param indexedBytes the most of an indexed block */
+  constructor (shard: Shard | FoldSource, limits: Limits, indexedBytes = limits.maxBlockBytes) {
+    this.#indexedBytes = indexedBytes
     this.#source = 'vectors' in shard ? shard : new ResidentSource(shard)
     this.#limits = limits
     this.#began = new Map(this.#source.vectors.stateVector)
@@ -77,7 +91,7 @@ export class ShardFold {
     const { incarnation = 0, clock = 0 } = runs[0] ?? {}
     this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
     if (!covers(this.#written, this.#began)) {
-      this.#keys ??= new KeyPages(this.#source.vectors.liveEntries, this.#limits)
+      this.#keys ??= new KeyPages(this.#source.vectors.liveEntries, this.#indexedBytes)
     }
     const notAlone: number[] = []
     entries.forEach((entry, place) => {
@@ -111,7 +125,8 @@ export class ShardFold {
     isLate: boolean,
     takenBytes = 0
   ): { readonly runs: Run[], readonly entries: Entry[] } {
-    const maxBlockBytes = this.#limits.maxBlockBytes - takenBytes
+    const room = this.#limits.maxBlockBytes - takenBytes
+    const maxBlockBytes = isLate ? room : Math.min(room, this.#indexedBytes)
     const runs = cutBlock(this.#source.log(), this.#written, until, { maxBlockBytes })
     for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
     const entries = entriesIn(runs)

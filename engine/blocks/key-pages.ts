@@ -7,7 +7,6 @@
  * sorted: to look through it takes less time than to read it. Two keys may have one hash.
  */
 import { hash32 } from '../base/hash.js'
-import type { Limits } from '../limits.js'
 
 /** Not that of routing: the keys of one shard have much of that hash in common. */
 const SEED = 0x6b657973
@@ -18,7 +17,7 @@ export class KeyPages {
   readonly #pages: number[][]
 
   /** @param entries how many will be added, at most. A page gets about a quarter of a block */
-  constructor (entries: number, { maxBlockBytes }: Limits) {
+  constructor (entries: number, maxBlockBytes: number) {
     const length = Math.max(1, Math.ceil(entries * PAIR_BYTES * 4 / maxBlockBytes))
     this.#pages = Array.from({ length }, () => [])
   }

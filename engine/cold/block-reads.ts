@@ -5,8 +5,14 @@ import type { Limits } from '../limits.js'
 import type { Snapshot } from '../blocks/snapshot.js'
 import { StoreError } from '../errors.js'
 import { checksum32 } from '../base/hash.js'
+import { piecesOf } from '../base/pieces.js'
 import { decodeEntries } from '../log/update.js'
 import { entriesInPage, pageOfKey } from '../blocks/key-pages.js'
+
+/** Their key pages are read side by side. */
+const KEYS_AT_ONCE = 8
+/** Keys cannot end early as a page of changes does, so they have the looks of several. */
+const PAGES_OF_LOOKS = 4
 
 export interface BlockSource {
   /** Null for a shard that was never folded. */
@@ -23,6 +29,11 @@ export class DamageError extends StoreError {
   constructor (message: string) {
     super(message, undefined, { changed: 'no' })
   }
+}
+
+/** Of a shard that has too few blocks to use up the looks of one excerpt. Blocks are not full. */
+export function mostBytesForAnyKeys (limits: Limits): number {
+  return PAGES_OF_LOOKS * limits.maxBlockLooksPerPage * limits.maxColdBlockBytes / 2
 }
 
 /** @throws DamageError, StoreError */
@@ -69,7 +80,7 @@ export class BlockReads {
     if (snapshot === null) return true
     const { directory, keyPages } = snapshot
     if (keyPages === 0) {
-      this.#places.set(0, null)
+      this.search(0)
       return true
     }
     const page = await this.#once(directory.length + pageOfKey(key, keyPages))
@@ -86,7 +97,23 @@ export class BlockReads {
     return true
   }
 
-  /** The entries that the wanted records have in the indexed blocks. */
+  /** @returns false where the records are too many or too large for an excerpt */
+  async wantAll (keys: readonly string[]): Promise<boolean> {
+    const { maxBlockLooksPerPage, maxExcerptItems } = this.#source.limits
+    if (keys.length > maxExcerptItems) return false
+    for (const some of piecesOf(keys, KEYS_AT_ONCE)) {
+      const fit = await Promise.all(some.map(key => this.want(key)))
+      if (fit.includes(false) || this.looks > PAGES_OF_LOOKS * maxBlockLooksPerPage) return false
+    }
+    return true
+  }
+
+  /** A block that no key page covers may have entries of the wanted records. */
+  search (index: number): void {
+    this.#places.set(index, null)
+  }
+
+  /** The entries that the wanted records have in the indexed blocks, and in searched ones. */
   async wanted (): Promise<Entry[]> {
     const { limits, inTurn } = this.#source
     const found: Entry[] = []

@@ -8,7 +8,7 @@ import { NO_FLOOR, type Floor } from '../garbage/floor.js'
 import { GRAVE_BYTES } from '../garbage/graves.js'
 import { SKETCH_CELL_BYTES } from '../garbage/grave-sketch.js'
 import type { Shard } from '../shard.js'
-import type { ShardRow } from '../blocks/snapshot.js'
+import type { ShardRow, Snapshot } from '../blocks/snapshot.js'
 import type { Steps } from '../steps.js'
 import { bytesOfClaims } from '../record/entry-size.js'
 import { crowdOf } from '../record/crowds.js'
@@ -37,6 +37,9 @@ const INDEXED_BYTES = 90
 const ELEMENT_BYTES = 60
 const FLOOR_BYTES = 1200
 const MAPPED_BYTES = 56
+/** The reader of a snapshot, and each block in its directory. */
+const READER_BYTES = 2048
+const LISTED_BLOCK_BYTES = 80
 
 /** The shard that each shape counts for: most shapes are shared by all. */
 const payers = new WeakMap<Shape, number>()
@@ -57,6 +60,13 @@ export function heapOfFloor (floor: Floor): number {
   const { below, eras, graves, sketch, removals } = floor
   return FLOOR_BYTES + graves.size * GRAVE_BYTES + sketch.cells.length * SKETCH_CELL_BYTES +
     (below.size + membersOf(eras).size) * MAPPED_BYTES + removals.size * CLAIM_BYTES
+}
+
+/** With its reader. A single block is kept with it. */
+export function heapOfSnapshot (snapshot: Snapshot | null): number {
+  const { checksums = [], floor = NO_FLOOR, blockBytes = 0 } = snapshot ?? {}
+  return READER_BYTES + heapOfFloor(floor) +
+    (checksums.length === 1 ? blockBytes : checksums.length * LISTED_BLOCK_BYTES)
 }
 
 function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {

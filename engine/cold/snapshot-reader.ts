@@ -1,46 +1,24 @@
 /**
- * Makes excerpts of a stored shard without loading it (SPEC S10). An excerpt is a Shard with the
- * whole state vector and floor, and only some records, each of them whole. A write, a merge or a
- * read that touches no other record does there what it would do in the whole shard.
+ * Makes excerpts of a stored shard without loading it (SPEC S10), for pages of its log or its keys.
  *
  *   select   waits for the store: the entries of some records in the indexed blocks
  *   make     at once: merges them with the tail as it is by then
  *
  * Late blocks and deltas have no key pages. Their entries are kept in memory.
- *
- *   invariants   an excerpt is never folded, and is used in the turn in which it was made
  */
 import { BlockReads, type BlockSource } from './block-reads.js'
-import { twinOf, type Entry } from '../record/entry.js'
+import type { Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'
 import { UNHEARD, admit, entriesOf, type Index } from '../record/record.js'
 import { LargeMap } from '../large-map.js'
-import { LogError } from '../errors.js'
 import type { Shard } from '../shard.js'
 import type { StateVector } from '../base/state-vector.js'
 import { eachStored, type Gathered } from './passes.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
 import { freshRuns } from './shard-row.js'
-import { groupedBy } from '../base/grouped.js'
 import { heapOfEntry, heapOfKey } from './heap-bytes.js'
 import { limitsOfStored } from '../merge/merging.js'
-import { runsOf } from '../log/run.js'
-import { weightOfEntry } from '../log/walking.js'
-import { piecesOf } from '../base/pieces.js'
-
-/** Their key pages are read side by side. */
-const KEYS_AT_ONCE = 8
-/** Keys cannot end early as a page of changes does, so they have the looks of several. */
-const PAGES_OF_LOOKS = 4
-
-/** By key, the entries that a record has in the indexed blocks. */
-export interface Selection {
-  readonly records: ReadonlyMap<string, readonly Entry[]>
-  /** Of a stretch of the log: how far the records of all its entries are selected. */
-  readonly until?: StateVector
-  /** Of a stretch of the keys: its last one, where more follow it. */
-  readonly next?: string | null
-}
+import { fillExcerpt, isSmallRecord, type ExcerptSource, type Selection } from './excerpt.js'
 
 /** Entries of one incarnation, ascending. */
 interface EntryStretch {
@@ -50,7 +28,7 @@ interface EntryStretch {
 }
 
 /** Each call that reads throws DamageError for a block that is missing, damaged or replaced. */
-export class SnapshotReader {
+export class SnapshotReader implements ExcerptSource {
   /** About what the tail takes in memory. */
   bytes = 0
   readonly #source: BlockSource
@@ -126,12 +104,7 @@ export class SnapshotReader {
   /** @returns null where the records are too many or too large for an excerpt */
   async selectKeys (keys: readonly string[]): Promise<Selection | null> {
     const reads = new BlockReads(this.#source)
-    const { maxBlockLooksPerPage, maxExcerptItems } = this.#source.limits
-    if (keys.length > maxExcerptItems) return null
-    for (const some of piecesOf(keys, KEYS_AT_ONCE)) {
-      const fit = await Promise.all(some.map(key => reads.want(key)))
-      if (fit.includes(false) || reads.looks > PAGES_OF_LOOKS * maxBlockLooksPerPage) return null
-    }
+    if (!await reads.wantAll(keys)) return null
     const records = new Map(keys.map(key => [key, []]))
     return await this.#complete(records, reads) ? { records } : null
   }
@@ -221,8 +194,7 @@ export class SnapshotReader {
 
   #areSmall (records: Selection['records']): boolean {
     return [...records].every(([key, stored]) =>
-      this.#entriesOf(key, stored).reduce((sum, entry) => sum + weightOfEntry(entry), 0) <=
-      this.#source.limits.maxExcerptItems
+      isSmallRecord(this.#entriesOf(key, stored), this.#source.limits)
     )
   }
 
@@ -231,17 +203,8 @@ export class SnapshotReader {
     return later === undefined ? stored : stored.concat(entriesOf(later))
   }
 
-  /** Makes an excerpt of an empty shard. @throws LogError */
   makeExcerpt (empty: Shard, { records }: Selection, floor: Floor): void {
     const entries = [...records].flatMap(([key, stored]) => this.#entriesOf(key, stored))
-    const byLife = groupedBy(entries.map(twinOf), ({ incarnation }) => incarnation)
-    const runs = [...this.#ends].flatMap(([life, end]) =>
-      runsOf(life, 0, end, byLife.get(life)?.sort((a, b) => a.clock - b.clock) ?? [])
-    )
-    const result = empty.merge(runs, true)
-    if (result.outcome === 'refused') {
-      throw new LogError('cannot load part of a cold shard', result.reason)
-    }
-    empty.restoreFloor(floor)
+    fillExcerpt(empty, entries, this.#ends, floor)
   }
 }

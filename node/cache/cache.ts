@@ -139,7 +139,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
       }
       // A cold shard of this node is asked for as that of any other.
       const wanted = { key, group, first: place === HERE ? router.here : place }
-      const isShared = place !== HERE && part === undefined && areDefault(options)
+      const isShared = place !== HERE && part === undefined && call === undefined &&
+        areDefault(options)
       return await (isShared
         ? this.#gets.get(wanted)
         : getAlone(readers, wanted, call ?? requests.begin(options), part)) as

@@ -35,9 +35,9 @@ export function guardedColdReads (
   awaited: (method: string, call: () => Promise<unknown>) => Promise<unknown>
 ): ColdReads {
   assertHas(inner, Object.keys(ANSWERS), 'Store.cold must implement ColdReads')
-  return coldReadsBy((method, argument) =>
+  return coldReadsBy((method, argument, filter) =>
     awaited(`cold.${method}`, async () => {
-      const given = await inner[method](argument as never)
+      const given = await inner[method](argument as never, filter)
       const answer = v.safeParse(ANSWERS[method], given)
       if (answer.success) return answer.output
       throw new TypeError(`it returned ${refused(given)}: ${answer.issues[0].message}`)

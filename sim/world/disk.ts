@@ -18,6 +18,7 @@ import type { SimProcess } from './process.js'
 import type { SimRandom } from '../random.js'
 import { coldReadsBy, type ColdReads } from '../../storage/cold-reads.js'
 import { applyBatch, copyImage, copyOfBatch, type DiskImage } from './disk-image.js'
+import { withFilteredTails } from './filtered-tails.js'
 import { wholeShardReads, type WholeShards } from '../../storage/stores/cold/whole-shard-reads.js'
 
 interface PendingCommit {
@@ -107,19 +108,19 @@ export class SimDisk {
   }
 
   #coldReads (process: SimProcess): ColdReads {
-    const inner = wholeShardReads(() => ({
+    const inner = withFilteredTails(wholeShardReads(() => ({
       numbers: () => [...this.#image.keys()],
       peek: shard => this.#inspect(shard, false)?.stored,
       mend: shard => this.#setAside(shard)?.damaged ?? 0,
       notes: this.#notes
-    }))
+    })))
     let isStarting = true
-    return coldReadsBy((method, argument) => {
+    return coldReadsBy((method, argument, filter) => {
       isStarting &&= method !== 'hotSet' // a supervisor would start the node again
       this.#mayFail = !isStarting
       const isSuspicion = method === 'mend' && typeof argument === 'number'
       if (isSuspicion && !isStarting && !this.hasRotted) this.suspected = argument
-      return this.#slowly<unknown>(process, () => inner[method](argument as never), true)
+      return this.#slowly<unknown>(process, () => inner[method](argument as never, filter), true)
     })
   }
 

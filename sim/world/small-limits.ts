@@ -36,6 +36,7 @@ const SMALL: Limits = limitsWith({
   minGrowingTailBytes: 4 * KIB,
   maxSnapshotsPerFlush: 1,
   maxBlockBytes: 320,
+  maxColdBlockBytes: 200,
   maxItemsPerStep: 1,
   maxKeysPerPage: 3,
   maxAskingConsumers: 1,

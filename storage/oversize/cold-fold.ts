@@ -13,7 +13,7 @@ import type { EngineEvent } from '../../engine/events.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { NO_SHARD_ROW, floorWith, freshRuns, knownInRow } from '../../engine/cold/shard-row.js'
 import { Refold } from '../../engine/cold/refold.js'
-import { ShardFold } from '../../engine/blocks/fold.js'
+import { ShardFold, coldBlockBytes } from '../../engine/blocks/fold.js'
 import type { Shard } from '../../engine/shard.js'
 import type { TidyOrder } from '../residency/shard-access.js'
 import { blocksOf, eachStored } from '../../engine/cold/passes.js'
@@ -126,7 +126,7 @@ async function tidy (
 async function rewrite (work: BlockWork, excerpt: Shard, mayFollow: MayFollow): Promise<void> {
   const { shard, source, cold, cold: { context: { table, persister, limits } } } = work
   const refold = new Refold(excerpt, (source.snapshot ?? NO_SHARD_ROW).facts, limits)
-  const fold = new ShardFold(refold, limits)
+  const fold = new ShardFold(refold, limits, coldBlockBytes(persister.bytesOf(shard), limits))
   const blocks = blocksOf(source, 'indexed')
   /** @returns the snapshot, where that was the last block */
   const step = (): Uint8Array | null => {

@@ -7,7 +7,8 @@
  */
 import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import { KeyRange, eachStored } from '../../engine/cold/passes.js'
-import type { Selection, SnapshotReader } from '../../engine/cold/snapshot-reader.js'
+import type { Selection } from '../../engine/cold/excerpt.js'
+import type { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import type { SpillingContext } from './spilling-context.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'

@@ -6,7 +6,7 @@
  *                one commit. A delta may be given twice, and none is left out
  */
 import { DamageError, type BlockSource } from '../../engine/cold/block-reads.js'
-import { blobsIn, type PackedBlobs } from '../cold-reads.js'
+import { blobsIn, type PackedBlobs, type StoredTail, type TailFilter } from '../cold-reads.js'
 import type { SpillingContext } from './spilling-context.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
@@ -31,22 +31,53 @@ export class StoredShardReads {
   }
 
   /** @throws what `work` throws; DamageError, StoreError */
-  async open<T> (shard: number, work: (opened: OpenedShard) => Promise<T>): Promise<T> {
-    const { cold, store, persister, limits, turns } = this.#context
+  open<T> (shard: number, work: (opened: OpenedShard) => Promise<T>): Promise<T> {
+    return this.#withTail(
+      shard,
+      undefined,
+      (tail, later) => work({ source: this.#sourceOf(shard, tail), deltas: tail.deltas, later })
+    )
+  }
+
+  /** As `open`, but stored deltas without any of the keys may be left out. */
+  openDeltas<T> (
+    shard: number,
+    keys: readonly string[],
+    work: (opened: Omit<OpenedShard, 'source'>) => Promise<T>
+  ): Promise<T> {
+    const filter = { keys, needsSnapshot: false }
+    return this.#withTail(shard, filter, ({ deltas }, later) => work({ deltas, later }))
+  }
+
+  /** @throws DamageError, StoreError */
+  blocksOf (shard: number): Promise<BlockSource> {
+    const filter = { keys: [], needsSnapshot: true }
+    return this.#withTail(shard, filter, tail => Promise.resolve(this.#sourceOf(shard, tail)))
+  }
+
+  #sourceOf (shard: number, { snapshot, onlyBlock }: StoredTail): BlockSource {
+    const { store, limits, turns } = this.#context
+    return {
+      limits,
+      snapshot: snapshot && decodeSnapshot(snapshot, limits),
+      read: async index => onlyBlock ?? await store.readBlock(shard, index),
+      inTurn: turns.of(shard)
+    }
+  }
+
+  async #withTail<T> (
+    shard: number,
+    filter: TailFilter | undefined,
+    work: (tail: StoredTail, later: readonly Uint8Array[]) => Promise<T>
+  ): Promise<T> {
+    const { cold, persister } = this.#context
     while (persister.isReplacing(shard)) await persister.synced()
     const later = persister.unstoredDeltas(shard)
     this.#open.set(shard, [...this.#open.get(shard) ?? [], later])
     try {
-      const tail = await cold.tail(shard)
+      const tail = await cold.tail(shard, filter)
       if (tail === undefined) throw new DamageError(`shard ${shard} is damaged on disk`)
-      const { onlyBlock, deltas } = tail
-      const source: BlockSource = {
-        limits,
-        snapshot: tail.snapshot && decodeSnapshot(tail.snapshot, limits),
-        read: async index => onlyBlock ?? await store.readBlock(shard, index),
-        inTurn: turns.of(shard)
-      }
-      return await work({ source, deltas, later })
+      return await work(tail, later)
     } finally {
       const left = this.#open.get(shard)?.filter(each => each !== later) ?? []
       if (left.length > 0) this.#open.set(shard, left)

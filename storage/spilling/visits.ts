@@ -11,7 +11,7 @@
  *                4. a stretch of the log is visited under the floor by which it was chosen
  */
 import { BusyError } from '../../engine/errors.js'
-import { DamageError } from '../../engine/cold/block-reads.js'
+import { DamageError, mostBytesForAnyKeys } from '../../engine/cold/block-reads.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 import { EMPTY_VECTOR, covers, sameVector } from '../../engine/base/state-vector.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
@@ -20,7 +20,9 @@ import type { HydrationQueue } from './hydration-queue.js'
 import { UnreadShardError, keysPerVisit, type Need, type Visitor } from '../residency/residency.js'
 import type { KeyWindows } from './key-windows.js'
 import type { Readers } from './readers.js'
-import type { Selection, SnapshotReader } from '../../engine/cold/snapshot-reader.js'
+import type { Selection } from '../../engine/cold/excerpt.js'
+import type { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
+import type { Selected } from './key-readers.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { Shard } from '../../engine/shard.js'
 import { VisitLine, keysNeeded, type WaitingVisit } from './visit-line.js'
@@ -41,11 +43,6 @@ export interface VisitParts {
   /** Whether no budget makes it oversize. */
   readonly isSmall: (shard: number) => boolean
   readonly beginExcerpt: (shard: number) => EmptyShard
-}
-
-interface Selected {
-  readonly reader: SnapshotReader
-  readonly selection: Selection
 }
 
 export class Visits {
@@ -209,7 +206,7 @@ export class Visits {
   async #serve (shard: number, line: VisitLine, isForPeer = false): Promise<void> {
     const { table, ports, persister, limits, onFailed } = this.#context
     const [turns, inTurn] = [turnsOf(ports), this.#context.turns.of(shard)]
-    const isLarge = persister.bytesOf(shard) > limits.maxBlockLooksPerPage * limits.maxBlockBytes
+    const isLarge = persister.bytesOf(shard) > mostBytesForAnyKeys(limits)
     const left = { visits: 0 }
     const select = (): Promise<Selected | null> => {
       const batch = line.batch(isLarge ? keysPerVisit(limits) : limits.maxExcerptItems)
@@ -247,10 +244,12 @@ export class Visits {
       this.#parts.needsWhole(shard, 'isChange' in need)
     ) return null
     const { readers, windows } = this.#parts
+    if (need.kind === 'keys') {
+      return await readers.selectKeys(shard, needs.flatMap(keysNeeded))
+        .catch(this.#unlessDamaged(shard))
+    }
     const selectWith = async (reader: SnapshotReader): Promise<Selection | null> => {
       switch (need.kind) {
-        case 'keys':
-          return await reader.selectKeys(needs.flatMap(keysNeeded))
         case 'gathered':
           return reader.selectGathered(need.keys, need.gathered)
         case 'above':

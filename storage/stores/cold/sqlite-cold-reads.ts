@@ -8,7 +8,7 @@
 import { inspectShard, plainBytes, blobChecksum, type BlobRow,
   type DeltaRow } from '../stored-blobs.js'
 import { packBlobs, type ColdReads, type RowPage, type ShardDamage, type StoredCursors,
-  type StoredTail } from '../../cold-reads.js'
+  type StoredTail, type TailFilter } from '../../cold-reads.js'
 import type { FileContents } from '../sqlite-contents.js'
 import type { Limits } from '../../../engine/limits.js'
 import { SQL } from '../sqlite-statements.js'
@@ -23,6 +23,9 @@ import { readAtOnce, readShard } from '../reading/read-shards.js'
 import { readBlockRow } from '../blocks/block-table.js'
 import { readRowPages, searchDeadBlocks } from './read-rows.js'
 import { setAside } from '../reading/set-aside.js'
+import type { CommitRow } from '../commits/commit-row.js'
+import { DeltaKeys } from '../commits/delta-keys.js'
+import type { LiveDeltas } from '../commits/live-deltas.js'
 import { splitIds } from '../blocks/block-lists.js'
 import { unlessCorrupt } from '../reading/rebuild.js'
 
@@ -46,6 +49,7 @@ export class SqliteColdReads implements ColdReads {
   readonly #limits: Limits
   #pages: ReturnType<typeof readRowPages> | undefined
   #search: Steps | undefined
+  #keys: DeltaKeys | undefined
   /** Shards that a mend has cut, until their next snapshot. */
   readonly #cut = new Set<number>()
   /** Found by a mend that has failed half-way. */
@@ -103,32 +107,54 @@ export class SqliteColdReads implements ColdReads {
     if (isOver) this.#search = undefined
   }
 
-  async tail (shard: number): Promise<StoredTail | undefined> {
+  async tail (shard: number, filter?: TailFilter): Promise<StoredTail | undefined> {
     return this.read(() => {
       const { sql, live, lists } = this.#store.contents()
-      const [ids, folded, snapshot] = [lists.currentOf(shard), live.foldedOf(shard),
-        sql.snapshot.get(shard)]
-      const deltas = this.#deltasOf(shard)
-      const isThere = folded + deltas.length === live.lastOf(shard) &&
-        (snapshot === undefined ? ids.length === 0 : isBytes(snapshot.data))
+      const [ids, folded] = [lists.currentOf(shard), live.foldedOf(shard)]
+      const needsSnapshot = filter?.needsSnapshot !== false
+      const snapshot = needsSnapshot ? sql.snapshot.get(shard) : undefined
+      const some = filter && this.#keysOf(live).deltasWith(shard, filter.keys)
+      const deltas = some ?? this.#deltasOf(shard)
+      const isThere = (some !== undefined || folded + deltas.length === live.lastOf(shard)) &&
+        (snapshot === undefined ? ids.length === 0 || !needsSnapshot : isBytes(snapshot.data))
       this.isSuspect ||= !isThere
       if (!isThere) return undefined
-      const { stored } = inspectShard({ shard, folded, snapshot, blocks: [], deltas, cursors: [] })
-      return stored.damaged > 0 ? undefined : {
+      const { stored } = inspectShard({
+        shard,
+        folded,
+        snapshot,
+        blocks: [],
+        deltas: [],
+        cursors: []
+      })
+      const isIntact = stored.damaged === 0 &&
+        deltas.every(({ seq, data, checksum }) => checksum === blobChecksum(data, shard, seq))
+      const hasOneBlock = needsSnapshot && ids.length === 1
+      return !isIntact ? undefined : {
         snapshot: stored.snapshot && splitIds(stored.snapshot).snapshot,
-        onlyBlock: ids.length === 1 ? readBlockRow(sql, shard, ids[0] as number) : undefined,
-        deltas: packBlobs(stored.deltas.map(delta => [shard, delta]))
+        onlyBlock: hasOneBlock ? readBlockRow(sql, shard, ids[0] as number) : undefined,
+        deltas: packBlobs(deltas.map(({ data }) => [shard, data]))
       }
     })
   }
 
+  #keysOf (live: LiveDeltas): DeltaKeys {
+    if (this.#keys?.live !== live) {
+      this.#keys = new DeltaKeys(live, id => this.#row(id), this.#limits)
+    }
+    return this.#keys
+  }
+
+  #row (id: number): CommitRow | undefined {
+    const row = this.#store.contents().sql.readCommit.get(id - 1)
+    return row?.id === id && isBytes(row.places) && isBytes(row.data) ? row : undefined
+  }
+
   #deltasOf (shard: number): DeltaRow[] {
-    const { sql, live } = this.#store.contents()
+    const { live } = this.#store.contents()
     return [...new Set(live.rowsOf(shard))].flatMap(id => {
-      const row = sql.readCommit.get(id - 1)
-      return row?.id === id && isBytes(row.places) && isBytes(row.data)
-        ? live.ofRow(row, shard)
-        : []
+      const row = this.#row(id)
+      return row === undefined ? [] : live.ofRow(row, shard)
     }).sort((a, b) => a.seq - b.seq)
   }
 

@@ -61,6 +61,21 @@ export class LiveDeltas {
     return this.#tails.foldedOf(shard)
   }
 
+  /** The id of the last row that was written. */
+  get lastRow (): number {
+    return this.#lastId
+  }
+
+  /** How many rows have a live delta. */
+  get rows (): number {
+    return this.#uses.size
+  }
+
+  /** Whether the row has a live delta. */
+  has (id: number): boolean {
+    return this.#uses.has(id)
+  }
+
   /** The row of each live delta of a shard. */
   rowsOf (shard: number): number[] {
     return this.#tails.rowsOf(shard)

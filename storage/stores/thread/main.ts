@@ -77,7 +77,7 @@ function serve (request: StoreRequest): unknown {
     case 'quarantined':
       return store.quarantined?.(request.after)
     case 'cold':
-      return store.cold?.[request.method](request.argument as never)
+      return store.cold?.[request.method](request.argument as never, request.filter)
     case 'commit':
       return store.commit(unpackedBatch(request.batch))
     case 'close':

@@ -8,7 +8,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError, type Changed } from '../../../engine/errors.js'
 import { bytesInBatch, type StoreBatch, type StoredShard } from '../../store.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
-import type { ColdReads } from '../../cold-reads.js'
+import type { ColdReads, TailFilter } from '../../cold-reads.js'
 
 export type ThreadedStoreOptions = Omit<SqliteStoreOptions, 'pace'>
 
@@ -32,7 +32,8 @@ export type StoreRequest =
     readonly type: 'cold',
     readonly store: number,
     readonly method: keyof ColdReads,
-    readonly argument: unknown
+    readonly argument: unknown,
+    readonly filter: TailFilter | undefined
   }
   | { readonly type: 'commit', readonly store: number, readonly batch: PackedBatch }
   | { readonly type: 'close', readonly store: number }

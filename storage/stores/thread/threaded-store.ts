@@ -28,10 +28,10 @@ const READ_WAIT_MS = 1
 export class ThreadedStore implements Store {
   /** The store may be used once this call has succeeded. It fails as openSqliteStore does. */
   readonly opening: ThreadCall
-  readonly cold = coldReadsBy(async (method, argument) => {
+  readonly cold = coldReadsBy(async (method, argument, filter) => {
     this.#assertOpen('read')
     return await this.#thread.result(
-      this.#thread.send({ type: 'cold', store: this.#id, method, argument })
+      this.#thread.send({ type: 'cold', store: this.#id, method, argument, filter })
     )
   })
   readonly #thread: StoreThread

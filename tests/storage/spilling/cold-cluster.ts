@@ -5,13 +5,16 @@ import type { Cache } from '../../../node/cache/cache.js'
 import type { Change } from '../../../engine/changes.js'
 import type { NodeConfig } from '../../../node/config.js'
 import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
-import { coldReadsBy } from '../../../storage/cold-reads.js'
+import { coldReadsBy, type StoredTail } from '../../../storage/cold-reads.js'
+import { withFilteredTails } from '../../../sim/world/filtered-tails.js'
 
 export const keyAt = (i: number): string => `k${i}`
 
 export class ColdCluster extends Cluster {
   /** Since the last `cool`: `tail`, `block`, `cursors`, ... */
   readonly reads: string[] = []
+  /** Of the blocks and deltas that were read. */
+  readBytes = 0
   /** Is awaited before each read, and may throw. */
   beforeRead: (what: string, node: string) => unknown = () => {}
   /** Hears of each commit that has blocks. */
@@ -37,10 +40,20 @@ export class ColdCluster extends Cluster {
           if (batch.blocks.length > 0) this.onBlocks(node)
           return this.isFull ? Promise.reject(new Error('full')) : store.commit(batch)
         },
-        readBlock: (shard, index) => read('block').then(() => store.readBlock(shard, index)),
-        cold: coldReadsBy(async (method, argument) => {
+        readBlock: async (shard, index) => {
+          await read('block')
+          const block = await store.readBlock(shard, index)
+          this.readBytes += block?.length ?? 0
+          return block
+        },
+        cold: coldReadsBy(async (method, argument, filter) => {
           if (method !== 'saveHotSet' && method !== 'mend') await read(method)
-          return await store.cold?.[method](argument as never)
+          const cold = store.cold && withFilteredTails(store.cold)
+          const answer = await cold?.[method](argument as never, filter)
+          if (method === 'tail') {
+            this.readBytes += (answer as StoredTail | undefined)?.deltas.bytes.length ?? 0
+          }
+          return answer
         })
       }
     }

@@ -1,0 +1,111 @@
+/**
+ * Tells which rows of commits have deltas with a key, so that a get from a cold shard need not read
+ * its whole delta log. It is made in memory when it is first asked, from the rows themselves, and
+ * takes about four bytes for each entry in them. A row is read once, for all of its shards.
+ */
+import { hashOfKey, keyHashesOfDelta } from '../../../engine/cold/key-hashes.js'
+import type { Limits } from '../../../engine/limits.js'
+import { blobChecksum } from '../stored-blobs.js'
+import { wholePlaces, type CommitRow, type StoredDelta } from './commit-row.js'
+import type { LiveDeltas } from './live-deltas.js'
+
+const GROWTH = 1.5
+
+/** The keys in the deltas of one shard since its snapshot. */
+class ShardKeys {
+  /** Rows with a delta that could not be decoded. It may have any key. */
+  readonly unknown: number[] = []
+  /** The last row of the file when all rows of the shard were known. */
+  completeAt = -1
+  #hashes = new Int32Array(0)
+  #length = 0
+  /** For each delta, its row, and where its hashes end. */
+  readonly #rows: number[] = []
+  readonly #ends: number[] = []
+
+  constructor (readonly folded: number) {}
+
+  add (row: number, hashes: readonly number[]): void {
+    const length = this.#length + hashes.length
+    if (length > this.#hashes.length) {
+      const larger = new Int32Array(Math.ceil(length * GROWTH))
+      larger.set(this.#hashes)
+      this.#hashes = larger
+    }
+    this.#hashes.set(hashes, this.#length)
+    this.#rows.push(row)
+    this.#ends.push(this.#length = length)
+  }
+
+  *rowsWith (key: string): Generator<number, void> {
+    const [hash, hashes] = [hashOfKey(key), this.#hashes.subarray(0, this.#length)]
+    for (let at = hashes.indexOf(hash), delta = 0; at !== -1;) {
+      while ((this.#ends[delta] as number) <= at) delta++
+      yield this.#rows[delta] as number
+      at = hashes.indexOf(hash, this.#ends[delta])
+    }
+  }
+}
+
+export class DeltaKeys {
+  readonly #byShard = new Map<number, ShardKeys>()
+  #indexed = new Set<number>()
+
+  constructor (
+    readonly live: LiveDeltas,
+    private readonly readRow: (id: number) => CommitRow | undefined,
+    private readonly limits: Limits
+  ) {}
+
+  /**
+   * The shard's deltas that may have one of the keys, in their order. Checksums are not checked.
+   * @returns undefined if a delta or a row is missing, or a row is damaged
+   */
+  deltasWith (shard: number, keys: readonly string[]): StoredDelta[] | undefined {
+    if (keys.length === 0) return []
+    const { live } = this
+    const known = this.#of(shard)
+    if (known.completeAt !== live.lastRow) {
+      const rows = live.rowsOf(shard)
+      if (known.folded + rows.length !== live.lastOf(shard)) return undefined
+      if (!rows.every(id => this.#indexed.has(id) || this.#index(id))) return undefined
+      known.completeAt = live.lastRow
+    }
+    const deltas: StoredDelta[] = []
+    for (
+      const id of new Set([...known.unknown, ...keys.flatMap(key => [...known.rowsWith(key)])])
+    ) {
+      if (!live.has(id)) continue // its deltas were copied into a later row
+      const row = this.#intactRow(id)
+      if (row === undefined) return undefined
+      for (const delta of live.ofRow(row, shard)) deltas.push(delta)
+    }
+    return deltas.sort((a, b) => a.seq - b.seq)
+  }
+
+  #intactRow (id: number): CommitRow | undefined {
+    const row = this.readRow(id)
+    return row !== undefined && wholePlaces(row.places) === row.places ? row : undefined
+  }
+
+  #of (shard: number): ShardKeys {
+    const folded = this.live.foldedOf(shard)
+    if (this.#byShard.get(shard)?.folded !== folded) this.#byShard.set(shard, new ShardKeys(folded))
+    return this.#byShard.get(shard) as ShardKeys
+  }
+
+  #index (id: number): boolean {
+    const row = this.#intactRow(id)
+    if (row === undefined) return false
+    for (const { shard, seq, checksum, data } of this.live.ofRow(row)) {
+      const isIntact = checksum === blobChecksum(data, shard, seq)
+      const hashes = isIntact ? keyHashesOfDelta(data, this.limits) : undefined
+      if (hashes === undefined) this.#of(shard).unknown.push(id)
+      else this.#of(shard).add(id, hashes)
+    }
+    if (this.#indexed.add(id).size > 2 * this.live.rows) {
+      this.#indexed = new Set(this.#indexed.values().filter(each => this.live.has(each)))
+    }
+    return true
+  }
+}

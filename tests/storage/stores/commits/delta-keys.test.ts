@@ -1,0 +1,79 @@
+/** A SQLite store finds the deltas that have a key (SPEC S10). */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import * as fc from 'fast-check'
+import { limits, limitsWith } from '../../../../engine/limits.js'
+import { decodeEntries } from '../../../../engine/log/update.js'
+import { blobsIn } from '../../../../storage/cold-reads.js'
+import type { Store } from '../../../../storage/store.js'
+import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { batch, bytesOf } from '../../../../testing/store-batches.js'
+import { openShard, put } from '../../../engine/shards.js'
+import { runsWithinBudget } from '../../../support/properties.js'
+import { temporaryFolder } from '../temporary-folder.js'
+
+/** Rows that are mostly dead are copied at once. */
+const EAGER = limitsWith({ minDeadDeltaBytes: 1 })
+
+function open (t: ExecutionContext, path = join(temporaryFolder(t), 'c.sqlite')): Store {
+  const store = openSqliteStore({ path, limits: EAGER, durability: 'async' })
+  t.teardown(() => store.close())
+  return store
+}
+
+function deltaOf (key: string, n: number, text = ''): Uint8Array {
+  const shard = openShard(1)
+  shard.write(put(key, 1, { text }))
+  shard.write(put(`number ${n}`, 1, { n }))
+  shard.flush()
+  return shard.deltas[0] as Uint8Array
+}
+
+/** The second key of each delta that the store gives. */
+async function found (store: Store, shard: number, key: string): Promise<string[] | undefined> {
+  const tail = await store.cold?.tail(shard, { keys: [key], needsSnapshot: false })
+  return tail &&
+    Array.from(blobsIn(tail.deltas), ({ blob }) => decodeEntries(blob, limits)[1]?.key ?? '')
+}
+
+test('a read is given just the deltas with its key, across compactions and drops', async t => {
+  const step = fc.tuple(fc.nat(5), fc.nat(1), fc.constantFrom('a', 'b', 'c'))
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 40 }), async steps => {
+      const store = open(t)
+      const logs: Array<Array<[key: string, n: number]>> = [[], []]
+      for (const [n, [what, shard, key]] of steps.entries()) {
+        if (what < 2) {
+          const snapshots = [{ shard, snapshot: bytesOf(1) }]
+          await store.commit(batch(what === 0 ? { drops: [shard] } : { snapshots }))
+          logs[shard] = []
+        } else if (what < 5) {
+          // When shard 1 is compacted, most of each row is dead.
+          const texts = ['', 'x'.repeat(1000)]
+          const deltas = texts.map((text, each) => ({ shard: each, delta: deltaOf(key, n, text) }))
+          await store.commit(batch({ deltas }))
+          for (const log of logs) log.push([key, n])
+        }
+        const expected = logs[shard]?.filter(([it]) => it === key).map(([, it]) => `number ${it}`)
+        t.deepEqual(await found(store, shard, key), expected)
+      }
+      await store.close()
+    }),
+    runsWithinBudget(t, 30)
+  )
+})
+
+test('a delta whose key has rotted is not taken for one without the key', async t => {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  const first = open(t, path)
+  const deltas = [0, 1].map(shard => ({ shard, delta: deltaOf(`key of shard ${shard}`, shard) }))
+  await first.commit(batch({ deltas }))
+  await first.close()
+  const bytes = readFileSync(path)
+  bytes.write('K', bytes.indexOf('key of shard 0'))
+  writeFileSync(path, bytes)
+  const store = open(t, path)
+  t.is(await found(store, 0, 'key of shard 0'), undefined)
+  t.deepEqual(await found(store, 1, 'key of shard 1'), ['number 1'])
+})
