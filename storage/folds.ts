@@ -199,7 +199,7 @@ export class Folds {
     const fold = this.#wanted.get(shard) ?? new ShardFold(
       found,
       limits,
-      table.rows.size > 0 ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
+      table.spills ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
     )
     this.#wanted.set(shard, fold)
     const { index, block, snapshot } = fold.step()

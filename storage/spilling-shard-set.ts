@@ -354,6 +354,10 @@ export class SpillingShardSet extends ShardSet {
       : this.cold.cursors.read(groups).then(work)
   }
 
+  override get spills (): boolean {
+    return this.rows.size > 0 || this.cold.context.budget.excessBytes > 0
+  }
+
   override get pressure (): Promise<void> | undefined {
     return this.cold.spills.pressure
   }

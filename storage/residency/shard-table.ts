@@ -283,6 +283,11 @@ export abstract class ShardTable extends ShardAccess {
     return this.#summary(shard).stateVector
   }
 
+  /** Whether some shards are cold, or are about to be. */
+  get spills (): boolean {
+    return false
+  }
+
   /** Whether this node has seen all entries of a vector. */
   hasSeen (shard: number, vector: StateVector): boolean {
     return hasSeen(this.#summary(shard), vector)

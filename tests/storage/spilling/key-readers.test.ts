@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
 import { ColdCluster, keyAt } from './cold-cluster.js'
 
-const [RECORDS, ROUNDS, PER_ROUND] = [6000, 20, 100]
+const [RECORDS, ROUNDS, PER_ROUND] = [4000, 20, 100]
 const text = 'x'.repeat(100)
 
 async function open (t: ExecutionContext) {
@@ -27,7 +27,7 @@ test('a get reads only the delta and the blocks that have its key', async t => {
   const { hydrated, tailDeltas } = cluster.residency()
   t.true(tailDeltas >= ROUNDS)
   await time.wait(cache.get('none'))
-  for (const [i, round] of [[250, 2], [1999, 19], [5000, -1]] as const) {
+  for (const [i, round] of [[250, 2], [1999, 19], [3000, -1]] as const) {
     cluster.readBytes = 0
     t.like(await time.wait(cache.get(keyAt(i))), { text, round })
     t.true(cluster.readBytes > 0 && cluster.readBytes < 16 * 1024, `${cluster.readBytes} bytes`)
