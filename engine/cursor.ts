@@ -32,7 +32,7 @@ import { compareHeights, heightsOf, covers, decodeStateVector, EMPTY_VECTOR as N
   encodeStateVector, join, meet, sameVector, type StateVector } from './base/state-vector.js'
 import { ByteReader } from './bytes/byte-reader.js'
 import { ByteWriter } from './bytes/byte-writer.js'
-import { hasBypassed, joinTakeovers, type Takeovers } from './takeovers.js'
+import { hasBypassed, joinAncestries, type Ancestry } from './cursor-ancestry.js'
 
 /**
  * The way of a reader from one end to the next. The first page fixes how far the round goes. A
@@ -104,7 +104,7 @@ export interface Cursor {
   /** The term of the member that took over or committed this position. Only replicas see it. */
   readonly term?: number
   /** The members that led to this position. Only with `term`, and only replicas see it. */
-  readonly takeovers?: Takeovers
+  readonly ancestry?: Ancestry
   /**
    * The latest term under which a member has used the shard's slice. Replicas put it on the cursor
    * of the slice's first shard, and only they see it (pubsub/requests/answer/fencing.ts).
@@ -207,9 +207,9 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
  */
 export function reconcile (a: Cursor, b: Cursor): Cursor {
   const joined = joinCursors(a, b)
-  if (a.takeovers === undefined || b.takeovers === undefined) return joined
+  if (a.ancestry === undefined || b.ancestry === undefined) return joined
   const order = a.generation - b.generation || (a.term ?? 0) - (b.term ?? 0)
-  const [later, earlier] = order > 0 ? [a.takeovers, b.takeovers] : [b.takeovers, a.takeovers]
+  const [later, earlier] = order > 0 ? [a.ancestry, b.ancestry] : [b.ancestry, a.ancestry]
   if (order === 0 || !hasBypassed(later, earlier)) return joined
   const { round: _, ...kept } = joined
   const { seen, retired, witness } = beforeBoth(a, b)
@@ -219,7 +219,7 @@ export function reconcile (a: Cursor, b: Cursor): Cursor {
     retired,
     witness: join(joined.witness, witness),
     term: Math.max(a.term ?? 0, b.term ?? 0),
-    takeovers: joinTakeovers(later, earlier)
+    ancestry: joinAncestries(later, earlier)
   }, joined.generation + 1)
 }
 
@@ -233,7 +233,7 @@ function joinPositions (a: Cursor, b: Cursor): Cursor {
 
 /** The cursor as consumers see it: without what replicas keep on it for themselves. */
 export function withoutReplicaState (cursor: Cursor): Cursor {
-  const { usedAt, switchedAt, term, takeovers: _, latestTerm, ...rest } = cursor
+  const { usedAt, switchedAt, term, ancestry: _, latestTerm, ...rest } = cursor
   return (usedAt ?? switchedAt ?? term ?? latestTerm) === undefined ? cursor : rest
 }
 
@@ -245,8 +245,8 @@ function joinReaders (a: Cursor, b: Cursor): Cursor {
   // The readers may have begun at different times: each knew only of tombstones from before that.
   const floor = meet(a.floor, b.floor)
   const origin = joinOrigins(a, b)
-  const takeovers = a.term === b.term ? joinedTakeovers(a, b) : {}
-  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin, ...takeovers }
+  const ancestry = a.term === b.term ? joinedAncestry(a, b) : {}
+  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin, ...ancestry }
   const rounds = [a.round, b.round].filter(round => round !== undefined)
   const [round] = rounds.sort(compareRounds)
   return {
@@ -254,16 +254,16 @@ function joinReaders (a: Cursor, b: Cursor): Cursor {
     witness,
     floor,
     ...origin,
-    ...takeovers,
+    ...ancestry,
     ...round === undefined ? {} : { round }
   }
 }
 
-function joinedTakeovers (a: Cursor, b: Cursor): Pick<Cursor, 'takeovers'> {
-  const takeovers = b.takeovers === undefined
-    ? a.takeovers
-    : joinTakeovers(a.takeovers, b.takeovers)
-  return takeovers === undefined ? {} : { takeovers }
+function joinedAncestry (a: Cursor, b: Cursor): Pick<Cursor, 'ancestry'> {
+  const ancestry = b.ancestry === undefined
+    ? a.ancestry
+    : joinAncestries(a.ancestry, b.ancestry)
+  return ancestry === undefined ? {} : { ancestry }
 }
 
 /** Without an origin, a cursor knows where it began only until it has come to the end. */
@@ -307,7 +307,7 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, the dates, the terms, the takeovers, checksum of the parts before].
+ * empty, the round, the origin, the dates, the terms, the ancestry, checksum of the parts before].
  * A round is [since, until or empty when equal to the witness, rotation], an origin [began,
  * skipped]. The format says which are there. A forgotten group has only its generation and latest
  * term. One cursor has one encoding.
@@ -330,8 +330,8 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
     if (count !== undefined) body.count(count)
   }
   if (term !== undefined) {
-    body.count(cursor.takeovers?.since ?? 0)
-    if (cursor.takeovers !== undefined) body.bytes(encodeStateVector(cursor.takeovers.terms))
+    body.count(cursor.ancestry?.since ?? 0)
+    if (cursor.ancestry !== undefined) body.bytes(encodeStateVector(cursor.ancestry.terms))
   }
   const parts = body.end()
   const writer = ByteWriter.begin()
@@ -392,7 +392,7 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     if ((first & WITH_LATEST_TERM) !== 0) cursor = { ...cursor, latestTerm: reader.count() }
     const since = (first & WITH_TERM) === 0 ? 0 : reader.count()
     if (since > 0) {
-      cursor = { ...cursor, takeovers: { since, terms: decodeStateVector(reader.bytes(), limits) } }
+      cursor = { ...cursor, ancestry: { since, terms: decodeStateVector(reader.bytes(), limits) } }
     }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {

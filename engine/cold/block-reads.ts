@@ -31,7 +31,7 @@ export class DamageError extends StoreError {
   }
 }
 
-/** Of a shard that has too few blocks to use up the looks of one excerpt. Blocks are not full. */
+/** Up to this stored size, one excerpt may read all blocks of a shard, even half-empty ones. */
 export function mostBytesForAnyKeys (limits: Limits): number {
   return PAGES_OF_LOOKS * limits.maxBlockLooksPerPage * limits.maxColdBlockBytes / 2
 }

@@ -25,7 +25,7 @@ export interface Selection {
   readonly next?: string | null
 }
 
-/** It knows what the records of its selections have beyond those entries. */
+/** Adds the entries of the delta log to those that a selection has from blocks. */
 export interface ExcerptSource {
   readonly source: BlockSource
   readonly stateVector: StateVector

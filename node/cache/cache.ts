@@ -68,7 +68,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
    * One replica answers. It shows the writes that it accepted itself at once, and others as soon as
    * they have replicated. The returned object is frozen, and does not change with the record. Byte
    * arrays in it cannot be frozen, so copy them before you modify them: a modification is never
-   * stored, but later gets may show it.
+   * stored, but later gets may show it. A get that has to ask again may show a write that was
+   * called after it.
    * @throws TypeError, ValueError, LimitError; ClosedError, like every call after the node or
    *   client was closed. Rejects with UnavailableError or TimeoutError if no replica answers in
    *   time, or with AbortedError

@@ -1,6 +1,6 @@
 /**
  * Reads records of cold shards by their keys (engine/cold/key-reader.ts). The store finds the few
- * deltas that have them, so a read costs the same however long the delta log is.
+ * deltas that have them, so the rest of the delta log is not read.
  *
  *   invariants   the records of a shard's latest selection have heard of each of its deltas
  */

@@ -112,7 +112,9 @@ export function commitCursors (
     const isSpent = cursor.generation > 0 && fence?.laterTerm(shard) !== undefined &&
       before?.generation === cursor.generation
     // A commit that is not from a member, such as a reset, competes by its position alone.
-    const terms = isStart(cursor) ? {} : termsAfter(replicator, before, fence?.termOf(shard) ?? 0)
+    const terms = isStart(cursor)
+      ? {}
+      : termsAfter(replicator, before, cursor, fence?.termOf(shard) ?? 0)
     replicator.writes.commitCursor(shard, consumerGroup, { ...cursor, ...terms })
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue

@@ -7,7 +7,7 @@
  */
 import { comparePositions, decodeCursor, startOf, type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
-import { withTakeover } from '../../../engine/takeovers.js'
+import { fromElsewhere, withMember } from '../../../engine/cursor-ancestry.js'
 import type { Clock } from '../../../engine/ports.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { greatestTerm, type SliceTerm } from '../../groups/member-protocol.js'
@@ -82,22 +82,27 @@ export function admitAnnounced (
 
 /** What replicas keep on a cursor that a member with this term puts in the place of `before`. */
 export function termsAfter (
-  { incarnation }: Replicator,
+  { incarnation, shards }: Replicator,
   before: Cursor | undefined,
+  { shard, witness }: Cursor,
   term: number
-): Pick<Cursor, 'term' | 'takeovers'> {
+): Pick<Cursor, 'term' | 'ancestry'> {
   if (term > (before?.term ?? 0)) {
-    return { term, takeovers: withTakeover(before?.takeovers, incarnation, term) }
+    const ancestry = before?.ancestry === undefined || shards.hasSeen(shard, witness)
+      ? withMember(before?.ancestry, incarnation, term)
+      : fromElsewhere(before.ancestry, term)
+    return { term, ancestry }
   }
   if (before?.term === undefined) return {}
-  return { term: before.term, ...before.takeovers && { takeovers: before.takeovers } }
+  return { term: before.term, ...before.ancestry && { ancestry: before.ancestry } }
 }
 
 /**
- * A member takes a cursor over with its first poll. Its first commit would be too late: it may die
- * after a delivery, or a partition may end before it has had anything to commit.
+ * Puts a member's term on each committed cursor that its poll starts from. Its first commit would
+ * be too late: it may die after a delivery, or a partition may end before it has anything to
+ * commit. A cursor without a term, as after a reset, gets one only with a commit.
  */
-export function takeOver (
+export function noteNewMember (
   replicator: Replicator,
   { consumerGroup = '', shards }: Asked<'poll'>,
   fence: Fence,
@@ -109,7 +114,7 @@ export function takeOver (
     if (standing?.term === undefined || standing.term >= term || bytes === null) continue
     const own = decodeCursor(bytes, shard, limits)
     if (comparePositions(own, standing) !== 0) continue
-    const taken = { ...standing, ...termsAfter(replicator, standing, term) }
-    replicator.writes.commitCursor(shard, consumerGroup, taken)
+    const ancestry = withMember(standing.ancestry, replicator.incarnation, term)
+    replicator.writes.commitCursor(shard, consumerGroup, { ...standing, term, ancestry })
   }
 }

@@ -13,7 +13,7 @@ import { exportPage, importUpdates, standingRecords } from './export-and-import.
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups } from '../../groups/served-groups.js'
-import { admit, admitAnnounced, takeOver } from './fencing.js'
+import { admit, admitAnnounced, noteNewMember } from './fencing.js'
 import { fencedPages, poll } from './poll.js'
 import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
@@ -209,7 +209,9 @@ export class RequestServer {
     // A restart must not forget a term that tokens already carry.
     const stored = fence && replicator.writes.startsStored()
     const refused = fence && fencedPages(request, fence)
-    if (fence !== undefined && refused === undefined) takeOver(replicator, request, fence, limits)
+    if (fence !== undefined && refused === undefined) {
+      noteNewMember(replicator, request, fence, limits)
+    }
     const pages = refused ?? poll(replicator, request, limits, isLocal)
     return stored === undefined ? pages : Promise.all([pages, stored]).then(([all]) => all)
   }

@@ -1,7 +1,7 @@
 /**
- * Lets gets that are called at the same time share a request, which costs far more than one more
- * key in it. A get whose shared request fails is asked for by itself, with the usual retries and
- * errors.
+ * Lets gets that are called at the same time share a request, because a request costs far more
+ * than a key. A get whose shared request fails is asked for by itself, with the usual retries
+ * and errors.
  */
 import { groupedBy } from '../../../engine/base/grouped.js'
 import { piecesOf } from '../../../engine/base/pieces.js'
@@ -10,7 +10,6 @@ import type { Call } from '../../../engine/calls/call.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRows } from '../record-bytes.js'
 import type { Asked } from '../request-protocol.js'
-import { BEFORE_OTHERS } from './request-client.js'
 
 export interface WantedRecord {
   readonly key: string
@@ -63,11 +62,12 @@ export class GetBatches {
 
   /** It never rejects. */
   async #send (holder: string | undefined, gets: readonly WaitingGet[], call: Call): Promise<void> {
-    const { router: { cache }, requests, limits } = this.context
+    const { router, requests, limits } = this.context
     let left = gets
     if (holder !== undefined && gets.length > 1) {
-      const request = { cache, keys: gets.map(({ key }) => key) }
-      const found = await requests.ask(holder, 'get', request, call, BEFORE_OTHERS)
+      const request = { cache: router.cache, keys: gets.map(({ key }) => key) }
+      const nodes = Math.min(...gets.map(({ group }) => router.holders(group).length))
+      const found = await requests.ask(holder, 'get', request, call, { nodes })
         .then(rows => decodeRows(rows, gets.length, limits)).catch(() => [])
       found.forEach((fields, i) => gets[i]?.resolve(fields))
       left = gets.slice(found.length)

@@ -5,6 +5,7 @@
  *   a checksum fails                       `mend` sets blobs of that shard aside
  *   a row is missing, a page is malformed  the file is suspect: `mend` checks and reads all of it
  */
+import { setImmediate } from 'node:timers/promises'
 import { inspectShard, plainBytes, blobChecksum, type BlobRow,
   type DeltaRow } from '../stored-blobs.js'
 import { packBlobs, type ColdReads, type RowPage, type ShardDamage, type StoredCursors,
@@ -108,6 +109,10 @@ export class SqliteColdReads implements ColdReads {
   }
 
   async tail (shard: number, filter?: TailFilter): Promise<StoredTail | undefined> {
+    const prepare = (): boolean => this.#keysOf(this.#store.contents().live).prepare(shard)
+    while (filter?.keys.length && this.read(prepare) === true) await setImmediate()
+    // Of a part of the tail, the caller cannot tell that its end was set aside.
+    if (filter !== undefined && this.#cut.has(shard)) return undefined
     return this.read(() => {
       const { sql, live, lists } = this.#store.contents()
       const [ids, folded] = [lists.currentOf(shard), live.foldedOf(shard)]

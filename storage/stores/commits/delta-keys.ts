@@ -10,6 +10,8 @@ import { wholePlaces, type CommitRow, type StoredDelta } from './commit-row.js'
 import type { LiveDeltas } from './live-deltas.js'
 
 const GROWTH = 1.5
+/** More than one, or the steps would never catch up with the commits between them. */
+const COMMITS_PER_STEP = 4
 
 /** The keys in the deltas of one shard since its snapshot. */
 class ShardKeys {
@@ -58,6 +60,23 @@ export class DeltaKeys {
   ) {}
 
   /**
+   * Reads some rows of the shard that are not known yet. Commits wait meanwhile, and the first read
+   * may need nearly all rows of the file.
+   * @returns whether more may be left
+   */
+  prepare (shard: number): boolean {
+    if (this.#of(shard).completeAt === this.live.lastRow) return false
+    let room = this.limits.maxCommitBytes * COMMITS_PER_STEP
+    for (const id of this.live.rowsOf(shard)) {
+      if (this.#indexed.has(id)) continue
+      const bytes = this.#index(id)
+      if (bytes === undefined) return false
+      if ((room -= bytes) <= 0) return true
+    }
+    return false
+  }
+
+  /**
    * The shard's deltas that may have one of the keys, in their order. Checksums are not checked.
    * @returns undefined if a delta or a row is missing, or a row is damaged
    */
@@ -68,7 +87,9 @@ export class DeltaKeys {
     if (known.completeAt !== live.lastRow) {
       const rows = live.rowsOf(shard)
       if (known.folded + rows.length !== live.lastOf(shard)) return undefined
-      if (!rows.every(id => this.#indexed.has(id) || this.#index(id))) return undefined
+      if (!rows.every(id => this.#indexed.has(id) || this.#index(id) !== undefined)) {
+        return undefined
+      }
       known.completeAt = live.lastRow
     }
     const deltas: StoredDelta[] = []
@@ -94,9 +115,10 @@ export class DeltaKeys {
     return this.#byShard.get(shard) as ShardKeys
   }
 
-  #index (id: number): boolean {
+  /** @returns the bytes of the row; undefined if it is missing or damaged */
+  #index (id: number): number | undefined {
     const row = this.#intactRow(id)
-    if (row === undefined) return false
+    if (row === undefined) return undefined
     for (const { shard, seq, checksum, data } of this.live.ofRow(row)) {
       const isIntact = checksum === blobChecksum(data, shard, seq)
       const hashes = isIntact ? keyHashesOfDelta(data, this.limits) : undefined
@@ -105,7 +127,10 @@ export class DeltaKeys {
     }
     if (this.#indexed.add(id).size > 2 * this.live.rows) {
       this.#indexed = new Set(this.#indexed.values().filter(each => this.live.has(each)))
+      for (const [shard, { folded }] of this.#byShard) {
+        if (folded !== this.live.foldedOf(shard)) this.#byShard.delete(shard)
+      }
     }
-    return true
+    return row.data.length
   }
 }

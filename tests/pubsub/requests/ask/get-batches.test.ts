@@ -1,7 +1,9 @@
 /** Gets that a client makes at the same time. Virtual time. */
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { startCluster } from '../../../support/cluster.js'
+import { pause } from '../../../../engine/base/pause.js'
+import { ColdCluster } from '../../../storage/spilling/cold-cluster.js'
+import { CACHE, startCluster } from '../../../support/cluster.js'
 
 const KEYS = Array.from({ length: 200 }, (_, i) => `k${i}`)
 
@@ -65,4 +67,16 @@ test('one does not see a delete that was called after it', async t => {
   const { cluster, client } = await open(t, 1)
   const calls = [client.put('other', { n: 1 }), client.get('k0'), client.delete('k0')] as const
   t.is((await cluster.time.wait(Promise.all(calls)))[1]?.['key'], 'k0')
+})
+
+test('an only replica has all of their time', async t => {
+  const cluster = new ColdCluster(t)
+  await cluster.up()
+  await cluster.load(10)
+  await cluster.cool()
+  const client = await cluster.client('far')
+  cluster.beforeRead = what => what === 'tail' && pause(cluster.time.ports('disk').timers, 1800)
+  const found = await cluster.time.wait(Promise.all([client.get('k1'), client.get('k2')]))
+  t.deepEqual(found, [{ n: 1 }, { n: 2 }])
+  t.is(cluster.node('a').status().caches[CACHE]?.residency?.misses, 2)
 })

@@ -89,3 +89,12 @@ test('a delta whose key has rotted is not taken for one without the key', async 
   t.is(await found(store, 0, 'key of shard 0'), undefined)
   t.deepEqual(await found(store, 1, 'key of shard 1'), ['number 1'])
 })
+
+test('a commit does not wait for the first read of a long log', async t => {
+  const store = open(t)
+  const large = { shard: 0, delta: deltaOf('a', 0, 'x'.repeat(100_000)) }
+  for (let n = 0; n < 50; n++) await store.commit(batch({ deltas: [large] }))
+  const reading = found(store, 0, 'b')
+  await store.commit(batch({ deltas: [{ shard: 0, delta: deltaOf('b', 1) }] }))
+  t.deepEqual(await reading, ['number 1'])
+})

@@ -11,26 +11,34 @@ import { join, type StateVector } from './base/state-vector.js'
 /** More replicas than these seldom serve a shard within one partition. */
 const MAX_REPLICAS = 6
 
-export interface Takeovers {
+/** Stands for a replica that is not known. No incarnation is as large. */
+const ELSEWHERE = 2 ** 32
+
+export interface Ancestry {
   /** Nothing is known of terms below this one, and they count as ancestors. */
   readonly since: number
   /** By the incarnation of a replica, the last term. */
   readonly terms: StateVector
 }
 
-export function withTakeover (
-  earlier: Takeovers | undefined,
+export function withMember (
+  earlier: Ancestry | undefined,
   replica: number,
   term: number
-): Takeovers {
-  return joinTakeovers(earlier, {
+): Ancestry {
+  return joinAncestries(earlier, {
     since: earlier?.since ?? term,
     terms: new Map([[replica, term]])
   })
 }
 
+/** For a member that has read on the other side of a partition, and descends from nobody here. */
+export function fromElsewhere ({ since }: Ancestry, term: number): Ancestry {
+  return { since, terms: new Map([[ELSEWHERE, term]]) }
+}
+
 /** Commutative, associative and idempotent. */
-export function joinTakeovers (a: Takeovers | undefined, b: Takeovers): Takeovers {
+export function joinAncestries (a: Ancestry | undefined, b: Ancestry): Ancestry {
   if (a === undefined || a === b) return b
   const terms = join(a.terms, b.terms)
   const dropped = terms.size > MAX_REPLICAS
@@ -42,7 +50,7 @@ export function joinTakeovers (a: Takeovers | undefined, b: Takeovers): Takeover
 }
 
 /** Whether `later` does not go on from the work of the last member of `earlier`. */
-export function hasBypassed (later: Takeovers, earlier: Takeovers): boolean {
+export function hasBypassed (later: Ancestry, earlier: Ancestry): boolean {
   const last = Math.max(0, ...earlier.terms.values())
   if (last < later.since || later.terms.values().some(term => term === last)) return false
   return !earlier.terms.entries().some(([replica, term]) =>

@@ -3,14 +3,14 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { decodeCursor, encodeCursor, reconcile, startOf, type Cursor } from '../../engine/cursor.js'
 import { limits } from '../../engine/limits.js'
-import { withTakeover } from '../../engine/takeovers.js'
+import { withMember } from '../../engine/cursor-ancestry.js'
 import { runsWithinBudget } from '../support/properties.js'
 
 /** A member takes the cursor over at a replica, and reads one entry of that replica. */
 function after (cursor: Cursor, replica: number, term: number): Cursor {
   const seen = new Map(cursor.seen).set(replica, (cursor.seen.get(replica) ?? 0) + 1)
-  const takeovers = withTakeover(cursor.takeovers, replica, term)
-  return decodeCursor(encodeCursor({ ...cursor, seen, witness: seen, term, takeovers }), 0, limits)
+  const ancestry = withMember(cursor.ancestry, replica, term)
+  return decodeCursor(encodeCursor({ ...cursor, seen, witness: seen, term, ancestry }), 0, limits)
 }
 
 const isSame = (a: Cursor, b: Cursor): boolean =>
