@@ -201,9 +201,9 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
 }
 
 /**
- * The join, unless one cursor has bypassed a member of the other. That member's tokens may then lie
- * above newer deliveries, so the group goes back behind both, in a new generation. Each replica
- * that finds this does the same, and the result descends from both cursors.
+ * The join, unless the later cursor does not descend from the last member of the other. That member
+ * may have delivered old states under greater tokens, so the group goes back to what both had read,
+ * in a new generation. The result descends from both cursors, so this happens once.
  */
 export function reconcile (a: Cursor, b: Cursor): Cursor {
   const joined = joinCursors(a, b)

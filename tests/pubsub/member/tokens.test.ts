@@ -89,8 +89,15 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
     t.deepEqual(values(), KEYS.map(() => 30))
   })
 
-  test(`a backlog that ${quiet} delivers late does not outrank ${busy} (SPEC C38)`, async t => {
-    const { cluster, time, put, copy, store, values } = await open(t, ['a', 'b'], { shards: 1 })
+  /** In a partition, `busy` delivers 3 for each key, and then `quiet` delivers the older 2. */
+  async function deliverOnBothSides (t: ExecutionContext) {
+    const opened = await open(t, ['a', 'b'], { shards: 1 })
+    const { cluster, time, put, copy, store } = opened
+    const client = await cluster.client('c')
+    const isolate = (node: string): void => {
+      cluster.network.heal()
+      for (const name of ['a', 'b', 'c']) if (name !== node) cluster.network.partition(name, node)
+    }
     await put(cluster.cache('a'), 1)
     const first = cluster.cache(busy).handle({ group: 'g' }, store)
     await time.advance(2000)
@@ -98,7 +105,7 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
     await put(cluster.cache('a'), 2, ['slow'])
     await time.advance(1000)
     await put(cluster.cache('a'), 2) // the backlog of both sides
-    cluster.network.partition('a', 'b')
+    isolate(quiet)
     await time.advance(10_000)
     await put(cluster.cache(busy), 3)
     first.resume()
@@ -106,6 +113,11 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
     await time.wait(first.drain())
     await copy(cluster.cache(quiet))
     await put(cluster.cache(busy), 3, ['other'])
+    return { ...opened, client, isolate }
+  }
+
+  test(`a backlog that ${quiet} delivers late does not outrank ${busy} (SPEC C38)`, async t => {
+    const { cluster, copy, values } = await deliverOnBothSides(t)
     await copy(cluster.cache(busy))
     cluster.network.heal()
     await cluster.untilSettled()
@@ -114,31 +126,11 @@ for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
   })
 
   test(`a member that commits on the side of ${quiet} hides no token (SPEC C38)`, async t => {
-    const { cluster, time, put, copy, store, values } = await open(t, ['a', 'b'], { shards: 1 })
-    const client = await cluster.client('c')
-    await put(cluster.cache('a'), 1)
-    const first = cluster.cache(busy).handle({ group: 'g' }, store)
-    await time.advance(2000)
-    first.pause()
-    await put(cluster.cache('a'), 2, ['slow'])
-    await time.advance(1000)
-    await put(cluster.cache('a'), 2)
-    const keepFrom = (node: string): void => {
-      cluster.network.heal()
-      for (const name of ['a', 'b', 'c']) if (name !== node) cluster.network.partition(name, node)
-    }
-    keepFrom(quiet)
-    await time.advance(10_000)
-    await put(cluster.cache(busy), 3)
-    first.resume()
-    await time.advance(1000)
-    await time.wait(first.drain())
-    await copy(cluster.cache(quiet))
-    await put(cluster.cache(busy), 3, ['other'])
+    const { cluster, time, copy, store, values, client, isolate } = await deliverOnBothSides(t)
     const batches = client.consume({ group: 'g' })
     const { value: batch } = await time.wait(batches.next())
     batch?.changes.forEach(store)
-    keepFrom(busy)
+    isolate(busy)
     await time.advance(4000)
     await time.wait(Promise.allSettled([batch?.commit()]))
     await time.wait(batches.return())
