@@ -51,6 +51,8 @@ export interface ShardOptions {
   readonly onRecord?: ((key: string) => void) | undefined
   /** The shard has its first entry that expires. */
   readonly onExpiring?: (shard: number) => void
+  /** The shard has refused an entry of a newer release. */
+  readonly onBlocked?: (shard: number) => void
 }
 
 const NEVER = (): number => 0
@@ -77,6 +79,7 @@ export class ShardState implements AdmitSinks, PartSink {
   hasExpiring = false
 
   readonly #onExpiring: ShardOptions['onExpiring']
+  readonly #onBlocked: ShardOptions['onBlocked']
   #order: KeyOrder | undefined
   #floor: Floor = NO_FLOOR
   #newer: NewerForms | undefined
@@ -107,6 +110,7 @@ export class ShardState implements AdmitSinks, PartSink {
     this.recent = recent ?? new RecentOperations(limits)
     this.belongs = options.belongs ?? ALWAYS
     this.#onExpiring = options.onExpiring
+    this.#onBlocked = options.onBlocked
     this.#largeAt = limits.warnRecordsPerShard
   }
 
@@ -217,6 +221,7 @@ export class ShardState implements AdmitSinks, PartSink {
   /** An update was refused, because a newer release wrote an entry of it. */
   tooNew (error: NewerReleaseError): void {
     this.#newer ??= new NewerForms(this.limits)
+    this.#onBlocked?.(this.shard)
     const event = this.#newer.note(this.shard, error, this.now())
     if (event !== null) this.report(event)
   }

@@ -24,6 +24,13 @@ export interface GroupDigestsOptions {
 const NO_ENTRIES = digestOf(new Map())
 const NO_CURSORS = hexOf(0n)
 const DIGEST_LENGTH = NO_ENTRIES.length
+const DIGEST_BYTES = DIGEST_LENGTH / 2
+
+/** The digests of the cursors in each shard of a group, and the shards for which they are old. */
+interface CursorDigests {
+  readonly digests: Buffer
+  readonly moved: Set<number>
+}
 
 export class GroupDigests {
   readonly #options: GroupDigestsOptions
@@ -32,6 +39,7 @@ export class GroupDigests {
   readonly #buffers = new Map<number, Buffer>()
   readonly #outdated = new Set<number>()
   readonly #cursorRoots = new Map<number, string>()
+  readonly #cursors = new Map<number, CursorDigests>()
   readonly #sketches = new Map<number, GroupSketch>()
 
   constructor (options: GroupDigestsOptions) {
@@ -59,15 +67,30 @@ export class GroupDigests {
     this.#outdated.clear()
   }
 
-  /** One digest over all committed cursors of a group. */
+  /** The digests of a group's shards, in their order, as one text. */
+  ofShards (group: number): string {
+    this.root(group)
+    return (this.#buffers.get(group) as Buffer).toString('latin1')
+  }
+
+  /** One digest over all committed cursors of a group: the exclusive or of those of its shards. */
   cursorRoot (group: number): string {
     let root = this.#cursorRoots.get(group)
-    if (root === undefined) {
-      this.#cursorRoots.set(
-        group,
-        root = this.#options.ofCursors(this.#options.topology.shardsOf(group))
-      )
+    if (root !== undefined) return root
+    const { topology, ofCursors } = this.#options
+    const shards = topology.shardsOf(group)
+    const { digests, moved } = this.#cursors.getOrInsertComputed(
+      group,
+      () => ({ digests: Buffer.alloc(shards.length * DIGEST_BYTES), moved: new Set(shards) })
+    )
+    for (const shard of moved) {
+      digests.write(ofCursors([shard]), topology.placeInGroup(shard) * DIGEST_BYTES, 'hex')
     }
+    moved.clear()
+    const words = new Int32Array(digests.buffer, digests.byteOffset, shards.length * 2)
+    const sum = new Int32Array(2)
+    for (let i = 0; i < words.length; i++) sum[i & 1] = (sum[i & 1] as number) ^ (words[i] as number)
+    this.#cursorRoots.set(group, root = Buffer.from(sum.buffer).toString('hex'))
     return root
   }
 
@@ -110,7 +133,9 @@ export class GroupDigests {
 
   cursorMoved (shard: number): void {
     if (this.#options.topology.isParent(shard)) return // its heirs are told when they inherit
-    this.#cursorRoots.delete(this.#options.topology.groupOf(shard))
+    const group = this.#options.topology.groupOf(shard)
+    this.#cursorRoots.delete(group)
+    this.#cursors.get(group)?.moved.add(shard)
     this.#mark(shard, 'cursors')
   }
 
@@ -124,6 +149,7 @@ export class GroupDigests {
     this.#roots.delete(group)
     this.#buffers.delete(group)
     this.#cursorRoots.delete(group)
+    this.#cursors.delete(group)
     this.#sketches.delete(group)
   }
 }

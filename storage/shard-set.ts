@@ -87,6 +87,7 @@ export class ShardSet extends ShardTable {
       tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
       onDelta: (shard, delta) => this.ownDelta(shard, delta),
       onExpiring: shard => this.expiring.add(shard),
+      onBlocked: shard => this.mayBeBlocked.add(shard),
       recent: new RecentOperations(limits),
       belongs: (key, shard) => topology.generations.belongs(key, shard)
     }

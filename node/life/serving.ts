@@ -24,13 +24,18 @@ export interface ServingParts {
 /** A batch of writes, as meters know it. */
 const WRITES = { op: 'write' }
 
+/** A batch that waits behind less is late because of other work. Fewer writes would not help. */
+const LEAST_BACKLOG_BYTES = 64 * 1024
+
 export class Serving {
   readonly #context: NodeContext
   readonly #parts: ServingParts
   readonly #queue: FairQueue
   #subscriptions: Subscription[] = []
   #waiting = 0
+  /** Of the waiting batches of writes: as they count for the bound, and as they were sent. */
   #waitingBytes = 0
+  #backlogBytes = 0
 
   constructor (context: NodeContext, parts: ServingParts) {
     this.#context = context
@@ -130,11 +135,15 @@ export class Serving {
     const bytes = Math.max(sent, Math.ceil(maxWaitingWriteBytes / maxWaitingRequests))
     const [served, { clock }] = [this.#subscriptions, this.#context.ports]
     const arrivedMs = clock.monotonicMs()
+    const isBehindWrites = this.#backlogBytes >= LEAST_BACKLOG_BYTES
     this.#waitingBytes += bytes
+    this.#backlogBytes += sent
     return await this.#queue.write(() => {
       this.#waitingBytes -= bytes
+      this.#backlogBytes -= sent
       const queuedMs = Math.floor(clock.monotonicMs() - arrivedMs)
-      return served === this.#subscriptions ? writes.take(batch, queuedMs) : NO_ANSWER
+      if (served !== this.#subscriptions) return NO_ANSWER
+      return writes.take(batch, queuedMs, isBehindWrites)
     })
   }
 

@@ -308,9 +308,14 @@ export class Positions {
     return true
   }
 
-  /** The shards of a placement group where a replica's digests differ from what was read. */
-  differing (group: number, digests: readonly string[]): number[] {
-    return this.shardsOf(group).filter((shard, i) => this.#digestOf(shard) !== digests[i])
+  /**
+   * The shards of a placement group that differ from what was read, and do not wait to be read.
+   * @param digests of its shards at a replica, joined
+   */
+  differing (group: number, digests: string): number[] {
+    return this.shardsOf(group).filter((shard, i) =>
+      !this.isDirty(shard) && !digests.startsWith(this.#digestOf(shard), i * UNREAD.length)
+    )
   }
 
   #digestOf (shard: number): string {

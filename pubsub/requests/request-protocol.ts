@@ -287,7 +287,8 @@ export const ReadReplies = {
   poll: v.array(PollPage),
   /** For the first of the shards. With a list, as Seek.found, the search has to go on. */
   seek: v.array(v.tuple([shard, v.bytes, v.nullable(v.array(v.count))])),
-  digests: v.array(v.tuple([group, v.array(v.string())])),
+  /** Those of a placement group's shards, joined. */
+  digests: v.array(v.tuple([group, v.string()])),
   cursors: v.array(v.tuple([shard, v.bytes])),
   /**
    * Shards where the commit did not count, each with a number and the reason:

@@ -55,12 +55,14 @@ export class WriteServer {
 
   /**
    * @param queuedMs how long the batch has waited on this node
+   * @param isBehindWrites whether many other writes were before it. Only then is its writer slowed
    * @throws EnvelopeError when it is not shaped as a batch; UnavailableError when the cache does
    *   not run here. Each write's own problem is in its outcome
    */
   async take (
     value: unknown,
-    queuedMs = 0
+    queuedMs = 0,
+    isBehindWrites = false
   ): Promise<WriteAnswer | typeof MISSING | typeof NO_ANSWER> {
     const parsed = v.safeParse(WriteBatch, value)
     if (!parsed.success) {
@@ -75,7 +77,7 @@ export class WriteServer {
     const answer = await this.#taken.once(batch, take) ?? NO_ANSWER
     if (!Array.isArray(answer)) return answer
     const ranges = inRanges(answer)
-    return queuedMs > intervals.writeQueueTargetMs ? { ranges, queuedMs } : ranges
+    return isBehindWrites && queuedMs > intervals.writeQueueTargetMs ? { ranges, queuedMs } : ranges
   }
 
   async #takeAll (

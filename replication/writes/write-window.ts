@@ -3,9 +3,10 @@
  * where they coalesce. Writes that only wait behind an earlier one of their key do not count, or
  * one stuck key would hold up all others.
  *
- * A replica says when a batch had to queue. The window then shrinks in proportion, and otherwise
- * grows, as in TCP. So the queues of overloaded nodes stay far shorter than a timeout. The time of
- * an answer is no such sign: a slow disk or a missing replica is best met with large batches.
+ * A replica says when a batch had to queue behind other writes. The window then shrinks in
+ * proportion, and otherwise grows, as in TCP. So the queues of overloaded nodes stay far shorter
+ * than a timeout. The time of an answer is no such sign: a slow disk, a missing replica or a node
+ * that is busy with a repair is best met with large batches.
  */
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'

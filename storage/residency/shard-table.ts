@@ -50,6 +50,8 @@ export abstract class ShardTable extends ShardAccess {
   readonly lineage: ShardLineage
   /** Shards that have had a field which expires: a sweep passes the others without a look. */
   protected readonly expiring = new Set<number>()
+  /** Shards that have refused an entry of a newer release. */
+  protected readonly mayBeBlocked = new Set<number>()
   readonly #incarnation: number
   readonly #present = new Map<number, Present>()
   /**
@@ -318,8 +320,9 @@ export abstract class ShardTable extends ShardAccess {
   /** The shards that cannot get past an entry of a newer release. */
   *unreadable (limits: Limits): Steps<UnreadableShard[]> {
     const found: UnreadableShard[] = []
-    yield* eachInSteps(this.residents(), limits, ({ shard, blockedBy }) => {
-      if (blockedBy !== null) found.push({ shard, form: blockedBy })
+    yield* eachInSteps(this.mayBeBlocked, limits, shard => {
+      const form = this.blockedBy(shard)
+      if (form !== null) found.push({ shard, form })
     })
     return found
   }

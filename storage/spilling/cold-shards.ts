@@ -36,6 +36,8 @@ const OVERDUE_TAIL = 4
 const GUEST_SHARE = 1 / 8
 /** About so many in a scan: with windows of a fixed size its time would grow with the square. */
 const MOST_PASSES = 8
+/** Looks for idle shards within the time that makes one idle. Each goes through all shards. */
+const IDLE_LOOKS = 64
 
 export type ColdShardParts =
   & Pick<HydratingParts, 'begin' | 'discard' | 'onLoss'>
@@ -73,6 +75,7 @@ export class ColdShards {
     'shard-spilled': { shards: 0, entries: 0, tookMs: 0 },
     'shard-hydrated': { shards: 0, entries: 0, tookMs: 0 }
   }
+  #idleLookMs = -Infinity
   #hits = 0
   #misses = 0
   #hasFailed = false
@@ -268,12 +271,10 @@ export class ColdShards {
   }
 
   #sweep (): void {
-    const { idleMs, persister, budget, ports, limits } = this.context
+    const { persister, budget, ports } = this.context
     this.#plan()
     this.#hasFailed = false
-    for (const shard of this.account.idle(idleMs, limits.maxIdleShardBytes)) {
-      this.spills.leave(shard)
-    }
+    this.#evictIdle()
     this.readers.trim(shard => this.visits.isPinned(shard))
     this.windows.trim(intervals.keyWindowMs)
     budget.balance(ports.clock.monotonicMs())
@@ -283,6 +284,15 @@ export class ColdShards {
     this.cursors.sweep()
     if (!this.#saved.isRestoring) this.chores.sweep()
     this.#saved.save(intervals.hotSetSaveMs)
+  }
+
+  #evictIdle (): void {
+    const { idleMs, ports: { clock }, limits } = this.context
+    if (clock.monotonicMs() < this.#idleLookMs) return
+    this.#idleLookMs = clock.monotonicMs() + idleMs / IDLE_LOOKS
+    for (const shard of this.account.idle(idleMs, limits.maxIdleShardBytes)) {
+      this.spills.leave(shard)
+    }
   }
 
   /** As in the status of a cache. */

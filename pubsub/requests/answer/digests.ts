@@ -6,7 +6,6 @@ export function digests (
   { held, shards }: Replicator,
   { groups }: Asked<'digests'>
 ): ReadReply<'digests'> {
-  return groups.filter(group => held.has(group)).map(
-    group => [group, shards.topology.shardsOf(group).map(shard => shards.digest(shard))]
-  )
+  return groups.filter(group => held.has(group))
+    .map(group => [group, shards.digests.ofShards(group)])
 }

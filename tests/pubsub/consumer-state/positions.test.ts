@@ -39,8 +39,8 @@ test('the digest tells which shards of a group hold something that was not read'
   t.deepEqual(positions.shardsOf(1), [1, 5])
   positions.moveTo(1, cursorAt(1, 3))
   const digests = [digestOf(new Map([[9, 3]])), digestOf(new Map())]
-  t.deepEqual(positions.differing(1, digests), [])
-  t.deepEqual(positions.differing(1, [digestOf(new Map([[9, 4]])), digests[1] as string]), [1])
+  t.deepEqual(positions.differing(1, digests.join('')), [])
+  t.deepEqual(positions.differing(1, `${digestOf(new Map([[9, 4]]))}${digests[1]}`), [1])
   t.not(positions.root(1), positions.root(2))
 })
 
