@@ -89,7 +89,9 @@ export class GroupDigests {
     moved.clear()
     const words = new Int32Array(digests.buffer, digests.byteOffset, shards.length * 2)
     const sum = new Int32Array(2)
-    for (let i = 0; i < words.length; i++) sum[i & 1] = (sum[i & 1] as number) ^ (words[i] as number)
+    for (let i = 0; i < words.length; i++) {
+      sum[i & 1] = (sum[i & 1] as number) ^ (words[i] as number)
+    }
     this.#cursorRoots.set(group, root = Buffer.from(sum.buffer).toString('hex'))
     return root
   }

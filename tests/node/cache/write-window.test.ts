@@ -1,7 +1,9 @@
 /** Writes beyond the window of a cache. All times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { startCluster } from '../../support/cluster.js'
+import { turnsOf } from '../../../engine/turns.js'
+import { guardedPorts } from '../../../node/guards/guarded-ports.js'
+import { Cluster, startCluster } from '../../support/cluster.js'
 
 const WINDOW = 8
 
@@ -108,4 +110,24 @@ test('writes that wait keep their order if a fast clock has written before (SPEC
   await time.wait(cache.flush())
   await time.advance(3000)
   t.like(await time.wait(cache.get('k')), { n: 29 })
+})
+
+test('a node that is busy with other work does not shrink the window (SPEC K15)', async t => {
+  const cluster = new Cluster(t, { replicas: 1 })
+  const { time, network } = cluster
+  const [portsOf, ports] = [time.ports.bind(time), time.ports('a')]
+  time.ports = owner => owner === 'a' ? ports : portsOf(owner)
+  await cluster.start('a')
+  await cluster.untilSettled()
+  const cache = await cluster.client('far')
+  for (let n = 0; n < 8; n++) {
+    turnsOf(guardedPorts(ports)).isOver() // a turn of its event loop begins, and lasts 400 ms
+    time.suspend('a', 400)
+    await time.advance(10)
+    await time.wait(cache.put('k', { n }))
+  }
+  network.setFaults({ delayMs: [100, 100] })
+  const beginMs = time.wallMs()
+  await time.wait(cache.putMany(Array.from({ length: 1000 }, (_, n) => [`k${n}`, { n }])))
+  t.true(time.wallMs() - beginMs < 400, 'all writes go in the first round trip')
 })

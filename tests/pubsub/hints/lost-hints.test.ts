@@ -37,7 +37,7 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
   return { lost, positions, asked }
 }
 
-const news = (groups: readonly number[]) => groups.map(group => [group, ['another']])
+const news = (groups: readonly number[]) => groups.map(group => [group, 'another'])
 
 test('the shards of a holder that cannot be asked are read, at another one (SPEC C6)', async t => {
   const { lost, positions, asked } = looking(async (holder, groups) => {
