@@ -12,8 +12,8 @@ import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
-/** Shares of the largest window. */
-const FIRST = 1 / 4
+/** Shares of the largest window. The first is small, because many writers may start at once. */
+const FIRST = 1 / 16
 const LEAST = 1 / 128
 /** Smaller batches would cost their replica more than they spare it. */
 const FEW_WRITES = 128

@@ -115,16 +115,21 @@ test('writes that wait keep their order if a fast clock has written before (SPEC
 test('a node that is busy with other work does not shrink the window (SPEC K15)', async t => {
   const cluster = new Cluster(t, { replicas: 1 })
   const { time, network } = cluster
-  const [portsOf, ports] = [time.ports.bind(time), time.ports('a')]
+  const [portsOf, plain] = [time.ports.bind(time), time.ports('a')]
+  let turnMs = 0
+  const after = (ms: number, run: () => void) => plain.timers.after(Math.max(ms, turnMs), run)
+  const ports = { ...plain, timers: { after } }
   time.ports = owner => owner === 'a' ? ports : portsOf(owner)
   await cluster.start('a')
   await cluster.untilSettled()
   const cache = await cluster.client('far')
   for (let n = 0; n < 8; n++) {
-    turnsOf(guardedPorts(ports)).isOver() // a turn of its event loop begins, and lasts 400 ms
-    time.suspend('a', 400)
+    turnMs = 400
+    turnsOf(guardedPorts(ports)).isOver() // begins a long turn of the node's event loop
+    turnMs = 0
     await time.advance(10)
     await time.wait(cache.put('k', { n }))
+    await time.advance(1)
   }
   network.setFaults({ delayMs: [100, 100] })
   const beginMs = time.wallMs()

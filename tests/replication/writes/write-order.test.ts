@@ -239,8 +239,9 @@ test('the window shrinks when batches queue at a replica, and grows again (SPEC 
     await Promise.all(calls)
     return calls.length
   }
-  t.deepEqual([await roundOf(225), await roundOf(3000), await roundOf(3000)], [512, 256, 128])
-  let size = 0
-  for (let round = 0; round < 50; round++) size = await roundOf(100)
-  t.is(size, 2048)
+  for (let times = 0; times < 2; times++) {
+    t.is(await roundOf(100), 128)
+    for (let round = 0; round < 50; round++) await roundOf(100)
+    t.deepEqual([await roundOf(225), await roundOf(3000)], [2048, 1024])
+  }
 })
