@@ -73,11 +73,8 @@ export class Membership implements View {
     this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id, pace })
     this.#ownClock = new ClockWatch({ clock: ports.clock, time: this.time, onEvent })
     this.#pace = new ClusterPace({ configured: timing, self, clock: ports.clock, onEvent })
-    this.#beats = new OwnBeats({
-      timers: ports.timers,
-      timing,
-      send: leaving => this.#send(leaving)
-    })
+    this.#beats = new OwnBeats({ ports, timing, send: leaving => this.#send(leaving) })
+    messenger.onMessage = () => this.#beats.sendIfOverdue()
     const tell = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
       for (const listener of this.#backListeners) listener(members, how)
     }

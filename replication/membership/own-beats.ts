@@ -3,8 +3,9 @@
  * nodes and clients hear each of them. So those that say hello are answered together: after an
  * outage of the network thousands of clients do.
  */
-import type { Timer, Timers } from '../../engine/ports.js'
-import { answerRestMs, beatSoonMs, type Pace, type Timing } from '../../engine/timing.js'
+import type { Ports, Timer } from '../../engine/ports.js'
+import { answerRestMs, beatSoonMs, heardLatelyMs, type Pace,
+  type Timing } from '../../engine/timing.js'
 import type { Heartbeat, NodeLife } from './heartbeat.js'
 
 /** A node, as it tells others of itself. */
@@ -25,7 +26,7 @@ export interface OwnClient {
 }
 
 export interface OwnBeatsOptions {
-  readonly timers: Timers
+  readonly ports: Pick<Ports, 'clock' | 'timers'>
   readonly timing: Timing
   readonly send: (leaving: boolean) => void
 }
@@ -39,6 +40,8 @@ export class OwnBeats {
   /** Whether somebody said hello since the last heartbeat. */
   #isAsked = false
   #beating = false
+  /** When the last heartbeat was sent, on the monotonic clock. */
+  #sentMs = 0
 
   constructor (options: OwnBeatsOptions) {
     this.#options = options
@@ -56,7 +59,7 @@ export class OwnBeats {
   /** A heartbeat out of turn, once it has begun; several reasons share one. */
   soon (): void {
     if (!this.#beating || this.#soon !== undefined) return
-    const { timers, timing } = this.#options
+    const { ports: { timers }, timing } = this.#options
     this.#soon = timers.after(beatSoonMs(timing), () => {
       this.#soon = undefined
       this.#beat()
@@ -69,7 +72,7 @@ export class OwnBeats {
     this.#isAsked = true
     if (this.#rest !== undefined) return
     this.soon()
-    const { timers, timing } = this.#options
+    const { ports: { timers }, timing } = this.#options
     this.#rest = timers.after(answerRestMs(timing), () => {
       this.#rest = undefined
       if (this.#isAsked) this.answer()
@@ -80,7 +83,8 @@ export class OwnBeats {
     this.#isAsked = false
     this.#next?.cancel()
     if (!this.#beating) return
-    const { timers, timing, send } = this.#options
+    const { ports: { clock, timers }, timing, send } = this.#options
+    this.#sentMs = clock.monotonicMs()
     send(false)
     this.#next = timers.after(timing.heartbeatMs, () => this.#beat())
   }
@@ -88,6 +92,15 @@ export class OwnBeats {
   /** A heartbeat now, if it ever said that it is there. */
   now (): void {
     if (this.#beating) this.#beat()
+  }
+
+  /**
+   * Sends the heartbeat that its timer should have sent long ago. Node.js reads megabytes from a
+   * socket before it runs timers again, and handling them can take longer than the failure timeout.
+   */
+  sendIfOverdue (): void {
+    const { ports: { clock }, timing } = this.#options
+    if (clock.monotonicMs() - this.#sentMs > heardLatelyMs(timing)) this.now()
   }
 
   /** Says goodbye, if it ever said that it is there, and stops. */

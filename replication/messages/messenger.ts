@@ -45,6 +45,8 @@ export class Messenger {
   readonly transport: Transport
   /** The first subject that the server has denied. No node or client starts after that. */
   denial: PermissionError | undefined
+  /** Is called before each incoming message is decoded. */
+  onMessage: () => void = () => {}
   readonly #limits: Limits
   readonly #onEvent: OnEvent
   readonly #assembler: Assembler
@@ -292,6 +294,7 @@ export class Messenger {
 
   /** The value of a message; undefined when it is refused, of another kind, or not complete yet. */
   #open (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
+    this.onMessage()
     try {
       const part = decodePart(message.bytes, message.subject, this.#limits)
       if (part.kind !== kind) return undefined

@@ -99,6 +99,32 @@ test('a node that only listens is heard of by nobody, and gets an answer to its 
   t.is(a.membership.members.size, 0)
 })
 
+test('a node sends heartbeats while incoming messages delay its timers (SPEC R15)', async t => {
+  const { time, open, spend } = world()
+  const a = open('a', 'a')
+  const watcher = open('watcher', undefined)
+  a.membership.start()
+  let busyMs = 0
+  let beats = 0
+  a.messenger.on('work', 'deltas', costMs => {
+    spend('a', costMs as number)
+    busyMs += costMs as number
+  })
+  watcher.membership.onBeat(() => beats++)
+  await time.advance(1030)
+  const beatsDuring = async (messages: number, costMs: number): Promise<number> => {
+    const before = beats
+    for (let i = 0; i < messages; i++) watcher.messenger.send('work', 'deltas', costMs)
+    await time.advance(10)
+    return beats - before
+  }
+  t.is(await beatsDuring(100, 0), 0)
+  const sent = await beatsDuring(100, 30)
+  t.is(busyMs, 3000)
+  t.true(sent > busyMs / timing.failureTimeoutMs, `${sent} heartbeats`)
+  t.true(sent <= busyMs / timing.heartbeatMs, `${sent} heartbeats`)
+})
+
 test('a thousand clients that connect at once are answered together (SPEC R5)', async t => {
   const { time, open } = world()
   const a = open('a', 'a')
