@@ -149,12 +149,12 @@ export class Hearing {
     void this.#turns.run(() => {
       if (!this.#waiting.has(once)) return // it was overdue
       once()
-      this.#takeOverdue()
+      this.takeOverdue()
     }).catch(onFailure)
   }
 
   /** A busy node may have fewer turns than heartbeats come, and time for one in each. */
-  #takeOverdue (): void {
+  takeOverdue (): void {
     const { ports: { clock }, pace } = this.#options
     let left = intervals.overdueBeatsAtOnce
     for (const [once, sinceMs] of this.#waiting) {

@@ -74,7 +74,12 @@ export class Membership implements View {
     this.#ownClock = new ClockWatch({ clock: ports.clock, time: this.time, onEvent })
     this.#pace = new ClusterPace({ configured: timing, self, clock: ports.clock, onEvent })
     this.#beats = new OwnBeats({ ports, timing, send: leaving => this.#send(leaving) })
-    messenger.onMessage = () => this.#beats.sendIfOverdue()
+    // Node.js reads megabytes from a socket before it runs timers again, and handling them can take
+    // longer than the failure timeout. So heartbeats are read and sent between messages too.
+    messenger.onMessage = () => {
+      this.#hearing.takeOverdue()
+      this.#beats.sendIfOverdue()
+    }
     const tell = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
       for (const listener of this.#backListeners) listener(members, how)
     }

@@ -94,10 +94,7 @@ export class OwnBeats {
     if (this.#beating) this.#beat()
   }
 
-  /**
-   * Sends the heartbeat that its timer should have sent long ago. Node.js reads megabytes from a
-   * socket before it runs timers again, and handling them can take longer than the failure timeout.
-   */
+  /** Sends a heartbeat if its timer is a whole interval late. */
   sendIfOverdue (): void {
     const { ports: { clock }, timing } = this.#options
     if (clock.monotonicMs() - this.#sentMs > heardLatelyMs(timing)) this.now()

@@ -45,7 +45,7 @@ export class Messenger {
   readonly transport: Transport
   /** The first subject that the server has denied. No node or client starts after that. */
   denial: PermissionError | undefined
-  /** Is called before each incoming message is decoded. */
+  /** Is called when a message arrives, before it is handled. */
   onMessage: () => void = () => {}
   readonly #limits: Limits
   readonly #onEvent: OnEvent
@@ -82,7 +82,7 @@ export class Messenger {
       }
     })
     this.#nextId = ports.random.uint32()
-    this.#replies = transport.subscribe(
+    this.#replies = this.#subscribe(
       `${transport.inbox}.*`,
       message => this.#receiveReply(message)
     )
@@ -138,7 +138,7 @@ export class Messenger {
         this.#reportFailure(message.subject, error)
       }
     }
-    return this.transport.subscribe(
+    return this.#subscribe(
       pattern,
       message => inTurn(() => take(message), message.subject)
     )
@@ -191,13 +191,24 @@ export class Messenger {
     handle: (value: unknown, subject: string, inbox: string, traceparent?: string) => unknown
   ): Subscription {
     const listener = this.#nextListener++
-    return this.transport.subscribe(pattern, message => {
+    return this.#subscribe(pattern, message => {
       const { replyTo, subject } = message
       const value = this.#open(message, 'request', listener)
       if (value === undefined || replyTo === undefined || !mayAnswerOn(replyTo, subject)) return
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
         .catch((error: unknown) => this.#reportFailure(subject, error))
+    })
+  }
+
+  #subscribe (pattern: string, receive: (message: IncomingMessage) => void): Subscription {
+    return this.transport.subscribe(pattern, message => {
+      try {
+        this.onMessage()
+      } catch (error) {
+        this.#reportFailure(message.subject, error)
+      }
+      receive(message)
     })
   }
 
@@ -294,7 +305,6 @@ export class Messenger {
 
   /** The value of a message; undefined when it is refused, of another kind, or not complete yet. */
   #open (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
-    this.onMessage()
     try {
       const part = decodePart(message.bytes, message.subject, this.#limits)
       if (part.kind !== kind) return undefined

@@ -125,6 +125,25 @@ test('a node sends heartbeats while incoming messages delay its timers (SPEC R15
   t.true(sent <= busyMs / timing.heartbeatMs, `${sent} heartbeats`)
 })
 
+test('a node hears its peers while incoming messages delay its timers (SPEC R15)', async t => {
+  const { time, open, spend } = world()
+  const [a, b] = [open('a', 'a'), open('b', 'b', 2)]
+  a.membership.start()
+  b.membership.start()
+  a.messenger.on('work', 'deltas', () => spend('a', 30))
+  await time.advance(1030)
+  const wasAway = new Set<boolean>()
+  const isDeaf = new Set<boolean>()
+  a.membership.onBeat((_, how) => wasAway.add(how.wasAway))
+  b.membership.onBeat(member => isDeaf.add(member.isDeaf))
+  for (let i = 0; i < 100; i++) {
+    b.messenger.send('work', 'deltas', i)
+    if (i % 3 === 0) b.membership.beatNow()
+  }
+  await time.advance(300)
+  t.deepEqual({ wasAway, isDeaf }, { wasAway: new Set([false]), isDeaf: new Set([false]) })
+})
+
 test('a thousand clients that connect at once are answered together (SPEC R5)', async t => {
   const { time, open } = world()
   const a = open('a', 'a')
