@@ -133,7 +133,7 @@ test('a node hears its peers while incoming messages delay its timers (SPEC R15)
   a.messenger.on('work', 'deltas', () => spend('a', 30))
   await time.advance(1030)
   const wasAway = new Set<boolean>()
-  const isDeaf = new Set<boolean>()
+  const isDeaf = new Set<unknown>()
   a.membership.onBeat((_, how) => wasAway.add(how.wasAway))
   b.membership.onBeat(member => isDeaf.add(member.isDeaf))
   for (let i = 0; i < 100; i++) {
