@@ -116,20 +116,32 @@ export async function stopped (node: MillpondProcess): Promise<Ended> {
   return await Promise.race([node.end('SIGTERM'), late]) ?? await node.end('SIGKILL')
 }
 
-/** Asks the afflictions of a node (afflictions.ts), which answer on its standard output. */
+/**
+ * Asks the afflictions of a node (afflictions.ts), which answer on its standard output. An answer
+ * can have megabytes, and this process relays all links. So it is searched only when a line ends.
+ */
 export async function answerOf (node: MillpondProcess, question: string): Promise<unknown> {
-  const before = node.stdout.length
-  node.child.stdin.write(`${question}\n`)
-  const answer = new RegExp(`^${question} (.*)\n`, 'm')
+  const { stdin, stdout } = node.child
+  const line = new RegExp(`^${question} (.*)\n`, 'm')
+  let received = ''
+  let answer: string | undefined
+  const receive = (text: string): void => {
+    received += text
+    if (text.includes('\n')) answer ??= line.exec(received)?.[1]
+  }
   const isAnswered = (): boolean => {
-    if (answer.test(node.stdout.slice(before))) return true
-    if (node.child.stdout.readableEnded) {
-      throw new Error(`a node exited before it reported ${question}`)
-    }
+    if (answer !== undefined) return true
+    if (stdout.readableEnded) throw new Error(`a node exited before it reported ${question}`)
     return false
   }
-  await waitFor(isAnswered, `${question} of a node`, ANSWERED_MS)
-  return JSON.parse(answer.exec(node.stdout.slice(before))?.[1] ?? '')
+  stdout.on('data', receive)
+  stdin.write(`${question}\n`)
+  try {
+    await waitFor(isAnswered, `${question} of a node`, ANSWERED_MS)
+  } finally {
+    stdout.off('data', receive)
+  }
+  return JSON.parse(answer ?? '')
 }
 
 /**
@@ -149,8 +161,8 @@ export async function startNode (
   onSpawn(node.child.pid)
   createInterface(node.child.stderr).on('line', onLog)
   const ready = new Promise<void>(done => {
-    node.child.stdout.on('data', () => {
-      if (node.stdout.includes('\n')) done()
+    node.child.stdout.on('data', (text: string) => {
+      if (text.includes('\n')) done()
     })
   })
   const early = node.ended.then(({ status, stderr }) => {
