@@ -67,6 +67,9 @@ test.serial('settings of the page are checked, and --check hides the token (SPEC
 
 test.serial('demo --watch prints its address, and runs until it is ended (SPEC W1)', async t => {
   const demo = startMillpond(t, ['demo', '--watch'])
+  t.teardown(() => {
+    if (!t.passed) t.log(`the demo's status: ${demo.child.exitCode}; stderr: ${demo.stderr}`)
+  })
   await waitFor(() => demo.stdout.includes('token'), 'the address', 60_000)
   const viewer = viewerOf(
     /http:\S+/.exec(demo.stdout)?.[0] ?? '',
