@@ -1,4 +1,5 @@
 /** The page of real processes: `millpond node` with its least permissions, and `demo --watch`. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import { connect, permissionsOf, type Role } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -78,4 +79,18 @@ test.serial('demo --watch prints its address, and runs until it is ended (SPEC W
   await viewer.overviewWhen('its groups', it => it.caches[1]?.consumers?.value?.groups.length === 4)
   t.like(await viewer.get('access'), { isAdmin: true })
   t.like(await demo.end('SIGINT'), { status: 0, stderr: '' })
+})
+
+test.serial('demo --watch goes on after a stall in which its calls time out (SPEC W1)', async t => {
+  const demo = startMillpond(t, ['demo', '--watch'])
+  await waitFor(() => demo.stdout.includes('token'), 'the address', 60_000)
+  const viewer = viewerOf(/http:\S+/.exec(demo.stdout)?.[0] ?? '')
+  await viewer.overviewWhen('its groups', it => it.caches[1]?.consumers?.value?.groups.length === 4)
+  demo.child.kill('SIGSTOP')
+  await sleep(9000)
+  demo.child.kill('SIGCONT')
+  await sleep(2000)
+  t.is(demo.child.exitCode, null, demo.stderr)
+  const { status, stderr } = await demo.end('SIGINT')
+  t.is(status, 0, stderr)
 })

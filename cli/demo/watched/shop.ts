@@ -7,8 +7,8 @@
  *   mailer     fails for a few items, which become dead letters; a replay succeeds
  *   archive    has no consumer: its lag grows, it holds tombstones back, and it can be reset
  */
-import { commitKept } from '../../../pubsub/consumer/commit-batch.js'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { marketplaceEvents, type MarketplaceOptions } from '../marketplace.js'
 
@@ -31,7 +31,7 @@ export async function runShop (market: Cache, letters: Cache, options: ShopOptio
   await market.resetGroup('archive', 'latest')
   const read = async (group: string, name: string, more = {}): Promise<void> => {
     for await (const batch of market.consume({ group, member: { name }, signal, ...more })) {
-      await commitKept(batch)
+      await batch.commit()
     }
   }
   const failed = new Set<string>()
@@ -65,6 +65,13 @@ async function feed (market: Cache, { seed, items, signal }: ShopOptions): Promi
       if (deleted === true || done % VIEW_EVERY !== 0) continue
       calls.push(market.get(key), market.increment(key, 'views'))
     }
-    await Promise.all(calls)
+    await Promise.all(calls.map(call => call.catch(skipTimeout)))
+  }
+}
+
+/** Calls time out when the machine stalls. The events are made up, so the demo goes on. */
+function skipTimeout (error: unknown): void {
+  if (!(error instanceof MillpondError && (error.retryable || error.changed === 'maybe'))) {
+    throw error
   }
 }
