@@ -123,7 +123,9 @@ async function withoutBase () {
   const beat = (count: number): boolean =>
     a.messenger.send(subjects.heartbeat('a'), 'heartbeat', [1, count, count - 1, null, null, [],
       []])
+  // From here on, `a` sends only the heartbeats that a test asks for.
   time.kill('a')
+  a.messenger.onMessage = () => {}
   return { time, network, timing, a, client, heard, beat }
 }
 
