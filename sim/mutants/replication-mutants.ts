@@ -150,7 +150,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'holder-stamps',
     breaks: 'a holder dates every write without event time anew, above all that it took before',
     seeds: 40,
-    from: 40,
+    from: 22,
     plant: () => {
       const last = new WeakMap<WriteServer, number>()
       return patch(

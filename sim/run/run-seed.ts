@@ -95,7 +95,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     acked: [...model.ops, ...model.fields.ops].filter(({ outcome }) => outcome === 'acked').length,
     guaranteed: model.ops.filter(op => model.isGuaranteed(op)).length + model.fields.guaranteed,
     kept,
-    delivered: world.consumers.reduce((sum, { deliveries }) => sum + deliveries.count, 0),
+    delivered: deliveryCount(world),
     last: trace.last
   }
 }
@@ -232,7 +232,9 @@ async function rest (world: World, plan: Plan): Promise<void> {
   // Until nodes with slow beats were heard again, others take their digests for different ones.
   const heardMs = plan.slowBeats.length === 0 ? 0 : 3 * slowestPace(plan).heartbeatMs
   const restMs = REST_MS + heardMs
-  await runUntil(world, Math.max(world.scheduler.nowMs + restMs, plan.safetyMs + LATEST_MS))
+  const restEndsMs = Math.max(world.scheduler.nowMs + restMs, plan.safetyMs + LATEST_MS)
+  await runUntil(world, restEndsMs - CHECK_EVERY_MS)
+  await finishReading(world, plan)
   const noise = await quietSubjects(world, plan, QUIET_MS + heardMs)
   if (noise.length > 0) {
     throw new Violation(
@@ -260,6 +262,27 @@ async function rest (world: World, plan: Plan): Promise<void> {
       checkYjs(world.nodesOf(name), cache)
     }
   }
+}
+
+/**
+ * A consumer that reads records a second time has every final value long before it is through.
+ * With batches of one record, that can outlast the rest.
+ */
+async function finishReading (world: World, plan: Plan): Promise<void> {
+  const untilMs = world.scheduler.nowMs + plan.settleMs
+  while (world.scheduler.nowMs < untilMs) {
+    const before = deliveryCount(world)
+    await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
+    if (deliveryCount(world) === before) return
+  }
+  throw new Violation(
+    'consumers come to the end of their backlog',
+    `records were still delivered ${plan.settleMs} ms after the cluster had come to rest`
+  )
+}
+
+function deliveryCount ({ consumers }: World): number {
+  return consumers.reduce((sum, consumer) => sum + consumer.deliveries.count, 0)
 }
 
 /**
