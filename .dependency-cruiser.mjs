@@ -6,8 +6,8 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'fields', 'record',
-    'garbage', 'table', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks',
-    'scrub', 'split'],
+    'archive', 'garbage', 'table', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold',
+    'walks', 'scrub', 'split'],
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start',
     'scrubbing', 'splitting'],
   replication: ['transport', 'tracing', 'messages', 'places', 'membership', 'roster', 'groups',

@@ -6,6 +6,7 @@ import { covers, erasIn, join, meet, type StateVector } from './base/state-vecto
 import { isStart, mayLackDeletes, type Cursor } from './cursor.js'
 import { membersOf, spelledOut, withoutMembers } from './garbage/eras.js'
 import { canPatch, type FloorMarks, type SeenAbove } from './garbage/floor.js'
+import { FIRST_IMPORT_CLOCK } from './log/imported-tombstones.js'
 
 /**
  * The cursor, with the eras of the shard in the place of their members.
@@ -15,10 +16,10 @@ export function onFloor ({ known, floor }: SeenAbove, cursor: Cursor): Cursor | 
   if (mayLackDeletes(cursor)) return null
   if (floor.below.size === 0) return cursor
   const passed = join(cursor.seen, cursor.retired)
-  const needless = join(passed, floorOfReader(known, cursor))
-  if (canPatch(floor, needless)) return cursor
   const { eras, below } = floor
-  if (!canPatch(floor, spelledOut(eras, needless))) return null
+  const needless = join(join(passed, floorOfReader(known, cursor)), importsIn(below))
+  if (canPatch(floor, needless)) return cursor
+  if (!canPatch(floor, spelledOut(eras, join(needless, importsIn(membersOf(eras)))))) return null
   // An era does not tell which of its members were read, and which were passed over.
   const skipped = cursor.floor.size === 0
     ? cursor.floor
@@ -42,7 +43,13 @@ export function floorOfReader (known: StateVector, cursor: Cursor): StateVector 
 
 /** The origin of the next cursor. Only the first generation has one. */
 export function originOf ({ known, floor }: SeenAbove, cursor: Cursor): Pick<Cursor, 'origin'> {
-  return originAfter(beyond(beyond(floor.below, cursor.seen), cursor.retired), known, cursor)
+  const unseen = beyond(beyond(floor.below, cursor.seen), cursor.retired)
+  return originAfter(beyond(unseen, importsIn(unseen)), known, cursor)
+}
+
+/** The dots of imported tombstones: they hide nothing that a reader of this shard was given. */
+function importsIn (vector: StateVector): StateVector {
+  return new Map([...vector].filter(([, end]) => end > FIRST_IMPORT_CLOCK))
 }
 
 function originAfter (

@@ -421,28 +421,16 @@ const usual = Object.freeze({
    * them.
    */
   maxEras: 512,
-  /**
-   * Deletes that a shard remembers as compacted tombstones after the purge, at 31 bytes each. Each
-   * compaction writes them all, and each purge copies them. An event older than a delete that is no
-   * longer remembered may be refused with EVENT_TOO_OLD.
-   */
-  maxGravesPerShard: 16_384,
-  /**
-   * Compacted tombstones that stay regardless of age, if there is room. Only they can hide the old
-   * writes of a returning node or a salvage.
-   */
-  minGravesPerShard: 1024,
-  /** Bytes of compacted tombstones per cache, divided equally: 577 for each of 30,000 shards. */
-  maxGraveBytes: 512 * MIB,
-  /** Removals from sets that a shard remembers after they were dropped, about 20 bytes each. */
-  maxRemovalGraves: 1024,
-  /**
-   * Tombstones that a shard keeps for replicas and consumers that have not seen them, at 200 to 300
-   * bytes each, or four per record if that is more. The oldest are purged first, and whoever missed
-   * them reads the shard again. Without a limit, an abandoned consumer or replica would fill the
-   * memory.
-   */
-  maxWaitingTombstones: 10_000,
+  /** Compacted tombstones in a page on disk, at 33 bytes each. A lookup reads one page. */
+  maxTombstonesPerPage: 128,
+  /** Pages of compacted tombstones that a compaction reads in one step. */
+  maxTombstonePagesPerStep: 32,
+  /** Pages of compacted tombstones that a cache keeps in memory after a lookup. */
+  maxCachedTombstonePages: 256,
+  /** Compacted tombstones in one reply to a peer, another region or an export. */
+  maxTombstonesPerReply: 4096,
+  /** Calls of `purge` whose progress a node remembers for a cache. An older one starts over. */
+  maxPurges: 8,
   /**
    * Departing placement groups that one handover step checks. Each costs its new replicas a
    * request.

@@ -9,6 +9,7 @@
  *   invariants   an entry of the index is live, and is either in the log or pending; liveEntries
  *                counts the entries of the index
  */
+import type { PageReader } from './archive/pages.js'
 import { ownText } from './base/own-text.js'
 import type { Claim } from './fields/kinds.js'
 import { ShardLog } from './log/log.js'
@@ -37,6 +38,8 @@ export interface ShardOptions {
   readonly now?: () => number
   /** Tells which removals are old (old-removals.ts). Default: none is written again. */
   readonly tombstoneMinAgeMs?: number
+  /** Reads compacted tombstones from the store. Default: all of them stay in memory. */
+  readonly pageReader?: PageReader | undefined
   /** Takes each delta in the order of the log. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly onEvent: (event: EngineEvent) => void
@@ -64,6 +67,7 @@ export class ShardState implements AdmitSinks, PartSink {
   readonly incarnation: number
   readonly now: () => number
   readonly tombstoneMinAgeMs: number
+  readonly pageReader: PageReader | undefined
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
   readonly onRecord: ((key: string) => void) | undefined
@@ -100,6 +104,7 @@ export class ShardState implements AdmitSinks, PartSink {
     this.incarnation = incarnation
     this.now = now ?? NEVER
     this.tombstoneMinAgeMs = options.tombstoneMinAgeMs ?? Infinity
+    this.pageReader = options.pageReader
     this.onDelta = onDelta
     this.report = onEvent
     this.onRecord = onRecord

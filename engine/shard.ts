@@ -21,15 +21,19 @@
  *                4. pending entries <= limits.maxPendingEntries (write-buffer.ts);
  *                   dead entries are bounded by the live ones (slots.ts)
  */
+import { withoutRowsPurgedBefore, withPagesLoaded, withPagesLoadedOrLost,
+  type TombstoneArchive } from './archive/archive.js'
+import type { TombstonePages } from './archive/pages.js'
+import type { PurgeTimes } from './archive/table.js'
 import { collectTombstones, retireIncarnations, type Collected } from './collection/collecting.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
 import type { Records, RecordTable } from './table/record-table.js'
 import { flush } from './write/flushing.js'
 import { type NewerForm } from './errors.js'
-import { forgetting, joinFloors, shownVersion, NO_FLOOR, type Floor,
-  type GraveMemory } from './garbage/floor.js'
-import type { Ages, CollectOptions } from './garbage/garbage.js'
+import { assertTombstonesReadable, joinFloors, shownVersion, NO_FLOOR,
+  type Floor } from './garbage/floor.js'
+import type { CollectOptions } from './garbage/garbage.js'
 import type { VisitEntry, ShardLog } from './log/log.js'
 import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
@@ -42,7 +46,7 @@ import type { Fields } from './base/values.js'
 import { unsetExpired } from './write/ending-writes.js'
 import { standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
-import type { Write } from './write/write.js'
+import { namesIn, type Write } from './write/write.js'
 import { repeatBurial } from './collection/burials.js'
 import { hasIdle } from './collection/survey.js'
 import { eachInSteps, finish, type Steps } from './steps.js'
@@ -166,10 +170,17 @@ export class Shard {
    *   that they hold it
    * @returns false when the write changed nothing here: it was older than the record, or a retry
    * @throws KindError when the write uses a field as another kind than it is, LimitError,
-   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError
-   *   (nothing changed)
+   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError,
+   *   StoreError (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
+    const [{ floor }, { key, version, operations }] = [this.#state, write]
+    if (
+      floor.archive.pages !== undefined && (version <= floor.newest || operations !== undefined)
+    ) {
+      const isSequenced = operations?.some(({ kind }) => kind === 'sequenced') === true
+      assertTombstonesReadable(floor, key, namesIn(write), isSequenced)
+    }
     this.#changing++
     try {
       if (write.operations !== undefined) renewRemovalsAbove(this.#state, write, keepLoser)
@@ -251,7 +262,53 @@ export class Shard {
   /** Joins a floor with its own: that of a stored snapshot, or of a salvage. */
   restoreFloor (floor: Floor): void {
     const { floor: own, limits } = this.#state
-    if (floor !== NO_FLOOR) this.#state.floor = joinFloors(own, floor, limits)
+    if (floor === NO_FLOOR) return
+    const { tables, pages } = floor.archive
+    const restored = pages ? { ...floor, archive: { tables, pages: this.#own(pages) } } : floor
+    this.#state.floor = joinFloors(own, restored, limits)
+  }
+
+  #own (pages: TombstonePages): TombstonePages {
+    const { shard, pageReader: reader } = this.#state
+    return reader === undefined ? pages : { ...pages, source: { shard, reader } }
+  }
+
+  /** Whether its compacted tombstones can be read from the store, and need not stay in memory. */
+  get readsPages (): boolean {
+    return this.#state.pageReader !== undefined
+  }
+
+  /** Reads all compacted tombstones into memory. @throws StoreError */
+  *loadingArchive (): Steps {
+    while (!this.loadArchivePages()) yield
+  }
+
+  /** One step of that. @returns whether all are in memory. @throws StoreError */
+  loadArchivePages (): boolean {
+    this.#setArchive(withPagesLoaded(this.floor.archive, this.limits.maxTombstonePagesPerStep))
+    return this.floor.archive.pages === undefined
+  }
+
+  /** The same at once. Pages that cannot be read are reported as lost. */
+  loadArchive (): void {
+    this.#setArchive(withPagesLoadedOrLost(this.floor.archive))
+  }
+
+  /**
+   * Frees the memory of an archive that the store now has as pages, unless it has changed since.
+   */
+  releaseArchive (stored: TombstoneArchive, pages: TombstonePages): void {
+    if (this.floor.archive === stored) this.#setArchive({ tables: [], pages: this.#own(pages) })
+  }
+
+  /** Forgets compacted tombstones. The store keeps them until the next fold. @throws StoreError */
+  *forgetting (before: PurgeTimes): Steps {
+    yield* this.loadingArchive()
+    this.#setArchive(withoutRowsPurgedBefore(this.floor.archive, before))
+  }
+
+  #setArchive (archive: TombstoneArchive): void {
+    if (archive !== this.floor.archive) this.#state.floor = { ...this.floor, archive }
   }
 
   /**
@@ -304,21 +361,14 @@ export class Shard {
   }
 
   /** As repeatBurial in collection/burials.ts. */
-  repeatBurial (bytes: Uint8Array): Floor {
-    return repeatBurial(this.#state, bytes)
-  }
-
-  /** Forgets graves that are too old or too many. The store keeps them until the next fold. */
-  forgetGraves (memory: GraveMemory): void {
-    const { floor, limits } = this.#state
-    const left = forgetting(floor, limits, memory)
-    if (left !== floor) this.#state.floor = left
+  repeatBurial (bytes: Uint8Array): void {
+    repeatBurial(this.#state, bytes)
   }
 
   /** Whether tombstones that are old enough are waiting to be collected. */
-  hasTombstones (ages: Ages): Steps<boolean> {
+  hasTombstones (before: number): Steps<boolean> {
     this.flush()
-    return hasIdle(this.#state, ages)
+    return hasIdle(this.#state, before)
   }
 
   /**

@@ -143,19 +143,16 @@ export const TimingConfig = v.strictObject({
    */
   tombstoneMinAgeMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**
-   * The age at which a tombstone is purged even if a replica or consumer has not seen it, which is
-   * then reset. A longer time spares slow consumers a reset, and a shorter one frees memory. From
-   * `tombstoneMinAgeMs` to 366 days. Default: 7 days.
+   * The age at which a tombstone is purged even if a consumer group has not seen it, which is then
+   * reset. A limit frees memory while a group is away. From `tombstoneMinAgeMs` to 366 days.
+   * Default: tombstones wait until the group expires.
    */
-  tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
+  tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS)),
   /**
-   * The least time that a shard remembers each delete, up to 366 days. During it, an older event of
-   * that key has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD. That
-   * happens sooner beyond `limits.maxGravesPerShard` or `limits.maxGraveBytes`. The removal of a
-   * sequenced field is kept at least as long, and afterwards hides nothing. A longer time lets you
-   * replay older events, and a shorter one frees memory. Default: 7 days.
+   * The least time that a delete is remembered, up to 366 days. Afterwards an older event can bring
+   * the record back. A limit saves about 30 bytes of disk for each delete. Default: no limit.
    */
-  deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
+  deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS)),
   /**
    * A consumer group expires, as if by `forgetGroup`, when none of its consumers has run for this
    * long, or up to 50% later. If it returns, it reads everything again, with the shards listed in
@@ -167,10 +164,10 @@ export const TimingConfig = v.strictObject({
    * Tombstones are no longer kept for a consumer group when none of its consumers has run for this
    * long, or up to an eighth of it plus an hour later. If it returns, it rereads the shards in
    * which it missed a delete, which are listed in `resets`. From a second to 3,660 days; use the
-   * same value on every node. Raise it for jobs that run rarely, or lower it to free memory.
-   * Default: 3 days.
+   * same value on every node. Set it to free memory while a group is away. Default: tombstones
+   * wait until the group expires.
    */
-  consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS), 3 * DAY_MS),
+  consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS)),
   /**
    * How often a node compares each of its shards with the other replicas and with its own store,
    * and repairs what differs from the majority. Up to 366 days. With 0 it starts no comparisons,
@@ -200,7 +197,9 @@ export type Timing = { readonly [name in keyof GivenTiming]-?: number }
 
 /** @throws ConfigError on values that contradict each other, quoting both */
 export function timingOf (given: GivenTiming): Timing {
-  const { heartbeatMs = DEFAULT_HEARTBEAT_MS, tombstoneMinAgeMs, tombstoneMaxAgeMs } = given
+  const { heartbeatMs = DEFAULT_HEARTBEAT_MS, tombstoneMinAgeMs } = given
+  const { tombstoneMaxAgeMs = Infinity, deleteMemoryMs = Infinity } = given
+  const { consumerGroupAbandonedMs = Infinity } = given
   const failureTimeoutMs = given.failureTimeoutMs ?? heartbeatMs * BEATS_UNTIL_GONE
   if (tombstoneMaxAgeMs < tombstoneMinAgeMs) {
     throw new ConfigError(
@@ -218,6 +217,9 @@ export function timingOf (given: GivenTiming): Timing {
   }
   return {
     ...given,
+    tombstoneMaxAgeMs,
+    deleteMemoryMs,
+    consumerGroupAbandonedMs,
     heartbeatMs,
     failureTimeoutMs,
     joinWaitMs: given.joinWaitMs ?? Math.max(MIN_JOIN_WAIT_MS, heartbeatMs * BEATS_TO_JOIN)
@@ -496,6 +498,11 @@ export function groupRenewalMs (timing: Timing): number {
   return Math.min(timing.consumerGroupIdleMs, timing.consumerGroupAbandonedMs) / 8
 }
 
+/** How long deletes and expiries are remembered at least. */
+export function retentionOf ({ deleteMemoryMs }: Timing): { deleteMs: number, expiryMs: number } {
+  return { deleteMs: deleteMemoryMs, expiryMs: Math.min(deleteMemoryMs, intervals.expiryMemoryMs) }
+}
+
 /** How often nodes look for idle consumer groups. */
 export function groupSweepMs (timing: Timing): number {
   return Math.min(groupRenewalMs(timing), intervals.maxAliveMs * 2)
@@ -513,6 +520,15 @@ export function leastRatePerSecond (): number {
 
 /** Intervals, and counts of heartbeats, that no configuration needs to set. */
 export const intervals = Object.freeze({
+  /**
+   * How long tombstones wait for a replica or region that has not seen them. It then gets a full
+   * resync, with the compacted tombstones.
+   */
+  replicaTombstoneWaitMs: 7 * DAY_MS,
+  /** How long the expiry of a field hides older events. For ever would fill the disk. */
+  expiryMemoryMs: 7 * DAY_MS,
+  /** Between two requests of `purge`, each of which lets a node try its waiting shards again. */
+  purgePollMs: 500,
   /**
    * How long the removal of an element takes back repeated adds of one id: as long as tombstones
    * stay usually (tombstoneMinAgeMs), because a longer memory costs each change of the set. It

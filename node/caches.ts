@@ -4,7 +4,8 @@ import { describe } from '../engine/checks/plain.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
 import { allOf } from '../engine/calls/all-of.js'
-import { checkCall, checkCallOptions, type CallOptions } from '../engine/calls/call.js'
+import { assertSignal, checkCall, checkCallOptions,
+  type CallOptions } from '../engine/calls/call.js'
 import { assertKnown } from '../engine/checks/known.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import { turnsOf } from '../engine/turns.js'
@@ -26,6 +27,7 @@ import { WriteFailures } from './observe/write-failures.js'
 import { TracedDispatcher } from './tracing/traced-dispatcher.js'
 import type { Pace } from '../engine/timing.js'
 import { changeShards, type ShardsWish } from '../pubsub/admin/change-shards.js'
+import { purge, type PurgeOptions } from '../pubsub/admin/purge.js'
 import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
@@ -146,6 +148,20 @@ export class Caches {
       )
     }
     return turnsOf(ports).atEnd(this.#setReplicas({ cache, replicas }, options))
+  }
+
+  /** As MillpondClient.purge. */
+  purge (cache: string, options: PurgeOptions = {}): Promise<void> {
+    assertCacheName(cache)
+    assertKnown(options, new Set(['force', 'onProgress', 'signal']), 'purge')
+    const { force = false, onProgress = () => {}, signal } = options
+    if (typeof force !== 'boolean' || typeof onProgress !== 'function') {
+      throw new TypeError('purge takes a boolean as force, and a function as onProgress')
+    }
+    if (signal !== undefined) assertSignal(signal)
+    const [{ requests }, { ports }] = [this, this.#context]
+    const nodes = () => this.#running(cache).map(({ id }) => id)
+    return turnsOf(ports).atEnd(purge({ requests, ports, nodes }, cache, options))
   }
 
   /** As MillpondClient.split and merge. */

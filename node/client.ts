@@ -1,4 +1,5 @@
 /** A client: writes, reads and consumes over the cluster's nodes, and holds nothing itself. */
+import type { PurgeOptions } from '../pubsub/admin/purge.js'
 import { settledWithin } from '../engine/base/settled-within.js'
 import { turnsOf } from '../engine/turns.js'
 import { assertNoOptions, type CallOptions } from '../engine/calls/call.js'
@@ -81,6 +82,15 @@ export interface MillpondClient {
    *   can be repeated, or with RemoteError if the node refuses, with nothing changed
    */
   setReplicas(cache: string, replicas: number, options?: CallOptions): Promise<void>
+  /**
+   * Removes the keys and values of all earlier deletes from the files of all nodes, and keeps only
+   * a hash and a time of each. It first waits until every consumer group has committed past them,
+   * and for stores that are away. Each node then rewrites its store, and stores nothing meanwhile.
+   * Backups, exports and other regions are not reached.
+   * @throws TypeError at once. Rejects with AbortedError, UnavailableError, or RemoteError if a
+   *   store fails. The call can be repeated
+   */
+  purge(cache: string, options?: PurgeOptions): Promise<void>
   /**
    * Doubles the shards of a running cache. It resolves once one node has stored the change. The
    * others follow within a heartbeat, and each then splits its records while `parentsLeft` in its
@@ -233,6 +243,10 @@ class Client implements MillpondClient {
 
   place (node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace> {
     return this.#caches.place(node, change, options)
+  }
+
+  purge (cache: string, options?: PurgeOptions): Promise<void> {
+    return this.#caches.purge(cache, options)
   }
 
   setReplicas (cache: string, replicas: number, options?: CallOptions): Promise<void> {

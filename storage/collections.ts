@@ -4,17 +4,25 @@
  *
  *   invariants   no fold of the shard is under way during a collection
  */
-import type { CollectOptions } from '../engine/garbage/garbage.js'
-import { SKETCH_CELL_BYTES } from '../engine/garbage/grave-sketch.js'
-import { GRAVE_BYTES } from '../engine/garbage/graves.js'
+import { hasRowsPurgedBefore, mostRows, rowsInMemory } from '../engine/archive/archive.js'
+import { ROW_BYTES } from '../engine/archive/table.js'
+import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
+import type { Shard } from '../engine/shard.js'
 import type { Steps } from '../engine/steps.js'
 import type { Folds } from './folds.js'
+import { isWorthPages } from '../engine/blocks/fold.js'
+import { onlyIfResident } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
 import type { StateVector } from '../engine/base/state-vector.js'
 
 /** A fold writes at most so many bytes for each that it frees. */
 const WRITTEN_PER_FREED = 3
+/**
+ * A fold writes at most so many bytes for each byte of compacted tombstones that it moves out of
+ * memory: while more are being purged, and after that.
+ */
+const WRITTEN_PER_PAGED = { busy: 8, idle: 128 }
 
 export interface CollectionParts {
   readonly table: ShardTable
@@ -44,15 +52,45 @@ export function* collection (
     const steps = found.collecting(options, burial => persister.delta(shard, burial))
     const collected = yield* table.whileResident(found, steps)
     if (collected === undefined || collected.dropped === 0) return 0
-    const { graves, sketch } = found.floor
-    const bytes = collected.liveBytes + graves.size * GRAVE_BYTES +
-      sketch.cells.length * SKETCH_CELL_BYTES
-    if (bytes <= (persister.bytesOf(shard) - bytes) * WRITTEN_PER_FREED) folds.soon(shard)
+    const bytes = collected.liveBytes + mostRows(found.floor.archive) * ROW_BYTES
+    const freesDisk = bytes <= (persister.bytesOf(shard) - bytes) * WRITTEN_PER_FREED
+    if (freesDisk || freesMemory(found, persister, WRITTEN_PER_PAGED.busy)) folds.soon(shard)
     else folds.grown(shard, 0)
     return collected.dropped
   } finally {
     resume()
   }
+}
+
+function freesMemory (found: Shard, persister: Persister, writtenPerPaged: number): boolean {
+  const rows = rowsInMemory(found.floor.archive)
+  return found.readsPages && persister.isReadBack && isWorthPages(rows, found.limits) &&
+    persister.bytesOf(found.shard) <= rows * ROW_BYTES * writtenPerPaged
+}
+
+/**
+ * Has a resident shard forget the compacted tombstones whose retention has ended, and move the
+ * others to disk.
+ * @param isIdle whether it has no tombstones to purge in this round
+ * @throws StoreError
+ */
+export function* archiveUpkeep (
+  { table, folds, persister }: CollectionParts,
+  shard: number,
+  { due, before }: Retention,
+  isIdle: boolean
+): Steps {
+  const found = onlyIfResident(table.at(shard))
+  if (found === undefined || table.isInSplit(shard) || folds.concerns(shard)) return
+  if (hasRowsPurgedBefore(found.floor.archive, due)) {
+    const resume = folds.pause(shard)
+    try {
+      yield* table.whileResident(found, found.forgetting(before))
+    } finally {
+      resume()
+    }
+    if (onlyIfResident(table.at(shard)) === found) folds.soon(shard)
+  } else if (isIdle && freesMemory(found, persister, WRITTEN_PER_PAGED.idle)) folds.soon(shard)
 }
 
 /**

@@ -16,6 +16,7 @@ import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { onlyIfResident, ColdShardError } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
+import type { TombstonePageReader } from './tombstone-pages.js'
 import type { Persister } from './write-behind/persister.js'
 import { finish, type Steps } from '../engine/steps.js'
 
@@ -38,6 +39,9 @@ export interface FoldsOptions {
   readonly limits: Limits
   /** There is something to do: flush within the flush interval. */
   readonly onPending: () => void
+  /** The compacted tombstones of a shard could not be read, so its fold was put off. */
+  readonly onFailed: (error: unknown) => void
+  readonly pageReader: Pick<TombstonePageReader, 'prefetch'> | undefined
 }
 
 export class Folds {
@@ -50,6 +54,10 @@ export class Folds {
   readonly #paused = new Map<number, number>()
   /** The long ones that only save disk space. */
   readonly #unhurried = new Set<number>()
+  /** By shard, its latest fold, while that has tombstone pages which are not durable yet. */
+  readonly #unstored = new Map<number, ShardFold>()
+  /** By shard, the callers of `afterNext`. */
+  readonly #waiters = new Map<number, PromiseWithResolvers<boolean>>()
   /** Below 0 after a block that was larger than what was due. */
   #dueBytes = 0
   /** The persister's count of waits at the last flush, and the flushes since it has changed. */
@@ -82,6 +90,15 @@ export class Folds {
     if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
     this.#options.onPending()
+  }
+
+  /** Folds the shard from the start. @returns false if that fold is not made after all */
+  afterNext (shard: number): Promise<boolean> {
+    if (!this.#options.persister.isReadBack) return Promise.resolve(true)
+    if (this.#held.has(shard)) return Promise.resolve(false)
+    this.restart(shard)
+    this.soon(shard)
+    return this.#waiters.getOrInsertComputed(shard, () => Promise.withResolvers()).promise
   }
 
   /** Something waits for the fold of the shard, if it has one. */
@@ -145,11 +162,31 @@ export class Folds {
     const { shard } = found
     if (this.#options.table.isSpilled(shard)) throw new ColdShardError(shard) // an excerpt
     this.#wanted.set(shard, undefined)
-    const { snapshot, blocks } = yield* folding(found, limits)
+    const fold = this.#begin(found)
+    const { snapshot, blocks } = yield* folding(found, limits, fold)
     blocks.forEach((block, index) => persister.block(shard, index, block))
     persister.snapshot(shard, snapshot)
+    this.#releaseWhenStored(found, fold)
     if (this.#held.has(shard)) this.#held.set(shard, false)
-    this.forget(shard)
+    this.forget(shard, true)
+  }
+
+  #begin (found: Shard, indexedBytes?: number): ShardFold {
+    this.#unstored.delete(found.shard) // this fold replaces those pages
+    return new ShardFold(found, this.#options.limits, indexedBytes)
+  }
+
+  /** A shard keeps its compacted tombstones in memory until the store can give them back. */
+  #releaseWhenStored (found: Shard, fold: ShardFold): void {
+    const [{ persister }, { shard }, { archive, pages }] = [this.#options, found, fold]
+    if (pages === undefined || !persister.isReadBack) return
+    this.#unstored.set(shard, fold)
+    const end = (isStored: boolean): void => {
+      if (this.#unstored.get(shard) !== fold) return
+      this.#unstored.delete(shard)
+      if (isStored) found.releaseArchive(archive, pages)
+    }
+    persister.synced().then(() => end(true), () => end(false))
   }
 
   /**
@@ -168,7 +205,7 @@ export class Folds {
       if (!mayGoOn() && this.#unhurried.size === this.#wanted.size) return true
       if (this.#paused.has(shard) || !mayGoOn()) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
-      while (this.#wanted.has(shard) && mayGoOn()) {
+      while (this.#wanted.has(shard) && !this.#paused.has(shard) && mayGoOn()) {
         if (madeBytes > leastBytes && isOver()) return this.#dueBytes <= 0
         const hasRoom = persister.takesBlocks && madeBytes < limits.maxCommitBytes
         if (this.#dueBytes <= 0 && !hasRoom) return true
@@ -196,11 +233,15 @@ export class Folds {
       this.forget(shard)
       return 0
     }
-    const fold = this.#wanted.get(shard) ?? new ShardFold(
-      found,
-      limits,
-      table.spills ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
-    )
+    if (!this.isUnderWay(shard) && found.floor.archive.pages !== undefined) {
+      void this.#loadArchive(found).finally(this.pause(shard))
+      return 0
+    }
+    const fold = this.#wanted.get(shard) ??
+      this.#begin(
+        found,
+        table.spills ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
+      )
     this.#wanted.set(shard, fold)
     const { index, block, snapshot } = fold.step()
     persister.block(shard, index, block)
@@ -208,12 +249,30 @@ export class Folds {
     if (snapshot !== null) {
       persister.snapshot(shard, snapshot)
       persister.tails.hasLateBlocks(shard, fold.lateBlocks)
-      this.forget(shard)
+      this.#releaseWhenStored(found, fold)
+      this.forget(shard, true)
     }
     return block.length
   }
 
-  forget (shard: number): void {
+  /** Reads the tombstone pages of the last snapshot, without blocking the event loop. */
+  async #loadArchive (found: Shard): Promise<void> {
+    const [{ table, limits, pageReader, onFailed }, { shard }] = [this.#options, found]
+    try {
+      for (let pages; (pages = found.floor.archive.pages) !== undefined;) {
+        await pageReader?.prefetch(shard, pages, limits.maxTombstonePagesPerStep)
+        if (onlyIfResident(table.at(shard)) !== found) return
+        found.loadArchivePages()
+      }
+    } catch (error) {
+      this.forget(shard) // its next delta asks again
+      onFailed(error)
+    }
+  }
+
+  forget (shard: number, isFolded = false): void {
+    this.#waiters.get(shard)?.resolve(isFolded)
+    this.#waiters.delete(shard)
     this.#unhurried.delete(shard)
     this.#wanted.delete(shard)
   }

@@ -8,12 +8,10 @@
  * disk.
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
-import { DugFloors } from '../engine/collection/burials.js'
-import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import { checksum32 } from '../engine/base/hash.js'
 import { decodeBlock } from '../engine/blocks/block.js'
 import type { FoldedShard } from '../engine/blocks/fold.js'
-import { decodeSnapshot, isKeyPage } from '../engine/blocks/snapshot.js'
+import { decodeSnapshot, floorWithBlocks, isPage } from '../engine/blocks/snapshot.js'
 import { JOURNAL_FORM, BURIAL_FORM } from '../engine/log/premise.js'
 import type { MergeResult, Shard } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
@@ -30,7 +28,7 @@ const LEAST_DELTA_BYTES = 1024
 /** Where the stored shards go. */
 export interface LoadTarget {
   /** The shard, which is made where there is none. */
-  readonly open: (shard: number) => Pick<Shard, 'restoreFloor' | 'repeatBurial'>
+  readonly open: (shard: number) => Pick<Shard, 'restoreFloor' | 'repeatBurial' | 'readsPages'>
   /** Merges an update that this node has stored before. */
   readonly merge: (shard: number, update: Uint8Array) => MergeResult
   readonly restoreJournal: (shard: number, delta: Uint8Array) => void
@@ -90,7 +88,6 @@ function* loadShard (
 ): Generator<null, void, undefined> {
   if (snapshot !== null) yield* loadSnapshot(shard, { snapshot, blocks }, context, target)
   let bytes = blocks.at(-1)?.length ?? 0
-  const dug = new DugFloors(context.limits)
   for (const delta of deltas) {
     if (bytes >= BYTES_PER_STEP) {
       yield null
@@ -98,10 +95,9 @@ function* loadShard (
     }
     if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
     else if (delta[0] !== BURIAL_FORM) merge(shard, delta, target)
-    else if (dug.add(buried(shard, delta, target))) bytes = BYTES_PER_STEP
+    else repeatBurial(shard, delta, target)
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
   }
-  if (dug.all() !== NO_FLOOR) target.open(shard).restoreFloor(dug.all())
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)
   }
@@ -118,20 +114,21 @@ function* loadSnapshot (
     throw new Unreadable('its snapshot has a format that this release cannot read')
   }
   for (const [index, checksum] of snapshot.checksums.entries()) {
-    if (isKeyPage(snapshot, index)) continue
+    if (isPage(snapshot, index)) continue
     if (index > 0) yield null
     const block = blocks[index]
     const isMerged = block !== undefined && checksum32(block) === checksum &&
       merge(shard, decodeBlock(block).update, target) !== 'gap'
     if (!isMerged) throw new Unreadable(`the store did not return block ${index} of its snapshot`)
   }
-  target.open(shard).restoreFloor(snapshot.floor)
+  const found = target.open(shard)
+  found.restoreFloor(found.readsPages ? snapshot.floor : floorWithBlocks(snapshot, blocks))
 }
 
 /** @throws Unreadable */
-function buried (shard: number, burial: Uint8Array, target: LoadTarget): Floor {
+function repeatBurial (shard: number, burial: Uint8Array, target: LoadTarget): void {
   try {
-    return target.open(shard).repeatBurial(burial)
+    target.open(shard).repeatBurial(burial)
   } catch (error) {
     throw error instanceof RangeError ? new Unreadable(error.message) : error
   }

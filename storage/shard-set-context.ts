@@ -7,6 +7,7 @@ import type { EngineEvent } from '../engine/events.js'
 import type { Limits } from '../engine/limits.js'
 import type { IndexDeclaration } from '../engine/query/query.js'
 import type { Topology } from '../engine/topology/topology.js'
+import type { Store } from './store.js'
 import type { Persister } from './write-behind/persister.js'
 
 /**
@@ -27,6 +28,8 @@ export type ShardSetEvent =
    * them, but not counted.
    */
   | { readonly type: 'shard-damaged', readonly shard: number, readonly blobs: number }
+  /** A page of compacted tombstones is damaged. They are fetched again from another replica. */
+  | { readonly type: 'tombstones-damaged', readonly shard: number }
   | ShardMove<'shard-spilled'>
   | ShardMove<'shard-hydrated'>
   /**
@@ -48,6 +51,8 @@ export interface ShardSetContext {
   readonly indexes?: IndexDeclaration
   /** As in ShardOptions. */
   readonly tombstoneMinAgeMs?: number
+  /** Default: compacted tombstones stay in memory, and `purge` only compacts the shards. */
+  readonly store?: Pick<Store, 'readBlock' | 'readBlockSync' | 'erase'>
   readonly onEvent: (event: ShardSetEvent) => void
 }
 

@@ -10,12 +10,13 @@
  *
  * Shards are changed here. They are asked in residency/shard-table.ts.
  */
+import { isEmpty, type TombstoneArchive } from '../engine/archive/archive.js'
 import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardRemains } from '../engine/blocks/salvage.js'
 import { takeOver } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
-import type { CollectOptions } from '../engine/garbage/garbage.js'
+import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { GroupSketch } from '../engine/sketch/group-sketch.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -31,10 +32,11 @@ import { ShardIndexes } from './shard-indexes.js'
 import { makeShard, type SharedShardOptions, type ShardSetContext,
   type ShardSetListener } from './shard-set-context.js'
 import type { Store } from './store.js'
+import { TombstonePageReader } from './tombstone-pages.js'
 import { FlushQueue } from './flush-queue.js'
 import { Folds } from './folds.js'
 import { finish, type Steps } from '../engine/steps.js'
-import { collection, retirement } from './collections.js'
+import { archiveUpkeep, collection, retirement } from './collections.js'
 import { LongMerges } from './residency/long-merges.js'
 import { Births } from './splitting/births.js'
 import { dropShards } from './residency/dropping.js'
@@ -47,6 +49,8 @@ export class ShardSet extends ShardTable {
   readonly longMerges: LongMerges
   readonly context: ShardSetContext
   readonly folds: Folds
+  /** Undefined if the store cannot be read synchronously. */
+  readonly pageReader: TombstonePageReader | undefined
   protected readonly listener: ShardSetListener
   readonly digests: GroupDigests
   protected readonly queue: FlushQueue
@@ -80,8 +84,14 @@ export class ShardSet extends ShardTable {
         persister.cursor(shard, consumerGroup, cursor)
       }
     })
+    this.pageReader = context.store?.readBlockSync && new TombstonePageReader(
+      context.store,
+      limits,
+      shard => onEvent({ type: 'tombstones-damaged', shard })
+    )
     this.shared = {
       limits,
+      pageReader: this.pageReader,
       onEvent,
       now: () => context.clock.now(),
       tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
@@ -92,7 +102,14 @@ export class ShardSet extends ShardTable {
       belongs: (key, shard) => topology.generations.belongs(key, shard)
     }
     const { onPending } = listener
-    this.folds = new Folds({ table: this, persister, limits, onPending })
+    this.folds = new Folds({
+      table: this,
+      persister,
+      limits,
+      onPending,
+      pageReader: this.pageReader,
+      onFailed: error => persister.isClosed || onEvent({ type: 'cold-work-failed', error })
+    })
     this.journals = new Journals(this, persister, this.folds)
     this.queue = new FlushQueue({ table: this, folds: this.folds, onPending })
     const forget = (parent: number): void => this.#forgetAll(parent, this.incarnationOf(parent))
@@ -258,7 +275,10 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const result = this.#merge(shard, remains.diff(found.index), false)
     if (result.outcome !== 'merged') return result
-    found.restoreFloor({ ...NO_FLOOR, below: new Map([[this.context.drawIncarnation(), 1]]) })
+    const below = new Map([[this.context.drawIncarnation(), 1]])
+    // The date of the latest tombstone was lost with the snapshot.
+    const newest = isEmpty(remains.archive) ? 0 : this.context.clock.now()
+    found.restoreFloor({ ...NO_FLOOR, below, archive: remains.archive, newest })
     this.#changed(shard)
     this.folds.now(found)
     return result
@@ -294,6 +314,20 @@ export class ShardSet extends ShardTable {
   collecting (shard: number, options: CollectOptions): Steps<number> {
     const { persister } = this.context
     return collection({ table: this, folds: this.folds, persister }, shard, options)
+  }
+
+  /** Adds compacted tombstones from another replica, in place of damaged ones. */
+  restoreTombstones (shard: number, archive: TombstoneArchive): void {
+    const found = this.withRecords(shard)
+    found?.restoreFloor({ ...NO_FLOOR, archive })
+    if (found !== undefined) this.folds.now(found)
+    this.pageReader?.incomplete.delete(shard)
+  }
+
+  /** As `archiveUpkeep` in collections.ts. */
+  tidyingArchive (shard: number, retention: Retention, isIdle: boolean): Steps {
+    const { persister } = this.context
+    return archiveUpkeep({ table: this, folds: this.folds, persister }, shard, retention, isIdle)
   }
 
   /** As `retirement` in collections.ts. */
@@ -344,6 +378,7 @@ export class ShardSet extends ShardTable {
     this.longMerges.forget(shard)
     this.queue.forget(shard)
     this.indexes.drop(shard)
+    this.pageReader?.incomplete.delete(shard)
     this.forget(shard, later)
   }
 }

@@ -168,6 +168,13 @@ export interface Store {
    */
   readBlock(shard: number, index: number): Promise<Uint8Array | undefined>
   /**
+   * The same, blocking the event loop. A node uses it to look up deletes that are only on disk.
+   * Without it, the node keeps 33 bytes in memory for each delete. A store that has offered it once
+   * must go on offering it.
+   * @throws StoreError if the store cannot be read
+   */
+  readonly readBlockSync?: ((shard: number, index: number) => Uint8Array | undefined) | undefined
+  /**
    * Lists the blobs that `shards` left out, oldest first, for `MillpondNode.salvage`. A node calls
    * this only on the stores in its `dataDir`, so a custom store does not need it.
    * @param after 0 for the first page
@@ -184,6 +191,13 @@ export interface Store {
    * @throws StoreError when nothing of the batch was stored (a full disk, a closed store)
    */
   commit(batch: StoreBatch): Promise<void>
+  /**
+   * Removes all traces of blobs that were replaced, dropped or quarantined, for `purge`. It may
+   * take long. Without it, `purge` ends once the store was given snapshots without the deleted
+   * data.
+   * @throws StoreError
+   */
+  readonly erase?: (() => Promise<void>) | undefined
   /** Makes every commit durable and releases the files. Calling it again does nothing. */
   close(): Promise<void>
 }

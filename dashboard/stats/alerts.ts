@@ -77,6 +77,7 @@ const LATE_POINTS = 10
 /** Events of this node that are an alert for an hour, whatever else has happened. */
 const LASTING_EVENTS: Partial<Record<MillpondEvent['type'], Rule>> = {
   'shard-damaged': 'MillpondStoreDamaged',
+  'tombstones-damaged': 'MillpondStoreDamaged',
   'scrub-repaired': 'MillpondSilentDamage',
   'name-taken': 'MillpondConflict',
   'own-incarnation': 'MillpondConflict',

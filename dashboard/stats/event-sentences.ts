@@ -30,6 +30,7 @@ const SENTENCES: Sentences = {
   'store-commit-failed': null,
   'store-recovered': null,
   'data-lost': it => `Cache ${it.cache} went on without the data of ${named('node', it.nodes)}`,
+  'tombstones-damaged': it => `This node found damaged deletes in its store of ${it.cache}`,
   'shard-damaged': it => `This node found damage in its store of ${it.cache}`,
   'store-damaged': it =>
     `This node has to repair ${counted(it.groups.length, 'placement group')} of ${it.cache}`,

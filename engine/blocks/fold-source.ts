@@ -7,7 +7,9 @@ import type { Shard } from '../shard.js'
 import { noteRecord, noteTombstone, withCounts, type FoldFacts } from './facts.js'
 
 export interface FoldSource {
-  readonly vectors: Pick<Shard, 'stateVector' | 'floor' | 'liveEntries'>
+  readonly vectors: Pick<Shard, 'stateVector' | 'liveEntries'>
+  /** The shard that has the floor: a whole one, or the excerpt of a cold one. */
+  readonly owner: Pick<Shard, 'floor' | 'readsPages' | 'loadArchive'>
   /** With all that is buffered. A fold asks for each entry once. */
   log(): Pick<ShardLog, 'eachLive'>
   /** Whether the record of an entry has no other. */
@@ -20,6 +22,10 @@ export interface FoldSource {
 
 export class ResidentSource implements FoldSource {
   constructor (readonly vectors: Shard) {}
+
+  get owner (): Shard {
+    return this.vectors
+  }
 
   log (): ShardLog {
     return this.vectors.log

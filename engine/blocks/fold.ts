@@ -6,12 +6,17 @@
  *   the log as far as it went   of the indexed blocks,  what was logged since,
  *   when the fold began         if these are several    until nothing is left
  *
+ * Compacted tombstones go into pages of their own behind the key pages. A few stay in the snapshot.
+ *
  * A block may have an entry that is superseded later. The entry that supersedes it is in a late
  * block then, so the blocks together merge to the shard as it is at the last step.
  *
  *   invariants   between two steps the shard collects no tombstone, retires no incarnation and is
  *                not reset: an earlier block may have what the tombstone hides
  */
+import { mostRows, rowsAfter, type TombstoneArchive } from '../archive/archive.js'
+import { DirectoryBuilder, type TombstonePages } from '../archive/pages.js'
+import { BEFORE_ALL, bytesOfTable, hashAt, type TombstoneTable } from '../archive/table.js'
 import { checksum32 } from '../base/hash.js'
 import { covers, join, type StateVector } from '../base/state-vector.js'
 import { membersOf } from '../garbage/eras.js'
@@ -45,6 +50,11 @@ export function coldBlockBytes (storedBytes: number, limits: Limits): number {
     : maxBlockBytes
 }
 
+/** Fewer compacted tombstones stay in the snapshot, and so in memory. */
+export function isWorthPages (rows: number, { maxTombstonesPerPage }: Limits): boolean {
+  return rows > maxTombstonesPerPage / 4
+}
+
 export class ShardFold {
   readonly #source: FoldSource
   readonly #limits: Limits
@@ -55,6 +65,11 @@ export class ShardFold {
   readonly #facts = noFacts()
   readonly #directory: BlockStart[] = []
   readonly #checksums: number[] = []
+  /** As it was when the fold began. */
+  readonly archive: TombstoneArchive
+  /** Undefined if the tombstones stay in the snapshot. */
+  readonly #tombstones: DirectoryBuilder | undefined
+  #nextPage: TombstoneTable | undefined
   #keys: KeyPages | undefined
   #indexedEntries = 0
   #pagesMade = 0
@@ -66,6 +81,21 @@ export class ShardFold {
     this.#source = 'vectors' in shard ? shard : new ResidentSource(shard)
     this.#limits = limits
     this.#began = new Map(this.#source.vectors.stateVector)
+    const { owner } = this.#source
+    owner.loadArchive() // its pages end with the snapshot that this one replaces
+    this.archive = owner.floor.archive
+    const rows = mostRows(this.archive)
+    if (owner.readsPages && isWorthPages(rows, limits)) {
+      this.#tombstones = new DirectoryBuilder(rows)
+      this.#nextPage = rowsAfter(this.archive, BEFORE_ALL, limits.maxTombstonesPerPage)
+    }
+  }
+
+  /** After the last step, where the snapshot has the tombstones of `archive`. */
+  get pages (): TombstonePages | undefined {
+    const directory = this.#tombstones?.build()
+    const firstBlock = this.#directory.length + this.#pagesMade
+    return directory && { ...directory, firstBlock, checksums: this.#checksums, from: 0 }
   }
 
   /** After the last one, only where more was logged. */
@@ -73,16 +103,17 @@ export class ShardFold {
     const { stateVector } = this.#source.vectors
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
       ? this.#indexedBlock()
-      : this.#keyPage() ?? this.#lateBlock(stateVector)
+      : this.#keyPage() ?? this.#tombstonePage() ?? this.#lateBlock(stateVector)
     const index = this.#checksums.push(checksum32(block)) - 1
     this.#blockBytes += block.length
-    const isLast = this.#pagesMade === (this.#keys?.length ?? 0) &&
+    const isLast = this.#pagesMade === (this.#keys?.length ?? 0) && this.#nextPage === undefined &&
       covers(this.#written, stateVector)
     return { index, block, snapshot: isLast ? this.#snapshot() : null }
   }
 
   get lateBlocks (): number {
-    return this.#checksums.length - this.#directory.length - this.#pagesMade
+    return this.#checksums.length - this.#directory.length - this.#pagesMade -
+      (this.#tombstones?.pages ?? 0)
   }
 
   #indexedBlock (): Uint8Array {
@@ -104,7 +135,7 @@ export class ShardFold {
 
   /** As many as half a block holds. */
   #retired (): Block['retired'] {
-    const { eras, below } = this.#source.vectors.floor
+    const { eras, below } = this.#source.owner.floor
     const lives = [...join(membersOf(eras), below)].filter(([life]) => !this.#began.has(life))
     return lives.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / LIFE_BYTES))
   }
@@ -114,6 +145,16 @@ export class ShardFold {
     return keys !== undefined && this.#pagesMade < keys.length
       ? keys.encode(this.#pagesMade++)
       : undefined
+  }
+
+  #tombstonePage (): Uint8Array | undefined {
+    const page = this.#nextPage
+    if (page === undefined) return undefined
+    this.#tombstones?.add(page)
+    const last = hashAt(page, page.size - 1)
+    const next = rowsAfter(this.archive, last, this.#limits.maxTombstonesPerPage)
+    this.#nextPage = next.size === 0 ? undefined : next
+    return bytesOfTable(page).slice()
   }
 
   #lateBlock (until: StateVector): Uint8Array {
@@ -136,10 +177,10 @@ export class ShardFold {
   }
 
   #snapshot (): Uint8Array {
-    const { stateVector, floor } = this.#source.vectors
+    const [{ vectors: { stateVector }, owner: { floor } }, { pages }] = [this.#source, this]
     return encodeSnapshot({
       stateVector,
-      floor,
+      floor: { ...floor, archive: pages === undefined ? this.archive : { tables: [], pages } },
       facts: this.#source.counted(this.#facts, covers(this.#began, stateVector)),
       blockBytes: this.#blockBytes,
       directory: this.#directory,
@@ -160,8 +201,11 @@ export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
 }
 
 /** Keeps the blocks until the last step. */
-export function* folding (shard: Shard, limits: Limits): Steps<FoldedShard> {
-  const fold = new ShardFold(shard, limits)
+export function* folding (
+  shard: Shard,
+  limits: Limits,
+  fold = new ShardFold(shard, limits)
+): Steps<FoldedShard> {
   const blocks: Uint8Array[] = []
   for (;;) {
     const { block, snapshot } = fold.step()

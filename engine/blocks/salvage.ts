@@ -10,11 +10,14 @@
  *   invariants   the diff has no entry that any of the blobs calls superseded or retired; it
  *                ends no later operation that the shard has
  */
+import { archiveOf, EMPTY_ARCHIVE, joinArchives } from '../archive/archive.js'
+import { readTable, type TombstoneTable } from '../archive/table.js'
 import { groupedBy } from '../base/grouped.js'
 import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Limits } from '../limits.js'
+import { decodeImported } from '../log/imported-tombstones.js'
 import { partsOfDelta, isDelta } from '../log/premise.js'
 import { runFrom, runsOf, type Run } from '../log/run.js'
 import { decodeUpdate } from '../log/update.js'
@@ -40,6 +43,8 @@ export interface Inheriting {
 
 /** It is given the blobs in any order: a store that is damaged cannot tell their ages. */
 export class ShardRemains {
+  /** From the intact tombstone pages. */
+  archive = EMPTY_ARCHIVE
   readonly #known: StateVector
   readonly #limits: Limits
   readonly #lives = new Map<number, LifeRemains>()
@@ -51,7 +56,7 @@ export class ShardRemains {
     this.#limits = { ...limits, ...ANY_SIZE }
   }
 
-  /** Key pages are passed over: the snapshot that names them may be lost. @throws as delta */
+  /** Pages are told by their bytes: the snapshot that names them may be lost. @throws as delta */
   block (bytes: Uint8Array, way?: Inheriting): void {
     try {
       const { retired, update } = decodeBlock(bytes)
@@ -59,13 +64,21 @@ export class ShardRemains {
       this.#retired = join(this.#retired, way?.vector(new Map(retired)) ?? new Map(retired))
     } catch (error) {
       const isNoUpdate = error instanceof RangeError || error instanceof UpdateRefusedError
-      if (!isNoUpdate || !mayBeKeyPage(bytes)) throw error
+      if (!isNoUpdate) throw error
+      const tombstones = tombstonesIn(bytes)
+      if (tombstones !== undefined) this.archive = joinArchives(this.archive, archiveOf(tombstones))
+      else if (!mayBeKeyPage(bytes)) throw error
     }
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError */
   delta (delta: Uint8Array, way?: Inheriting): void {
     if (!isDelta(delta)) return
+    const imported = decodeImported(delta)
+    if (imported !== undefined) {
+      this.archive = joinArchives(this.archive, archiveOf(imported.table))
+      return
+    }
     const { premise, update } = partsOfDelta(way?.delta(delta, this.#limits) ?? delta, this.#limits)
     if (update === null) this.#retired = join(this.#retired, premise)
     for (const whole of update === null ? [] : decodeUpdate(update, this.#limits)) {
@@ -125,6 +138,14 @@ function sparingClaims (entries: readonly Entry[], index: Iterable<[string, Entr
     twin.row = keepOf(twin.row, name => ended.every(({ field }) => field !== name))
     return twin.clears || twin.shape.names.length > 0 ? twin : []
   })
+}
+
+function tombstonesIn (block: Uint8Array): TombstoneTable | undefined {
+  try {
+    return readTable(block)
+  } catch {
+    return undefined
+  }
 }
 
 /** An entry only ever loses these. */

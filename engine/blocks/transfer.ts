@@ -13,11 +13,10 @@
  *                because of an entry in another. For each kept entry that the sender has lost
  *                since, the entry that took it away is kept as well, or is yet to come
  */
-import { digest64 } from '../base/hash.js'
 import { covers, join, meet, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
 import { spelledOut } from '../garbage/eras.js'
-import { canPatch, encodeFloor, type FloorMarks } from '../garbage/floor.js'
+import { canPatch, type FloorMarks } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import type { ShardLog } from '../log/log.js'
 import { entriesIn, type Run } from '../log/run.js'
@@ -46,7 +45,6 @@ export interface SenderState {
   readonly known: StateVector
   /** Of its floor. */
   readonly below: StateVector
-  readonly floorDigest: string
 }
 
 export interface TransferPosition {
@@ -146,8 +144,7 @@ export function sendBlocks (
     blocks.push(block)
     room -= block.length
   }
-  const floorDigest = digest64(encodeFloor(floor))
-  const sender = { incarnation, known: new Map(known), below: floor.below, floorDigest }
+  const sender = { incarnation, known: new Map(known), below: floor.below }
   return { sender, blocks, isRest, isLast: covers(from, log.stateVector) }
 }
 
@@ -238,12 +235,13 @@ export class IncomingDiff implements TransferPosition {
 
   /**
    * Another sender may go on where the last one could have become it by merging. The blocks of a
-   * reset lack the tombstones that the last one had dropped, so they need the same graves.
+   * reset lack the tombstones that the last one had dropped, so the next one must have purged them
+   * too.
    */
   #mayFollow (last: SenderState, next: SenderState): boolean {
     if (next.incarnation === last.incarnation) return true
     return covers(next.known, last.known) &&
-      (covers(this.since, last.below) || next.floorDigest === last.floorDigest)
+      (covers(this.since, last.below) || covers(next.below, last.below))
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */

@@ -5,7 +5,7 @@
  */
 import type { Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'
-import { GRAVE_BYTES } from '../garbage/graves.js'
+import { memoryOf } from '../archive/archive.js'
 import { SKETCH_CELL_BYTES } from '../garbage/grave-sketch.js'
 import type { Shard } from '../shard.js'
 import type { ShardRow, Snapshot } from '../blocks/snapshot.js'
@@ -57,9 +57,9 @@ export function heapOfKey (key: string): number {
 
 export function heapOfFloor (floor: Floor): number {
   if (floor === NO_FLOOR) return 0
-  const { below, eras, graves, sketch, removals } = floor
-  return FLOOR_BYTES + graves.size * GRAVE_BYTES + sketch.cells.length * SKETCH_CELL_BYTES +
-    (below.size + membersOf(eras).size) * MAPPED_BYTES + removals.size * CLAIM_BYTES
+  const { below, eras, archive, sketch } = floor
+  return FLOOR_BYTES + memoryOf(archive) + sketch.cells.length * SKETCH_CELL_BYTES +
+    (below.size + membersOf(eras).size) * MAPPED_BYTES
 }
 
 /** With its reader. A single block is kept with it. */

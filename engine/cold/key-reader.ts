@@ -7,6 +7,7 @@
  */
 import { hashOfKey, keyHashesIn } from './key-hashes.js'
 import type { StateVector } from '../base/state-vector.js'
+import { firstLateBlock } from '../blocks/snapshot.js'
 import type { Floor } from '../garbage/floor.js'
 import { decodeEntries } from '../log/update.js'
 import { limitsOfStored } from '../merge/merging.js'
@@ -39,10 +40,11 @@ export class KeyReader {
   async entriesOf (keys: readonly string[]): Promise<Entry[] | null> {
     const reads = new BlockReads(this.source)
     if (!await reads.wantAll(keys)) return null
-    const { directory = [], keyPages = 0 } = this.source.snapshot ?? {}
+    const { snapshot } = this.source
+    const firstLate = snapshot === null ? 0 : firstLateBlock(snapshot)
     const hashes = this.lateKeys.length === 0 ? [] : keys.map(hashOfKey)
     for (const [i, late] of this.lateKeys.entries()) {
-      if (hashes.some(hash => late.includes(hash))) reads.search(directory.length + keyPages + i)
+      if (hashes.some(hash => late.includes(hash))) reads.search(firstLate + i)
     }
     return await reads.wanted()
   }

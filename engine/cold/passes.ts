@@ -10,7 +10,7 @@ import { OrderedMap } from '../base/ordered-map.js'
 import { decodeBlock, type Block } from '../blocks/block.js'
 import { decodeEntries } from '../log/update.js'
 import { heapOfEntry, heapOfKey } from './heap-bytes.js'
-import { isKeyPage } from '../blocks/snapshot.js'
+import { firstLateBlock, isPage } from '../blocks/snapshot.js'
 
 /** Blocks that the store reads while one is used: each wait takes a turn of a busy node. */
 const BLOCKS_AHEAD = 4
@@ -22,15 +22,15 @@ export interface Gathered {
   readonly records: { get(key: string): readonly Entry[] | undefined }
 }
 
-/** @param part `all` checks the key pages too */
+/** @param part `all` checks the pages too */
 export async function* blocksOf (
   source: BlockSource,
   part: 'indexed' | 'late' | 'all'
 ): AsyncGenerator<Block, void> {
   const { snapshot } = source
   if (snapshot === null) return
-  const { directory, keyPages, checksums } = snapshot
-  const from = part === 'late' ? directory.length + keyPages : 0
+  const { directory, checksums } = snapshot
+  const from = part === 'late' ? firstLateBlock(snapshot) : 0
   const to = part === 'indexed' ? directory.length : checksums.length
   const reads: Array<Promise<Uint8Array>> = []
   for (let index = from; index < to; index++) {
@@ -40,7 +40,7 @@ export async function* blocksOf (
       reads.push(read)
     }
     const block = await reads.shift() as Uint8Array
-    if (!isKeyPage(snapshot, index)) yield decodeBlock(block)
+    if (!isPage(snapshot, index)) yield decodeBlock(block)
   }
 }
 

@@ -55,15 +55,18 @@ export class Refold implements FoldSource {
 
   /** @param old of the last snapshot */
   constructor (excerpt: Shard, old: FoldFacts, limits: Limits) {
-    const { stateVector, floor, liveEntries } = this.#excerpt = excerpt
+    const { stateVector, liveEntries } = this.#excerpt = excerpt
     this.#resident = new ResidentSource(excerpt)
     this.#old = old
     this.#limits = limits
     this.vectors = {
       stateVector: new Map(stateVector),
-      floor,
       liveEntries: liveEntries + old.liveEntries
     }
+  }
+
+  get owner (): Shard {
+    return this.#excerpt
   }
 
   /** Whether the next step of the fold needs another of the old blocks. */

@@ -10,9 +10,8 @@ import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { BURIAL_FORM } from '../log/premise.js'
 import type { Entry } from '../record/entry.js'
-import type { Limits } from '../limits.js'
 import type { ShardState } from '../shard-state.js'
-import { NO_FLOOR, floorOf, joinFloors, type Floor } from '../garbage/floor.js'
+import { floorOf, joinFloors } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 
 /** Tombstones, each with the version-time from which its grave is remembered. */
@@ -29,12 +28,12 @@ export function encodeBurial (burial: Burial): Uint8Array {
   return writer.end()
 }
 
-/** Drops the tombstones. @returns the floor above them, which the caller has to join */
-export function dropBuried (state: ShardState, burial: Burial): Floor {
+/** Drops the tombstones, and raises the floor above them. */
+export function dropBuried (state: ShardState, burial: Burial): void {
   const dug = floorOf([...burial.keys()], entry => burial.get(entry) ?? 0)
   for (const entry of burial.keys()) state.drop(entry)
   state.settle()
-  return dug
+  state.floor = joinFloors(state.floor, dug, state.limits)
 }
 
 /** @throws RangeError when the bytes end too early */
@@ -48,10 +47,9 @@ export function* buriedIn (
 
 /**
  * Repeats a burial that was stored.
- * @returns as dropBuried. Each join copies all graves, so only the vector of the floor is raised
  * @throws RangeError when the bytes end too early (nothing changed)
  */
-export function repeatBurial (state: ShardState, bytes: Uint8Array): Floor {
+export function repeatBurial (state: ShardState, bytes: Uint8Array): void {
   const burial = new Map<Entry, number>()
   for (const [incarnation, clock, buriedAt] of buriedIn(bytes)) {
     state.log.eachLive(incarnation, clock, entry => {
@@ -59,30 +57,5 @@ export function repeatBurial (state: ShardState, bytes: Uint8Array): Floor {
       return false
     })
   }
-  const dug = dropBuried(state, burial)
-  state.floor = joinFloors(state.floor, { ...NO_FLOOR, below: dug.below }, state.limits)
-  return dug
-}
-
-/** The floors of the burials of one tail. A join copies all graves, so small ones go first. */
-export class DugFloors {
-  #dug = NO_FLOOR
-  #gathered = NO_FLOOR
-
-  constructor (private readonly limits: Limits) {}
-
-  /** @returns whether that has taken a step's time */
-  add (floor: Floor): boolean {
-    this.#gathered = joinFloors(this.#gathered, floor, this.limits)
-    const isFull = this.#gathered.graves.size >= this.limits.maxItemsPerStep
-    if (isFull) this.all()
-    return isFull
-  }
-
-  /** NO_FLOOR where there was none. */
-  all (): Floor {
-    if (this.#gathered !== NO_FLOOR) this.#dug = joinFloors(this.#dug, this.#gathered, this.limits)
-    this.#gathered = NO_FLOOR
-    return this.#dug
-  }
+  dropBuried(state, burial)
 }

@@ -3,7 +3,8 @@
  * that own nothing live. Its floor is raised above all that it drops. See garbage.ts.
  */
 import { joinFloors, NO_FLOOR } from '../garbage/floor.js'
-import { writtenAt, idleCheck, isStable, type CollectOptions } from '../garbage/garbage.js'
+import { writtenAt, idleCheck, isStable, mayBePurged,
+  type CollectOptions } from '../garbage/garbage.js'
 import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 import type { StateVector } from '../base/state-vector.js'
@@ -27,19 +28,19 @@ export function* collectTombstones (
   onBurial?: (bytes: Uint8Array) => void
 ): Steps<Collected> {
   flush(state)
-  const { found, forcedBefore, liveBytes } = yield* survey(state, options)
+  const { found, liveBytes } = yield* survey(state, options)
   let [dropped, forced] = [0, 0]
   try {
     for (let at = 0; at < found.length;) {
       if (at > 0) yield
       flush(state)
       const [some, now]: [Entry[], number] = [[], state.now()]
-      const isIdle = idleCheck(state.table, options, now)
+      const isIdle = idleCheck(state.table, options.before, now)
       for (let left = state.limits.maxItemsPerStep; left > 0 && at < found.length; at++) {
         const entry = found[at] as Entry
         left -= weightOfEntry(entry)
         if (!entry.live || !isIdle(entry) || options.spared?.has(entry.key) === true) continue
-        if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) some.push(entry)
+        if (mayBePurged(entry, options, now)) some.push(entry)
       }
       if (some.length === 0) continue
       const burial = dropTombstones(state, some, options)
@@ -65,7 +66,7 @@ export function dropTombstones (
   const buriedAt = (entry: Entry): number =>
     Math.max(writtenAt(entry, now), isStable(entry, options) ? 0 : now)
   const burial = new Map(dropped.map(entry => [entry, buriedAt(entry)]))
-  state.floor = joinFloors(state.floor, dropBuried(state, burial), state.limits, options.memory)
+  dropBuried(state, burial)
   return burial
 }
 

@@ -1,19 +1,18 @@
 /**
- * The floor of a shard: the little that is remembered of tombstones that were dropped.
+ * The floor of a shard: what is remembered of tombstones that were purged.
  *
- *   tombstone --dropped--> grave --timing.deleteMemoryMs, or too many--> sketch, for ever
- *
- *   below       a state vector above all their dots
- *   eras        the retired incarnations that `below` names together (eras.ts)
- *   graves      a hash of the name that was deleted (a key, or a field of a key), and the date of
- *               the tombstone (graves.ts). An event older than that is known to be deleted. A
- *               reader who saw the tombstone is never shown the record in an older version
- *   sketch      of the graves that are forgotten (grave-sketch.ts). An event older than its cell
- *               may be deleted (write/forgotten-deletes.ts)
- *   removals    the graves of the newest removals from sets (removal-graves.ts)
- *
- *   invariants   no dropped tombstone of a name is newer than both its grave and its cell
+ *   below     a state vector above all their dots
+ *   eras      the retired incarnations that `below` names together (eras.ts)
+ *   archive   for each deleted name, a hash and the date of its tombstone (archive/archive.ts). An
+ *             event older than that is known to be deleted. A reader who saw the tombstone is never
+ *             shown the record in an older version
+ *   sketch    of the deletes that an earlier release had forgotten (grave-sketch.ts). An event
+ *             older than its cell may be deleted (write/forgotten-deletes.ts)
  */
+import { archiveOf, assertReadable, EMPTY_ARCHIVE, findTombstone, isEmpty, joinArchives, rowsAfter,
+  type TombstoneArchive } from '../archive/archive.js'
+import { BEFORE_ALL, bytesOfTable, isAfter, readTable, tableOf, type CompactedTombstone,
+  type Dated } from '../archive/table.js'
 import { hash32, hashOfText } from '../base/hash.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { covers, decodeStateVector, encodeStateVector, join,
@@ -22,23 +21,21 @@ import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
+import { claimsOf } from '../record/record.js'
+import { routeOf } from '../topology/topology.js'
 import { endInEras, joinEras, NO_ERAS, readEras, withoutMembers, writeEras,
   type Eras } from './eras.js'
-import { joinSketches, newestSketched, NO_SKETCH, readSketch, SKETCH_CELL_BYTES, sketchedVersion,
+import { isShortHash, joinSketches, newestSketched, NO_SKETCH, readSketch, sketchedVersion,
   sketchOf, writeSketch, type GraveSketch } from './grave-sketch.js'
-import { bytesOfGraves, findGrave, GRAVE_BYTES, gravesOf, hasShortHashes, isAfter, joinGraves,
-  NO_GRAVES, readGraves, thinned, type Dated, type Grave, type Graves } from './graves.js'
-import { joinRemovalGraves, readRemovalGraves, removalGravesOf, writeRemovalGraves,
-  type RemovalGraves } from './removal-graves.js'
+import { hashOfSequenced, rowOfRemoval } from './removals.js'
 
 export interface Floor {
   readonly below: StateVector
   readonly eras: Eras
-  readonly graves: Graves
+  readonly archive: TombstoneArchive
   readonly sketch: GraveSketch
   /** The greatest version in the sketch; 0 where that is empty. */
   readonly forgotten: number
-  readonly removals: RemovalGraves
   /** The greatest version of a dropped tombstone. */
   readonly newest: number
 }
@@ -56,30 +53,18 @@ export interface SeenAbove {
   readonly floor: FloorMarks
 }
 
-/** Which graves a shard keeps. */
-export interface GraveMemory {
-  /** A version-time: graves of earlier burials are forgotten. */
-  readonly since: number
-  /** Of the graves and the sketch together. Beyond, those of the oldest events are forgotten. */
-  readonly bytes: number
-}
-
 const NUL = '\u0000'
 /** Stands in a grave for a record of which some field was unset. No field has an empty name. */
 const SHOWN = ''
 const NO_DATE: Dated = { version: -1, stamp: -1 }
-const ALL: GraveMemory = { since: 0, bytes: Infinity }
-/** A grave tells more than a cell, so the sketch has a tenth of the bytes. */
-const GRAVES_PER_CELL = 4
 const SECOND = 1000 * VERSION_UNITS_PER_MS
 
 export const NO_FLOOR: Floor = {
   below: new Map(),
   eras: NO_ERAS,
-  graves: NO_GRAVES,
+  archive: EMPTY_ARCHIVE,
   sketch: NO_SKETCH,
   forgotten: 0,
-  removals: new Map(),
   newest: 0
 }
 
@@ -101,39 +86,17 @@ export function endBelow ({ below, eras }: FloorMarks, incarnation: number): num
   return below.get(incarnation) ?? endInEras(eras, incarnation)
 }
 
-/** @param memory default: as many graves as limits.maxGravesPerShard, of whatever age */
-export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): Floor {
-  const sketch = joinSketches(a.sketch, b.sketch, cellsFor(mostGraves(limits, memory)))
+export function joinFloors (a: Floor, b: Floor, limits: Limits): Floor {
+  const sketch = joinSketches(a.sketch, b.sketch)
   const eras = joinEras(a.eras, b.eras)
-  const both = {
+  return {
     below: withoutMembers(eras, join(a.below, b.below)),
     eras: eras.length > limits.maxEras ? eras.slice(-limits.maxEras) : eras,
-    graves: joinGraves(a.graves, b.graves),
+    archive: joinArchives(a.archive, b.archive),
     sketch,
     forgotten: sketch === a.sketch ? a.forgotten : newestSketched(sketch),
-    removals: joinRemovalGraves(a.removals, b.removals, limits),
     newest: Math.max(a.newest, b.newest)
   }
-  return forgetting(both, limits, memory)
-}
-
-/** Puts the graves that are too old or too many into the sketch. The same object for none. */
-export function forgetting (floor: Floor, limits: Limits, memory: GraveMemory): Floor {
-  const [least, most] = [limits.minGravesPerShard, mostGraves(limits, memory)]
-  if (floor.graves.size <= (memory.since > 0 ? Math.min(least, most) : most)) return floor
-  const { kept, gone } = thinned(floor.graves, { least, most, sinceS: memory.since / SECOND })
-  if (gone.length === 0) return floor
-  const sketch = joinSketches(floor.sketch, sketchOf(gone), cellsFor(most))
-  return { ...floor, graves: kept, sketch, forgotten: newestSketched(sketch) }
-}
-
-function mostGraves ({ maxGravesPerShard }: Limits, { bytes }: GraveMemory): number {
-  const fitting = Math.floor(bytes / (GRAVE_BYTES + SKETCH_CELL_BYTES / GRAVES_PER_CELL))
-  return Math.max(1, Math.min(maxGravesPerShard, fitting))
-}
-
-function cellsFor (graves: number): number {
-  return Math.ceil(graves / GRAVES_PER_CELL)
 }
 
 /**
@@ -146,21 +109,41 @@ export function floorOf (
   buriedAt: (entry: Entry) => number = ({ stamp }) => stamp
 ): Floor {
   const below = new Map<number, number>()
-  const [dug, raised]: [Grave[], Grave[]] = [[], []]
+  const [rows, raised]: [CompactedTombstone[], CompactedTombstone[]] = [[], []]
   let newest = 0
   for (const entry of dropped) {
     const { key, incarnation, clock, version, stamp, clears, shape, extra } = entry
     below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
     newest = Math.max(newest, version)
-    const sinceS = Math.ceil(buriedAt(entry) / SECOND)
-    const graveFor = (field?: string) => ({ hash: hashOf(key, field), version, stamp, sinceS })
-    dug.push(clears ? graveFor() : graveFor(SHOWN))
-    const into = extra !== null && extra.late > 0 ? raised : dug
-    for (const field of clears ? [] : shape.names) into.push(graveFor(field))
+    const origin = {
+      sinceS: Math.ceil(buriedAt(entry) / SECOND),
+      route: routeOf(key),
+      ...extra !== null && extra.expires > 0 && { isExpiry: true as const }
+    }
+    const rowFor = (field?: string) => ({ hash: hashOf(key, field), version, stamp, ...origin })
+    rows.push(clears ? rowFor() : rowFor(SHOWN))
+    const into = extra !== null && extra.late > 0 ? raised : rows
+    for (const field of clears ? [] : shape.names) into.push(rowFor(field))
+    for (const claim of claimsOf(entry)) {
+      const removal = rowOfRemoval(key, claim)
+      if (removal !== undefined) rows.push({ ...removal, ...origin })
+    }
   }
-  const sketch = sketchOf(raised)
-  const [forgotten, removals] = [newestSketched(sketch), removalGravesOf(dropped)]
-  return { below, eras: NO_ERAS, graves: gravesOf(dug), sketch, forgotten, removals, newest }
+  const [archive, sketch] = [archiveOf(tableOf(rows)), sketchOf(raised)]
+  return { below, eras: NO_ERAS, archive, sketch, forgotten: newestSketched(sketch), newest }
+}
+
+/** @throws StoreError if a tombstone that a write to these fields may need cannot be read now */
+export function assertTombstonesReadable (
+  { archive }: Floor,
+  key: string,
+  fields: readonly string[],
+  areSequenced: boolean
+): void {
+  for (const field of [undefined, ...fields]) assertReadable(archive, hashOf(key, field))
+  for (const field of areSequenced ? fields : []) {
+    assertReadable(archive, hashOfSequenced(key, field))
+  }
 }
 
 /**
@@ -172,19 +155,25 @@ export function graveOf (floor: Floor, key: string, field?: string): number {
 }
 
 /** The date of the latest grave of a record, or of one of its fields; -1 in both for none. */
-export function graveDateOf ({ graves }: Floor, key: string, field?: string): Dated {
-  if (graves.size === 0) return NO_DATE
-  const ofRecord = graveOfName(graves, key)
-  const ofField = field === undefined ? NO_DATE : graveOfName(graves, key, field)
+export function graveDateOf ({ archive }: Floor, key: string, field?: string): Dated {
+  if (isEmpty(archive)) return NO_DATE
+  const ofRecord = graveOfName(archive, key)
+  const ofField = field === undefined ? NO_DATE : graveOfName(archive, key, field)
   const { version, stamp } = isAfter(ofField, ofRecord) ? ofField : ofRecord
   return { version, stamp }
 }
 
-function graveOfName (graves: Graves, key: string, field?: string): Dated {
-  const grave = findGrave(graves, hashOf(key, field)) ?? NO_DATE
-  if (!hasShortHashes(graves)) return grave
-  const migrated = findGrave(graves, shortHashOf(key, field)) ?? NO_DATE
+function graveOfName (archive: TombstoneArchive, key: string, field?: string): Dated {
+  const grave = findTombstone(archive, hashOf(key, field)) ?? NO_DATE
+  if (!hasShortHashes(archive)) return grave
+  const migrated = findTombstone(archive, shortHashOf(key, field)) ?? NO_DATE
   return isAfter(migrated, grave) ? migrated : grave
+}
+
+/** They sort before all others. */
+function hasShortHashes ({ tables, pages }: TombstoneArchive): boolean {
+  return tables.some(({ rows }) => rows.getUint32(0) === 0) ||
+    (pages !== undefined && isShortHash(pages.firstHashes[0] as bigint))
 }
 
 /** Whether a dropped tombstone would have hidden this field of an entry or a write (SPEC E3). */
@@ -243,19 +232,19 @@ function hashOf (key: string, field?: string): bigint {
   return hashOfText(field === undefined ? name : `${name}${NUL}${field}`)
 }
 
-/** The hash that graves have in a store of schema 1, and keep when it is migrated (graves.ts). */
+/** The hash that tombstones have in a store of schema 1, and keep when it is migrated. */
 function shortHashOf (key: string, field?: string): bigint {
   return BigInt(hash32(field === undefined ? key : `${key}${NUL}${field}`))
 }
 
-/** [state vector, newest, graves, sketch, removals, eras]; the last two only as far as needed. */
-export function encodeFloor ({ below, eras, graves, sketch, removals, newest }: Floor): Uint8Array {
+/** [state vector, newest, compacted tombstones, sketch, eras]. @throws StoreError for pages */
+export function encodeFloor ({ below, eras, archive, sketch, newest }: Floor): Uint8Array {
+  const rows = bytesOfTable(rowsAfter(archive, BEFORE_ALL))
   const writer = ByteWriter.begin()
   writer.bytes(encodeStateVector(below))
   writer.count(newest)
-  writer.bytes(bytesOfGraves(graves))
+  writer.bytes(rows)
   writeSketch(writer, sketch)
-  if (removals.size + eras.length > 0) writeRemovalGraves(writer, removals)
   writeEras(writer, eras)
   return writer.end()
 }
@@ -265,9 +254,8 @@ export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
   const reader = new ByteReader(bytes)
   const below = decodeStateVector(reader.bytes(), limits)
   const newest = reader.count()
-  const graves = readGraves(reader.bytes(), limits.maxGravesPerShard)
-  const sketch = readSketch(reader, cellsFor(limits.maxGravesPerShard))
-  const removals = readRemovalGraves(reader, limits)
+  const archive = archiveOf(readTable(reader.bytes()))
+  const sketch = readSketch(reader)
   const eras = readEras(reader, limits)
-  return { below, eras, graves, sketch, forgotten: newestSketched(sketch), removals, newest }
+  return { below, eras, archive, sketch, forgotten: newestSketched(sketch), newest }
 }

@@ -10,6 +10,7 @@
  * Two replicas may drop a tombstone at different times. All the while they agree on every record
  * and on their state vectors.
  */
+import type { PurgeTimes } from '../archive/table.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
@@ -17,7 +18,6 @@ import { claimsOf, claimsBeside, type Index } from '../record/record.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { StateVector } from '../base/state-vector.js'
 import { intervals } from '../timing.js'
-import type { GraveMemory } from './floor.js'
 
 const CLOCK_UNITS = intervals.clockMarginMs * VERSION_UNITS_PER_MS
 
@@ -29,19 +29,22 @@ export interface CollectOptions {
    * be on their way.
    */
   readonly before: number
-  /** A version-time. Entries written before it are dropped even if some replica lacks them. */
+  /** A version-time. Entries written before it are dropped, whoever lacks them. */
   readonly forcedBefore: number
-  /** How many more may wait for those who lack them: the oldest go. Default: all wait. */
-  readonly mayWait?: number
-  /** As many may wait for each record of the shard, where that is more. Default: 0. */
-  readonly mayWaitPerRecord?: number
+  /**
+   * Entries written before this version-time wait for no replica or region, but still for the
+   * consumer groups at these positions. Default: all wait.
+   */
+  readonly overdue?: { readonly before: number, readonly positions: readonly StateVector[] }
   /** The tombstones of these keys stay. */
   readonly spared?: ReadonlySet<string>
-  /**
-   * Which graves stay, and which removals of sequenced fields. Default: limits.maxGravesPerShard
-   * graves, of whatever age, and all removals.
-   */
-  readonly memory?: GraveMemory
+}
+
+/** Which compacted tombstones a shard forgets. */
+export interface Retention {
+  /** It waits until it has one from before these times, so that it seldom rewrites its archive. */
+  readonly due: PurgeTimes
+  readonly before: PurgeTimes
 }
 
 /** Whether an entry shows nothing. */
@@ -50,16 +53,12 @@ export function isMute (entry: Entry): boolean {
 }
 
 /**
- * Whether a mute entry has the removal of a sequenced field. That leaves no grave: so it stays
- * long, and is never dropped by force. It hides claims of later epochs too: so a dropped reset has
- * to end it like a value.
+ * Whether a mute entry has the removal of a sequenced field. It hides claims of later epochs too,
+ * so a dropped reset has to end it like a value.
  */
 export function removesSequenced (entry: Entry): boolean {
   return claimsOf(entry).some(claim => !kindOf(claim).isDated)
 }
-
-/** Which tombstones are old enough. */
-export type Ages = Pick<CollectOptions, 'before' | 'memory'>
 
 /**
  * Whether a logged entry is mute, is old enough and hides nothing in its record. A removal from a
@@ -68,7 +67,7 @@ export type Ages = Pick<CollectOptions, 'before' | 'memory'>
  */
 export function idleCheck (
   index: Pick<Index, 'get'>,
-  { before, memory }: Ages,
+  before: number,
   now: number
 ): (entry: Entry) => boolean {
   /** One element may have thousands of removals, one for each id. */
@@ -86,7 +85,6 @@ export function idleCheck (
   }
   return entry =>
     isMute(entry) && writtenAt(entry, now) < before &&
-    (!removesSequenced(entry) || writtenAt(entry, now) < (memory?.since ?? 0)) &&
     !claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now || hides(entry.key, claim))
 }
 
@@ -105,6 +103,18 @@ export function changedAt ({ stamp, shape, extra }: Entry): number {
   return isUnset ? Math.max(stamp, extra.expires) : stamp
 }
 
-export function isStable ({ incarnation, clock }: Entry, { stable }: CollectOptions): boolean {
-  return clock < (stable.get(incarnation) ?? 0)
+export function isStable (entry: Entry, { stable }: CollectOptions): boolean {
+  return isBelow(entry, stable)
+}
+
+/** Whether nobody needs an idle entry any more, or it has waited too long for those who do. */
+export function mayBePurged (entry: Entry, options: CollectOptions, now: number): boolean {
+  const [{ forcedBefore, overdue }, time] = [options, writtenAt(entry, now)]
+  if (isStable(entry, options) || time < forcedBefore) return true
+  return overdue !== undefined && time < overdue.before &&
+    overdue.positions.every(position => isBelow(entry, position))
+}
+
+function isBelow ({ incarnation, clock }: Entry, vector: StateVector): boolean {
+  return clock < (vector.get(incarnation) ?? 0)
 }

@@ -1,18 +1,19 @@
 /**
- * The sketch of graves that a shard has forgotten (SPEC E28). A cell stands for all names whose
+ * The sketch of the deletes that an earlier release had forgotten (SPEC E28). Only migrated stores
+ * have one, and the replicas that have fetched from them. A cell stands for all names whose
  * hashes begin with the same bits, and has the greatest version of their graves. A sketch with too
  * many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of one row,
  * with maxima for counts (Cormode and Muthukrishnan, 2005).
  *
  * A store of schema 1 has graves whose cell is unknown: it kept a short hash of their names
- * (graves.ts), or no name at all. Their greatest version is the `base`, valid for every name.
+ * or no name at all. Their greatest version is the `base`, valid for every name.
  *
  *   invariants   no forgotten grave of a name is newer than its cell: the only error is towards
  *                "deleted". Joins come to the same in any order
  */
+import type { CompactedTombstone } from '../archive/table.js'
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
-import { isShortHash, type Grave } from './graves.js'
 
 export interface GraveSketch {
   /** How many bits of a hash name its cell. */
@@ -26,6 +27,8 @@ export interface GraveSketch {
 
 export const SKETCH_CELL_BYTES = 12
 const MOST_BITS = 32
+/** No release wrote more by default. */
+const MOST_CELLS = 4096
 /** Added to the encoded `bits` if a base follows. */
 const HAS_BASE = 0x80
 
@@ -37,7 +40,14 @@ export const NO_SKETCH: GraveSketch = {
 
 type Cell = [cell: number, version: number]
 
-export function sketchOf (graves: ReadonlyArray<Pick<Grave, 'hash' | 'version'>>): GraveSketch {
+/** Schema 1 hashed names to 32 bits. Its tombstones keep these hashes, with zeros above them. */
+export function isShortHash (hash: bigint): boolean {
+  return hash <= 0xffffffffn
+}
+
+export function sketchOf (
+  graves: ReadonlyArray<Pick<CompactedTombstone, 'hash' | 'version'>>
+): GraveSketch {
   if (graves.length === 0) return NO_SKETCH
   const cells = graves.map(({ hash, version }): Cell => [cellOf(hash, MOST_BITS), version])
   let base = -1
@@ -60,7 +70,7 @@ function cellOf (hash: bigint, bits: number): number {
 }
 
 /** @param mostCells from 1 up */
-export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells: number): GraveSketch {
+export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells = MOST_CELLS): GraveSketch {
   const bits = Math.min(a.bits, b.bits)
   const both = b === NO_SKETCH ? a : merged(a, b, bits)
   if (both.cells.length <= mostCells) return both
@@ -136,18 +146,15 @@ export function writeSketch (writer: ByteWriter, sketch: GraveSketch): void {
   })
 }
 
-/** @throws RangeError when the bytes are not one canonical sketch of at most so many cells */
-export function readSketch (reader: ByteReader, mostCells: number): GraveSketch {
+/** @throws RangeError when the bytes are not one canonical sketch */
+export function readSketch (reader: ByteReader): GraveSketch {
   const count = reader.count()
   if (count === 0) return NO_SKETCH
   const head = reader.byte()
   const bits = head & ~HAS_BASE
   const base = head === bits ? -1 : reader.count()
-  if (count > mostCells || bits > MOST_BITS) {
-    throw new RangeError(
-      `a filter of purged tombstones has ${count} cells and ${bits} bits, at most ` +
-        `${mostCells} cells are allowed`
-    )
+  if (count > reader.left || bits > MOST_BITS) {
+    throw new RangeError(`a filter of purged tombstones has ${count} cells and ${bits} bits`)
   }
   const [cells, versions] = [new Uint32Array(count), new Float64Array(count)]
   for (let i = 0, previous = -1; i < count; i++) {

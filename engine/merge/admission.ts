@@ -64,6 +64,7 @@ export class Admission {
         }
         // Late entries are looked at again, by their objects.
         if ((late.size > 0 && late.has(entry)) || !state.admitPacked(entry)) {
+          removals?.hiding(entry)
           state.log.push(entry, AS_OBJECT)
           state.admit(entry)
         }

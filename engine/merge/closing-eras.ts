@@ -7,12 +7,10 @@ import type { StateVector } from '../base/state-vector.js'
 import { dropTombstones } from '../collection/collecting.js'
 import { eraOf, withoutMembers } from '../garbage/eras.js'
 import { joinFloors, NO_FLOOR, type FloorMarks } from '../garbage/floor.js'
-import { idleCheck, type Ages } from '../garbage/garbage.js'
+import { idleCheck } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { withPremise } from '../log/premise.js'
 import type { ShardState } from '../shard-state.js'
-
-const ANY_AGE: Ages = { before: Infinity, memory: { since: Infinity, bytes: Infinity } }
 
 /** The delta of the next era; null while too few incarnations are retired. */
 export function nextEra (
@@ -39,7 +37,7 @@ export function closeEra (state: ShardState, members: StateVector): 'merged' | '
   const left = [...members].flatMap(([incarnation, end]) =>
     log.live(incarnation, 0).filter(({ clock }) => clock < end)
   )
-  if (!left.every(idleCheck(index, ANY_AGE, state.now()))) return 'gap'
+  if (!left.every(idleCheck(index, Infinity, state.now()))) return 'gap'
   if (left.length > 0) {
     dropTombstones(state, left, { stable: members, before: Infinity, forcedBefore: 0 })
     state.report({ type: 'tombstones-collected', shard, dropped: left.length, forced: 0 })

@@ -6,7 +6,10 @@
  * A merge has steps (steps.ts), and nothing else may use the shard between them.
  */
 import type { Entry } from '../record/entry.js'
-import { hasSeen } from '../garbage/floor.js'
+import { archiveOf } from '../archive/archive.js'
+import { decodeImported, FIRST_IMPORT_CLOCK,
+  type ImportedTombstones } from '../log/imported-tombstones.js'
+import { hasSeen, joinFloors, NO_FLOOR } from '../garbage/floor.js'
 import { NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
@@ -86,6 +89,8 @@ export function mergeAny (
   let update = given
   try {
     if (!Array.isArray(given)) {
+      const imported = decodeImported(given)
+      if (imported !== undefined) return mergeImported(state, imported)
       const { premise, update: rest } = partsOfDelta(given, state.limits)
       if (premise.size > 0 && !hasSeen(state, premise)) return { outcome: 'gap' }
       if (rest === null) {
@@ -100,6 +105,18 @@ export function mergeAny (
   }
   const runs = readUpdate(state, update, isFromStore)
   return Array.isArray(runs) ? finish(mergeUpdate(state, runs, isFromStore)) : runs
+}
+
+function mergeImported (
+  state: ShardState,
+  { incarnation, clock, newest, table }: ImportedTombstones
+): MergeResult {
+  const end = Math.max(FIRST_IMPORT_CLOCK, state.end(incarnation))
+  if (clock !== end) return { outcome: clock < end ? 'known' : 'gap' }
+  flush(state)
+  const added = { below: new Map([[incarnation, clock + 1]]), archive: archiveOf(table), newest }
+  state.floor = joinFloors(state.floor, { ...NO_FLOOR, ...added }, state.limits)
+  return { outcome: 'merged', entries: 0, maxStamp: 0 }
 }
 
 /**

@@ -5,7 +5,8 @@
  * back both, where it meets them. But replicas drop a removal at different times: one that had
  * dropped it would keep the other copy for ever, under the same state vector. So the replica at
  * which an add meets an old removal, or the grave of one, writes that removal once more. The
- * removal of a sequenced field stands to a late value in the same way, and has no grave (SPEC E31).
+ * removal of a sequenced field stands to a late value in the same way (SPEC E31). So does any other
+ * tombstone to an entry from a replica that has purged it, and whose retention of it has ended.
  *
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
  *
@@ -20,19 +21,22 @@ import { kindOf } from '../fields/lookup.js'
 import { hides, type SequencedKind } from '../fields/sequenced.js'
 import { takesBack } from '../fields/set.js'
 import { graveOf, lastDropped, type Floor } from '../garbage/floor.js'
-import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.js'
+import { isMute, writtenAt } from '../garbage/garbage.js'
+import { purgedRemovalAbove, purgedRemovalOf } from '../garbage/removals.js'
 import { tupleOf } from '../record/claim-tuples.js'
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
-import { claimsOf, entriesMeeting, entriesTouchedBy } from '../record/record.js'
+import { claimsOf, entriesMeeting, entriesTouchedBy, fieldsClaimed,
+  plainEntriesOf } from '../record/record.js'
 import { shapeOf } from '../row/shape.js'
 import type { ShardState } from '../shard-state.js'
+import { logAgain } from '../write/buffered-fields.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush } from '../write/flushing.js'
 import { latestReset } from '../write/operations.js'
 import type { Write } from '../write/write.js'
 import { originalOf } from './late-copies.js'
-import { LazyMap } from '../lazy-collections.js'
+import { LazyMap, LazySet } from '../lazy-collections.js'
 
 const KINDS: ReadonlyArray<Claim['kind']> = ['add', 'remove', 'sequenced']
 
@@ -65,6 +69,7 @@ export class OldRemovals {
   readonly #before: number
   /** Each removal once, however many copies of its add it meets. */
   readonly #byKey = new LazyMap<string, Map<string, KeptRemoval>>()
+  readonly #tombstones = new LazySet<Entry>()
 
   constructor (state: ShardState) {
     this.#state = state
@@ -88,6 +93,23 @@ export class OldRemovals {
         if (keepLoser || claim.epoch < epoch()) this.#keep(entry, claim)
       }
     }
+    this.#keepPurged(key, { field, sequence }, floor)
+  }
+
+  /** Notes the old tombstones that hide a part of an entry. Call it before that is admitted. */
+  hiding (entry: Entry): void {
+    const { index, now } = this.#state
+    // Only an event or an operation can be older than an old tombstone.
+    if ((entry.version === entry.stamp && !entry.hasClaims) || isMute(entry)) return
+    const fields = entry.hasClaims ? fieldsClaimed(entry) : entry.shape.names
+    for (const other of plainEntriesOf(index.get(entry.key), fields)) {
+      if (other.hasClaims || !isMute(other) || writtenAt(other, now()) >= this.#before) continue
+      const touches = (field: string): boolean => other.clears || other.shape.has(field)
+      const hides = entry.hasClaims
+        ? claimsOf(entry).some(claim => touches(claim.field) && isEndedBy(claim, other.version))
+        : other.isLaterThan(entry) && fields.some(touches)
+      if (hides) this.#tombstones.add(other)
+    }
   }
 
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
@@ -98,16 +120,26 @@ export class OldRemovals {
       this.#note(entry, other, others)
       this.#note(other, entry, [])
     }
-    this.meets(entry, this.#state.floor.removals)
+    this.meets(entry, this.#state.floor)
   }
 
-  /** Call it with an entry that the replica which dug these graves has not seen. */
-  meets (entry: Entry, graves: RemovalGraves): void {
-    if (graves.size === 0) return
+  /** Call it with an entry that the replica of this floor has not seen. */
+  meets (entry: Entry, floor: Floor): void {
     for (const claim of claimsOf(entry)) {
-      const removal = claim.kind === 'add' ? buriedRemovalOf(graves, entry.key, claim) : undefined
-      if (removal !== undefined) this.#keep(entry, removal)
+      if (claim.kind === 'sequenced' && claim.value !== undefined) {
+        this.#keepPurged(entry.key, claim, floor)
+      }
+      const removal = claim.kind === 'add' && purgedRemovalOf(floor.archive, entry.key, claim)
+      if (removal) this.#keep(entry, removal)
     }
+  }
+
+  /** Notes the purged removal that hides a sequenced value, unless a purged reset has ended it. */
+  #keepPurged (key: string, value: { field: string, sequence: number }, floor: Floor): void {
+    const removal = purgedRemovalAbove(floor.archive, key, value)
+    if (removal === undefined) return
+    const resets = [floor, this.#state.floor].map(each => graveOf(each, key, removal.field))
+    if (!isEndedBy(removal, Math.max(...resets))) this.#keep({ key }, removal)
   }
 
   /**
@@ -144,7 +176,7 @@ export class OldRemovals {
     }
   }
 
-  #keep ({ key, version }: Entry, claim: Claim): void {
+  #keep ({ key, version }: { key: string, version?: number }, claim: Claim): void {
     const ofKey = this.#byKey.get(key) ?? new Map<string, KeptRemoval>()
     ofKey.set(nameOf(claim), { claim, version: claim.kind === 'sequenced' ? version : undefined })
     this.#byKey.set(key, ofKey)
@@ -153,6 +185,7 @@ export class OldRemovals {
   /** Each keeps its date, so it takes back nothing more. */
   writeAgain (): void {
     const state = this.#state
+    for (const tombstone of this.#tombstones) if (tombstone.live) logAgain(state, tombstone)
     let hasVersions = false
     for (const [key, kept] of this.#byKey) {
       for (const [given, some] of groupedBy(kept.values(), ({ version }) => version)) {

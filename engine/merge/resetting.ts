@@ -4,6 +4,7 @@
  * finds out by comparing: of every entry that the peer has seen, it drops the fields and claims
  * that the peer no longer has, and the entry when nothing is left.
  */
+import { isEmpty } from '../archive/archive.js'
 import { isEndedBy } from '../fields/claims.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
@@ -74,7 +75,7 @@ export function* resetTo (
     if (!mayBeBuried(entry)) return
     const isMine = entry.clock >= (seen.get(entry.incarnation) ?? 0)
     if (isMine) {
-      removals.meets(entry, floor.removals)
+      removals.meets(entry, floor)
       buryAgain(state, entry, floor)
     }
     if (theirsToo && isNew(entry)) buryAgain(state, entry, state.floor)
@@ -97,9 +98,9 @@ export function* resetTo (
  * Their claims went with the peer's state, or they had left none, as a maximum below the best.
  */
 function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
-  if (floor.graves.size === 0) return
+  if (isEmpty(floor.archive)) return
   for (const [key, field] of state.recent.fields()) {
-    // The operations are those of all shards, and an heir has the graves of its sibling too.
+    // The operations are those of all shards.
     if (!state.belongs(key, state.shard)) continue
     const date = graveDateOf(floor, key, field)
     // Where older claims still show something, the grave is that of another name.

@@ -3,6 +3,8 @@
  * superseded. So its state vector is that of its parent, or the two of merged siblings side by
  * side. Every replica comes to the same heirs, whenever it follows.
  */
+import { filterTable, routeAt, type TombstoneTable } from '../archive/table.js'
+import { decodeImported, encodeImported } from '../log/imported-tombstones.js'
 import type { Limits } from '../limits.js'
 import { partsOfDelta, withPremise } from '../log/premise.js'
 import { type Run, runsOf } from '../log/run.js'
@@ -44,6 +46,17 @@ export function partedDelta (
   routes = topology.generations.routesOf(parent)
 ): Array<[heir: number, delta: Uint8Array]> {
   if (!topology.isParent(parent)) return [[parent, delta]]
+  const imported = decodeImported(delta)
+  if (imported !== undefined) {
+    return routes.map(([heir, shift]) => {
+      const incarnation = shiftedId(imported.incarnation, shift)
+      const table = filterTable(
+        imported.table,
+        row => isOfShard(imported.table, row, heir, topology)
+      )
+      return [heir, encodeImported({ ...imported, incarnation, table })]
+    })
+  }
   const { premise, update } = partsOfDelta(delta, limits)
   const parts = update && partedRuns(decodeUpdate(update, limits), parent, routes, topology)
   return routes.map(([heir, shift], i) => {
@@ -51,6 +64,17 @@ export function partedDelta (
     if (part !== null && premise.size === 0) return [heir, part]
     return [heir, withPremise({ premise: shiftedVector(premise, shift), update: part })]
   })
+}
+
+/** A compacted tombstone without a route may be of any shard. */
+export function isOfShard (
+  table: TombstoneTable,
+  row: number,
+  shard: number,
+  topology: Topology
+): boolean {
+  const route = routeAt(table, row)
+  return route === undefined || topology.shardOfRoute(route) === shard
 }
 
 /** For a salvage, which takes one way from a parent at a time. */

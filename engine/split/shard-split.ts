@@ -9,6 +9,7 @@
  *                after that step their snapshots have all that the parents have logged
  *                each step leaves less to do than the one before, whatever the parents log
  */
+import { filterArchive } from '../archive/archive.js'
 import { entriesBelow } from '../cursor.js'
 import { cutBlock } from '../blocks/block.js'
 import { type FoldedShard, ShardFold } from '../blocks/fold.js'
@@ -17,7 +18,7 @@ import type { Floor } from '../garbage/floor.js'
 import type { Shard } from '../shard.js'
 import type { Route } from '../topology/generations.js'
 import type { Topology } from '../topology/topology.js'
-import { partedRuns } from './parting.js'
+import { isOfShard, partedRuns } from './parting.js'
 import { shiftedFloor } from './shifting.js'
 
 interface Heir {
@@ -57,6 +58,7 @@ export class ShardSplit {
     private readonly topology: Topology,
     private readonly isFolded: boolean
   ) {
+    for (const { parent } of bequests) parent.loadArchive()
     this.#parents = bequests.map(it => ({
       ...it,
       copied: new Map(),
@@ -92,7 +94,11 @@ export class ShardSplit {
     }
     for (const { routes, floor } of this.#hasFloors ? [] : this.#parents) {
       for (const [heir, shift] of routes) {
-        this.#heirs.get(heir)?.found.restoreFloor(shiftedFloor(floor, shift))
+        const archive = filterArchive(
+          floor.archive,
+          (table, row) => isOfShard(table, row, heir, this.topology)
+        )
+        this.#heirs.get(heir)?.found.restoreFloor({ ...shiftedFloor(floor, shift), archive })
       }
     }
     this.#hasFloors = true

@@ -16,9 +16,14 @@ export function routingPart (key: string): string {
   return close <= open + 1 ? key : key.slice(open + 1, close)
 }
 
+/** The number from which the shard of a key follows, for any number of shards. */
+export function routeOf (key: string): number {
+  return hash32(routingPart(key))
+}
+
 /** The shard of a key, in [0, shards). */
 export function shardOf (key: string, shards: number): number {
-  return hash32(routingPart(key)) % shards
+  return routeOf(key) % shards
 }
 
 /**
@@ -26,9 +31,12 @@ export function shardOf (key: string, shards: number): number {
  * part of the hash that shardOf leaves over.
  */
 export function pathOf (key: string, first: number, splits: number): number {
-  const hash = hash32(routingPart(key))
-  const bits = Math.floor(hash / first)
-  let place = hash % first
+  return pathOfRoute(routeOf(key), first, splits)
+}
+
+export function pathOfRoute (route: number, first: number, splits: number): number {
+  const bits = Math.floor(route / first)
+  let place = route % first
   for (let split = 0; split < splits; split++) place = place * 2 + (bits >>> split & 1)
   return place
 }

@@ -13,7 +13,9 @@
  * take a remainder.
  */
 import { Generations, doublingsOf, type Route } from './generations.js'
-import { groupOf, pathOf, shardOf, shardsOfGroup } from './routing.js'
+import { groupOf, pathOf, pathOfRoute, shardOf, shardsOfGroup } from './routing.js'
+
+export { routeOf } from './routing.js'
 
 /** A cache has so many slices at least, or one for each first shard: members that can have work. */
 export const LEAST_SLICES = 256
@@ -87,6 +89,12 @@ export class Topology {
   shardOf (key: string): number {
     const { least, level } = this.#generations
     return least === 0 ? shardOf(key, this.#first) : least + pathOf(key, this.#first, level)
+  }
+
+  /** The shard of the keys that have this `routeOf`. */
+  shardOfRoute (route: number): number {
+    const { least, level } = this.#generations
+    return least + pathOfRoute(route, this.#first, level)
   }
 
   /** The shard at a place among all, from 0. */

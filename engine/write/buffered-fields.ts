@@ -108,10 +108,13 @@ function keepWhatLost (
       !entry.isOlderThan(write.version, write.stamp)
     )
   const left = withoutHidden(row, hiders)
-  for (const hider of hiders) {
-    if (hider.incarnation !== 0) pending.keepOnce(hider, retryOf(hider))
-  }
+  for (const hider of hiders) logAgain({ pending }, hider)
   if (left !== null) pending.keep(entryOfWrite(write, left, clears))
+}
+
+/** Logs a tombstone once more, with the same date. */
+export function logAgain ({ pending }: Pick<ShardState, 'pending'>, tombstone: Entry): void {
+  if (tombstone.incarnation !== 0) pending.keepOnce(tombstone, retryOf(tombstone))
 }
 
 function retryOf ({ key, version, stamp, row, clears, extra }: Entry): Entry {

@@ -34,6 +34,7 @@ export function openGuardedStore (open: (cache: string) => Store, cache: string)
 
 class GuardedStore implements Store {
   readonly cold: ColdReads | undefined
+  readonly readBlockSync: Store['readBlockSync']
   readonly #inner: Store
   readonly #cache: string
 
@@ -42,6 +43,11 @@ class GuardedStore implements Store {
     this.#cache = cache
     this.cold = inner.cold &&
       guardedColdReads(inner.cold, (method, call) => this.#awaited(method, call))
+    this.readBlockSync = inner.readBlockSync && ((shard, index) =>
+      this.#checkedBlock(
+        'readBlockSync',
+        calling(cache, 'readBlockSync', () => inner.readBlockSync?.(shard, index))
+      ))
   }
 
   getMeta (name: string): string | undefined {
@@ -93,15 +99,23 @@ class GuardedStore implements Store {
 
   async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
     const block = await this.#awaited('readBlock', () => this.#inner.readBlock(shard, index))
+    return this.#checkedBlock('readBlock', block)
+  }
+
+  #checkedBlock (method: string, block: unknown): Uint8Array | undefined {
     if (block === undefined || isBytes(block)) return block
     throw new TypeError(
-      `readBlock of the store of cache ${this.#cache} must return a Uint8Array, or undefined ` +
+      `${method} of the store of cache ${this.#cache} must return a Uint8Array, or undefined ` +
         `if there is none, got ${refused(block)}`
     )
   }
 
   async commit (batch: StoreBatch): Promise<void> {
     await this.#awaited('commit', () => this.#inner.commit(batch))
+  }
+
+  readonly erase = async (): Promise<void> => {
+    await this.#awaited('erase', async () => await this.#inner.erase?.())
   }
 
   async close (): Promise<void> {

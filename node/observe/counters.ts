@@ -313,6 +313,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_cold_failures_total', { cache: event.cache })
     case 'shard-damaged':
       return count('millpond_damaged_blobs_total', { cache: event.cache }, event.blobs)
+    case 'tombstones-damaged':
+      return count('millpond_damaged_blobs_total', { cache: event.cache })
     case 'scrub-differs':
       return count(
         'millpond_scrub_differences_total',

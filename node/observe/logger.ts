@@ -81,6 +81,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'own-incarnation':
     case 'config-conflict':
     case 'shard-damaged':
+    case 'tombstones-damaged':
     case 'store-damaged':
     case 'scrub-differs':
     case 'cold-work-failed':

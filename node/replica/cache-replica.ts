@@ -145,6 +145,7 @@ export class CacheReplica {
           persister,
           incarnation,
           tombstoneMinAgeMs: timing.tombstoneMinAgeMs,
+          store,
           drawIncarnation: () => drawIncarnation(ports),
           ...indexes === undefined ? {} : { indexes },
           onEvent: event => {

@@ -8,9 +8,10 @@
 import type { CallOptions } from '../../engine/calls/call.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ReadContext } from '../context.js'
-import type { ReadReply } from '../requests/request-protocol.js'
+import { lastHashOf, tableIn } from '../../replication/peers/tombstone-transfer.js'
+import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import { entriesSent } from '../requests/sent-entries.js'
-import { EXPORT_FORM, exportedOf, type Exported } from './exported.js'
+import { EXPORT_FORM, exportedOf, type Exported, type ExportedTombstones } from './exported.js'
 import { unlessSplit } from '../requests/across-splits.js'
 import { firstShards, type Topology } from '../../engine/topology/topology.js'
 import type { Limits } from '../../engine/limits.js'
@@ -29,14 +30,15 @@ export interface ExportOptions extends CallOptions {
 
 /** @throws UnavailableError or TimeoutError when no holder answers, AbortedError */
 export async function* exportAll (
-  { router, requests, limits, ports }: ReadContext,
+  context: ReadContext,
   { after: first, groups = [], ...bounds }: ExportOptions
 ): AsyncGenerator<Exported, void, undefined> {
+  const { router, requests, limits, ports } = context
   const turns = turnsOf(ports)
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
   const { cache, topology } = router
   const firstShard = first === undefined ? 0 : topology.firstOf(topology.shardOf(first))
-  const resets = new Set<number>()
+  const [resets, withTombstones] = [new Set<number>(), new Set<number>()]
   let [end, deletedUntil] = [0, 0]
   yield {
     millpondExport: EXPORT_FORM,
@@ -52,7 +54,8 @@ export async function* exportAll (
     const page = await unlessSplit(router, by, asking)
     if (page === undefined) return false
     for (const place of page.resets) resets.add(place)
-    deletedUntil = Math.max(deletedUntil, page.dropped)
+    deletedUntil = Math.max(deletedUntil, page.forgotten)
+    if (page.hasTombstones) withTombstones.add(by.firstOf(shard))
     heir.records = page.records.toReversed()
     heir.isMore = page.more
     return true
@@ -83,11 +86,46 @@ export async function* exportAll (
         yield seenBy.length === 0 ? entry : { ...entry, seenBy }
       }
     }
+    // After the records, so that a tombstone which is purged meanwhile is in one or the other.
+    for await (
+      const item of withTombstones.has(shard)
+        ? tombstonesOf(context, shard, bounds)
+        : []
+    ) {
+      end++
+      yield item
+    }
   }
   yield {
     end,
     resets: groups.filter((_, place) => resets.has(place)),
     ...deletedUntil > 0 ? { deletedUntil } : {}
+  }
+}
+
+/** Of all heirs of a first shard. After a split it begins again, so some may come twice. */
+async function* tombstonesOf (
+  { router, requests }: ReadContext,
+  first: number,
+  bounds: CallOptions
+): AsyncGenerator<ExportedTombstones, void, undefined> {
+  for (let by: Topology | undefined; by === undefined;) {
+    const { cache, topology, topology: { shape } } = router
+    by = topology
+    for (const shard of topology.heirsOf(first)) {
+      for (let after: string | null | undefined = null; after !== undefined && by !== undefined;) {
+        const request: Omit<Asked<'tombstones'>, 'op'> = { cache, shape, shard, after }
+        const call = requests.begin(bounds)
+        const asking = requests.askHolder(router, by.groupOf(shard), 'tombstones', request, call)
+        const piece: ReadReply<'tombstones'> | undefined = await unlessSplit(router, by, asking)
+        if (piece === undefined) by = undefined
+        else {
+          const [table, { rows: tombstones, newest }] = [tableIn(piece), piece]
+          if (table.size > 0) yield { tombstones, newest, shard: [first, firstShards(shape)] }
+          after = piece.isLast ? undefined : lastHashOf(table)
+        }
+      }
+    }
   }
 }
 

@@ -1,8 +1,10 @@
 /**
- * The items of an export (SPEC I6): a head, the entries of all records, and an end. An entry is one
+ * The items of an export (SPEC I6): a head, the entries of all records, the compacted tombstones
+ * behind the records of their shard, and an end. An entry is one
  * write as far as it still stands, with its times. It has no dot and no shard, so that any cache
  * can take it. The entries of one record follow each other, the oldest first.
  */
+import { readTable, type TombstoneTable } from '../../engine/archive/table.js'
 import { groupedBy } from '../../engine/base/grouped.js'
 import { checkFields, checkKey, checkUnset, type Fields,
   type Value } from '../../engine/base/values.js'
@@ -17,8 +19,8 @@ import { Entry } from '../../engine/record/entry.js'
 import { claimsOf } from '../../engine/record/record.js'
 import { rowOf } from '../../engine/row/row.js'
 
-/** Raised with every change of the form. */
-export const EXPORT_FORM = 1
+/** Raised with every change of the form. Form 1 has no compacted tombstones. */
+export const EXPORT_FORM = 2
 
 export interface ExportHead {
   readonly millpondExport: number
@@ -65,18 +67,26 @@ export interface ExportedEntry {
   readonly seenBy?: readonly string[]
 }
 
+/** Deletes of which the cache has kept only a hash and a time. */
+export interface ExportedTombstones {
+  /** Opaque. */
+  readonly tombstones: Uint8Array
+  /** No delete among them is later. */
+  readonly newest: number
+  /** Their shard and the number of shards, both as they were before any split. */
+  readonly shard: readonly [shard: number, shards: number]
+}
+
 export interface ExportEnd {
-  /** The number of entries in the export. */
+  /** The number of items between the head and the end. */
   readonly end: number
   /** Consumer groups that have to read everything again. */
   readonly resets: readonly string[]
-  /**
-   * The time of the latest delete that is missing from the export because its tombstone was purged.
-   */
+  /** The time of the latest delete that is missing because an earlier release had forgotten it. */
   readonly deletedUntil?: number
 }
 
-export type Exported = ExportHead | ExportedEntry | ExportEnd
+export type Exported = ExportHead | ExportedEntry | ExportedTombstones | ExportEnd
 
 /** The increments of a counter become one sum, in the last entry that had a part of it. */
 export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
@@ -181,4 +191,22 @@ export function entryOf (given: ExportedEntry, limits: Limits): { entry: Entry, 
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
   if (entry === null) throw new ValueError('the entry is invalid or too large')
   return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES }
+}
+
+const TombstonesShape = v.strictObject({
+  tombstones: v.bytes,
+  newest: v.count,
+  shard: v.tuple([v.count, v.pipe(v.count, v.minValue(1))])
+})
+
+export interface TombstonesToImport extends Omit<ExportedTombstones, 'tombstones'> {
+  readonly table: TombstoneTable
+}
+
+/** @throws ValueError, RangeError */
+export function tombstonesIn (item: unknown): TombstonesToImport {
+  const parsed = v.safeParse(TombstonesShape, item)
+  if (!parsed.success) throw new ValueError('it is not a list of compacted tombstones')
+  const { tombstones, ...rest } = parsed.output
+  return { ...rest, table: readTable(tombstones) }
 }

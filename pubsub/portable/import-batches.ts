@@ -2,8 +2,10 @@
  * The entries of an import on their way: they gather, and go to the holders of all their placement
  * groups at once. The next ones go when these are stored, so an import that ends has a last key.
  */
+import { ROW_BYTES, rowsOf, tableOf, type CompactedTombstone } from '../../engine/archive/table.js'
+import { firstShards, type Topology } from '../../engine/topology/topology.js'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { packed, piecesOf } from '../../engine/base/pieces.js'
 import { allOf } from '../../engine/calls/all-of.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import type { Entry } from '../../engine/record/entry.js'
@@ -12,10 +14,11 @@ import { turnsOf } from '../../engine/turns.js'
 import { questionsOf } from '../../replication/messages/shard-lists.js'
 import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
-import type { Asked, ReadReply } from '../requests/request-protocol.js'
+import type { Asked } from '../requests/request-protocol.js'
 import { entriesSent } from '../requests/sent-entries.js'
+import type { TombstonesToImport } from './exported.js'
 import type { ImportLog } from './import-log.js'
-import { StandingRecord, type DroppedVersions, type OnLeftOut } from './standing-record.js'
+import { StandingRecord, type OnLeftOut } from './standing-record.js'
 import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
 import { partedDelta } from '../../engine/split/parting.js'
 import { unlessSplit } from '../requests/across-splits.js'
@@ -42,8 +45,6 @@ export class ImportBatches {
   readonly #parts: BatchesParts
   #items: ImportedItem[] = []
   #bytes = HEAD_BYTES
-  /** By shard or parent, the greatest version of a tombstone dropped there before the import. */
-  readonly #newestDropped = new Map<number, number>()
   /** A record of many batches is read once. */
   #last: readonly [key: string, record: StandingRecord] | undefined
 
@@ -93,6 +94,36 @@ export class ImportBatches {
     )
   }
 
+  /** Resolves when they are stored. @throws as send */
+  async sendTombstones ({ table, newest, shard }: TombstonesToImport): Promise<void> {
+    const { router, limits } = this.#context
+    const most = Math.max(1, Math.floor((limits.maxDeltaBytes - HEAD_BYTES) / ROW_BYTES))
+    for (const rows of piecesOf([...rowsOf(table)], most)) {
+      const { topology } = router
+      this.#parts.log.follow(topology)
+      const byShard = new Map<number, CompactedTombstone[]>()
+      const possible = rows.some(({ route }) => route === undefined)
+        ? shardsSharingKeys(topology, shard)
+        : []
+      for (const row of rows) {
+        const shards = row.route === undefined ? possible : [topology.shardOfRoute(row.route)]
+        for (const each of shards) byShard.getOrInsert(each, []).push(row)
+      }
+      const updates = [...byShard].map(([each, its]): [number, Uint8Array] => [
+        each,
+        this.#parts.log.appendTombstones(each, tableOf(its), newest)
+      ])
+      await this.#byGroup(updates, ([each]) => each, async (group, its) => {
+        for (const some of packed(its, ([, { length }]) => length, {
+          maxBytes: limits.maxDeltaBytes,
+          maxItems: limits.maxItemsPerRequest
+        })) {
+          await this.#store(group, { updates: some.items, cursors: [] })
+        }
+      })
+    }
+  }
+
   /** Resolves when these cursors are in as many stores as the entries. */
   async commit (consumerGroup: string, cursors: readonly Cursor[]): Promise<void> {
     const { limits } = this.#context
@@ -124,34 +155,15 @@ export class ImportBatches {
         )
         left.splice(0, found.length).forEach((key, i) => {
           const { entries, ...dropped } = found[i] as typeof found[number]
+          const forgotten = this.#parts.takesForgotten ? -1 : dropped.forgotten || -1
           records.set(
             key,
-            new StandingRecord(entriesSent(entries, limits), this.#versionsOf(key, dropped))
+            new StandingRecord(entriesSent(entries, limits), { ...dropped, forgotten })
           )
         })
       }
     })
     return records
-  }
-
-  /** Tombstones that this import has brought, and that were dropped meanwhile, raise no doubt. */
-  #versionsOf (key: string, told: Omit<ReadReply<'standing'>[number], 'entries'>): DroppedVersions {
-    const newest = this.#newestBefore(key, told.newest)
-    const doubt = (version: number): number =>
-      this.#parts.takesForgotten ? -1 : Math.min(version, newest) || -1
-    const { buried, stamp, forgotten } = told
-    return { buried, stamp, forgotten: doubt(forgotten), removed: doubt(buried) }
-  }
-
-  /** The oldest note of a shard that had the key: an heir has dropped imported tombstones too. */
-  #newestBefore (key: string, told: number): number {
-    const { topology, topology: { generations, history } } = this.#context.router
-    for (let age = 0; age <= history.length; age++) {
-      const noted = this.#newestDropped.get(generations.shardAfter(age, key))
-      if (noted !== undefined) return noted
-    }
-    this.#newestDropped.set(topology.shardOf(key), told)
-    return told
   }
 
   /** Does the work of many placement groups at once. */
@@ -188,4 +200,16 @@ export class ImportBatches {
       isStored = await unlessSplit(router, topology, storing) !== undefined
     }
   }
+}
+
+/**
+ * The shards that may have keys of a shard of another cache: their numbers agree modulo the GCD.
+ */
+function shardsSharingKeys (
+  topology: Topology,
+  [shard, shards]: TombstonesToImport['shard']
+): number[] {
+  const gcd = (a: number, b: number): number => b === 0 ? a : gcd(b, a % b)
+  const common = gcd(shards, firstShards(topology.shape))
+  return [...topology.allShards()].filter(each => (topology.firstOf(each) - shard) % common === 0)
 }

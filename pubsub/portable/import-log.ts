@@ -5,6 +5,8 @@
  * Records that the same consumer groups have seen share an incarnation. The cursor of a group then
  * covers exactly the incarnations that it has seen, and no write of anybody else.
  */
+import type { TombstoneTable } from '../../engine/archive/table.js'
+import { encodeImported, FIRST_IMPORT_CLOCK } from '../../engine/log/imported-tombstones.js'
 import { groupedBy } from '../../engine/base/grouped.js'
 import { startOf, type Cursor } from '../../engine/cursor.js'
 import type { Limits } from '../../engine/limits.js'
@@ -30,6 +32,7 @@ export class ImportLog {
   /** The ids that merges have made of an incarnation, each with that one. */
   readonly #shifted = new Map<number, number>()
   #history = ''
+  #ofTombstones: number | undefined
 
   constructor (drawIncarnation: () => number, limits: Limits) {
     this.#drawIncarnation = drawIncarnation
@@ -81,6 +84,15 @@ export class ImportLog {
       runs.push({ incarnation, clock, length: its.length, entries: its.map(({ entry }) => entry) })
     }
     return encodeUpdate(runs)
+  }
+
+  /** The next delta of a shard, with compacted tombstones. */
+  appendTombstones (shard: number, table: TombstoneTable, newest: number): Uint8Array {
+    const incarnation = this.#ofTombstones ??= this.#drawIncarnation()
+    const ends = this.#ends.getOrInsert(shard, new Map())
+    const clock = ends.get(incarnation) ?? FIRST_IMPORT_CLOCK
+    ends.set(incarnation, clock + 1)
+    return encodeImported({ incarnation, clock, newest, table })
   }
 
   /**

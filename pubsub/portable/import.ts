@@ -2,7 +2,7 @@
  * Merges an export into a cache (SPEC I6). Its entries keep their times, so they win and lose
  * against what is there as they would have, and a second import changes no record.
  *
- *   head --> entries, in batches --> end --> the positions of consumer groups
+ *   head --> entries and compacted tombstones --> end --> the positions of consumer groups
  *
  * Nothing is passed over: an item that cannot be used ends the import. All before it is stored.
  */
@@ -19,7 +19,8 @@ import { commitsOf } from '../consumer/commits.js'
 import { pausedShardsOf } from '../admin/pause-group.js'
 import { checkGroup } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
-import { entryOf, EXPORT_FORM, type Exported, type ExportedEntry } from './exported.js'
+import { entryOf, EXPORT_FORM, tombstonesIn, type Exported,
+  type ExportedEntry } from './exported.js'
 import { ImportBatches, type BatchesParts } from './import-batches.js'
 import { ImportLog } from './import-log.js'
 
@@ -35,8 +36,8 @@ export interface ImportOptions extends CallOptions {
    */
   readonly onStored?: (progress: { readonly entries: number, readonly lastKey: string }) => void
   /**
-   * Whether to accept entries that may be older than a delete whose tombstone was purged, as for
-   * `put`. Default: 'refuse'.
+   * Whether to accept entries that may be older than a delete which an earlier release had
+   * forgotten, as for `put`. Default: 'refuse'.
    */
   readonly ifForgotten?: 'refuse' | 'take'
   /**
@@ -70,7 +71,7 @@ export interface ImportParts {
 }
 
 const HeadShape = v.strictObject({
-  millpondExport: v.literal(EXPORT_FORM),
+  millpondExport: v.picklist([1, EXPORT_FORM]),
   cache: v.string(),
   groups: v.array(v.string()),
   after: v.optional(v.string())
@@ -130,9 +131,11 @@ export class Import {
         if (turns.isOver()) await turns.next()
         const taken = this.#checked(item, ++number)
         if (taken === undefined) continue
-        isSending = !this.#batches.hasRoomFor(taken.bytes)
+        isSending = 'table' in taken || !this.#batches.hasRoomFor(taken.bytes)
         if (isSending) await this.#send()
+        if ('table' in taken) await this.#batches.sendTombstones(taken)
         isSending = false
+        if ('table' in taken) continue
         this.#batches.add(taken.entry, taken.bytes, taken.incarnation)
         this.#added++
       }
@@ -148,13 +151,14 @@ export class Import {
     if (lastKey !== undefined) this.#options.onStored?.({ entries: this.#added, lastKey })
   }
 
-  /** @returns undefined for all but an entry that is to be imported */
+  /** @returns undefined for an item that adds nothing to the cache */
   #checked (item: unknown, number: number) {
     try {
       if (!isPlainObject(item)) throw new ValueError(`it is ${describe(item)}`)
       if (this.#end !== undefined) throw new ValueError('it comes after the end marker')
       if (this.#head === undefined) this.#takeHead(item)
       else if (Object.hasOwn(item, 'end')) this.#takeEnd(item)
+      else if (Object.hasOwn(item, 'tombstones')) return this.#tombstones(item)
       else return this.#entry(item as unknown as ExportedEntry, this.#head.groups)
       return undefined
     } catch (cause) {
@@ -165,7 +169,7 @@ export class Import {
   #takeHead (item: unknown): void {
     const head = v.safeParse(HeadShape, item)
     if (!head.success) {
-      throw new ValueError(`it is not the header of an export in format ${EXPORT_FORM}`)
+      throw new ValueError(`it is not the header of an export in format 1 or ${EXPORT_FORM}`)
     }
     for (const group of head.output.groups) checkGroup(group, this.#context.limits)
     this.#head = head.output
@@ -181,6 +185,14 @@ export class Import {
     }
     this.#end = end.output
     this.#wholeKey = this.#key
+  }
+
+  #tombstones (item: unknown) {
+    this.#read++
+    if (this.#passing === 'before') return undefined
+    const tombstones = tombstonesIn(item)
+    this.#parts.dateOf(tombstones.newest / VERSION_UNITS_PER_MS)
+    return tombstones
   }
 
   #entry (item: ExportedEntry, groups: readonly string[]) {

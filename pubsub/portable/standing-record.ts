@@ -26,9 +26,8 @@ export interface DroppedVersions {
   /** A version that none of them exceeds, and the stamp of the last one that has a grave. */
   readonly buried: number
   readonly stamp: number
-  /** A write up to this version may have been deleted, and an add up to that one removed. */
+  /** A write up to this version may have been deleted or removed. */
   readonly forgotten: number
-  readonly removed: number
 }
 
 export class StandingRecord {
@@ -72,9 +71,8 @@ export class StandingRecord {
   }
 
   #isInDoubt (claim: Claim, version: number): boolean {
-    const { forgotten, removed } = this.#dropped
-    return !kindOf(claim).isMute(claim) &&
-      (kindOf(claim).isDated ? claim.epoch <= removed : version <= forgotten)
+    const kind = kindOf(claim)
+    return !kind.isMute(claim) && (kind.isDated ? claim.epoch : version) <= this.#dropped.forgotten
   }
 
   /** The reset of an event counts from when it was written: one written later ends the claim. */

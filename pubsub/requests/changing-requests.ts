@@ -21,6 +21,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   beat: true,
   groups: false,
   export: false,
+  tombstones: false,
   standing: false,
   import: true,
   scan: false,
@@ -39,5 +40,6 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   split: true,
   merge: true,
   replicas: true,
+  purge: true,
   status: false
 }

@@ -3,6 +3,7 @@
  * leave something behind on the node: `commit`, `pause` and `import` only join, `alive` renews a
  * date, `beat` keeps a member in its group, and `forget` gives stores up.
  */
+import { TombstonePiece, TombstonesAfter } from '../../replication/peers/tombstone-transfer.js'
 import type { Change } from '../../engine/changes.js'
 import { isToken } from '../../engine/checks/names.js'
 import * as v from '../../engine/checks/schema.js'
@@ -217,6 +218,8 @@ export function requestWithin (limits: Limits) {
       waitMs,
       consumerGroups: few(v.string())
     }),
+    /** The next compacted tombstones of a shard, for an export. */
+    v.object({ op: v.literal('tombstones'), cache, shape, shard, after: TombstonesAfter }),
     /** The entries of these records, for an import. */
     v.object({ op: v.literal('standing'), cache, shape, keys: few(v.string()) }),
     /** Updates and cursors of one placement group. Answered once so many stores have them. */
@@ -244,6 +247,14 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('split'), cache, shards: v.count }),
     v.object({ op: v.literal('merge'), cache, shards: v.count }),
     v.object({ op: v.literal('replicas'), cache, replicas: v.count }),
+    /** As ErasureRequest. */
+    v.object({
+      op: v.literal('purge'),
+      cache,
+      id: v.count,
+      force: v.boolean(),
+      mayRewrite: v.boolean()
+    }),
     v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
 }
@@ -325,13 +336,16 @@ export const ReadReplies = {
   export: v.object({
     records: v.array(v.tuple([v.array(v.count), SentEntries])),
     resets: v.array(v.count),
-    /** The greatest version of a tombstone that the shard has dropped; 0 for none. */
-    dropped: v.count,
+    /** Whether it has compacted tombstones. */
+    hasTombstones: v.boolean(),
+    /** The greatest version of a delete that an earlier release had forgotten; 0 for none. */
+    forgotten: v.count,
     more: v.boolean()
   }),
+  tombstones: TombstonePiece,
   /**
-   * For the first of the keys. No dropped tombstone of the record exceeds `buried`, no forgotten
-   * one `forgotten`, and none of its shard `newest`. `stamp` is that of its grave. 0 for none.
+   * For the first of the keys. No dropped tombstone of the record exceeds `buried`, and no
+   * forgotten one `forgotten`. `stamp` is that of its grave. 0 for none.
    */
   standing: v.pipe(
     v.array(
@@ -339,8 +353,7 @@ export const ReadReplies = {
         entries: SentEntries,
         buried: v.count,
         stamp: v.count,
-        forgotten: v.count,
-        newest: v.count
+        forgotten: v.count
       })
     ),
     v.minLength(1)
@@ -392,6 +405,13 @@ export const ReadReplies = {
   split: v.array(v.string()),
   merge: v.array(v.string()),
   replicas: v.null(),
+  /** As ErasureStatus. */
+  purge: v.object({
+    stage: v.picklist(['compacting', 'compacted', 'erased']),
+    groups: v.array(v.string()),
+    stores: v.array(v.string()),
+    otherShards: v.count
+  }),
   status: NodeStatus
 }
 export type ReadReply<Op extends ReadRequest['op']> = v.InferOutput<typeof ReadReplies[Op]>

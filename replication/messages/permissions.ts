@@ -62,7 +62,7 @@ export function permissionsOf (
 }
 
 const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
-  'merge', 'replay']
+  'merge', 'replay', 'purge']
 
 /** They name a consumer group and change nothing of it. */
 const OF_OBSERVERS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors', 'deadLetters']

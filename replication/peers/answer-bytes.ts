@@ -6,7 +6,7 @@ import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
 /** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
 const PAIR_BYTES = 15
 
-export type SizedOp = 'resend' | 'pull' | 'blocks'
+export type SizedOp = 'resend' | 'pull' | 'blocks' | 'tombstones'
 
 /** A shard whose records were deleted is little else than its floor. */
 export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
@@ -25,7 +25,8 @@ export function bytesOfBatches (batches: readonly DeltaBatch[] | null): number {
 export const BYTES_OF: { readonly [op in SizedOp]: (answer: PeerAnswer<op>) => number } = {
   resend: groups => sumOf(groups, ([, batches]) => bytesOfBatches(batches)),
   pull: packed => packed.length,
-  blocks: answer => sumOf(answer?.blocks ?? [], block => block.length)
+  blocks: answer => sumOf(answer?.blocks ?? [], block => block.length),
+  tombstones: piece => piece?.rows.length ?? 0
 }
 
 function sumOf<T> (items: readonly T[], bytesOf: (item: T) => number): number {

@@ -6,6 +6,7 @@
  *   pull      everything above these state vectors    second trip; answered up to a size,
  *                                                     the rest is asked for again
  *   blocks    the next blocks of one diff             for a diff that is too large for an answer
+ *   tombstones  the next compacted tombstones       after the blocks of a full resync
  *   covers    do you have all of this?                the proof that lets a node give up a group
  *   takes     do you have all of this? If not,      for what a node brings from its last life
  *             fetch it from me
@@ -22,6 +23,7 @@ import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { DeltaBatch } from '../deltas/outbox.js'
 import { ScrubAnswers, scrubQuestionsWithin } from './scrub-protocol.js'
+import { TombstonePiece, TombstonesAfter } from './tombstone-transfer.js'
 
 const group = v.count
 const shard = v.count
@@ -62,6 +64,7 @@ export function peerQuestionWithin (limits: Limits) {
       until: v.nullable(v.bytes),
       cutsRest: v.optional(v.boolean())
     }),
+    v.object({ op: v.literal('tombstones'), cache, to, maxBytes, shard, after: TombstonesAfter }),
     v.object({
       op: v.literal('covers'),
       cache,
@@ -145,11 +148,12 @@ export const ShardBlocks = v.pipe(
     incarnation: v.count,
     known: v.bytes,
     below: v.bytes,
-    floorDigest: v.string(),
     isRest: v.boolean(),
     isProven: v.boolean(),
     blocks: v.array(v.bytes),
-    end: v.nullable(DiffEnd)
+    end: v.nullable(DiffEnd),
+    /** The floor lacks its compacted tombstones, which are too many for one answer. */
+    lacksArchive: v.optional(v.literal(true))
   }),
   v.check(({ blocks, end }) => blocks.length > 0 || end !== null)
 )
@@ -165,6 +169,7 @@ export const PeerAnswers = {
   pull: v.bytes,
   /** Null where the shard is held no longer. */
   blocks: v.nullable(ShardBlocks),
+  tombstones: v.nullable(TombstonePiece),
   vectors: v.array(v.tuple([shard, v.bytes])),
   ...ScrubAnswers,
   salvages: v.boolean(),

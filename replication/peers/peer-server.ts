@@ -27,6 +27,7 @@ import { packDiffs, unpackVectors } from './packed-diffs.js'
 import { answerRound } from './round-answer.js'
 import { decodeRoundQuestion, encodeRoundAnswer, shaped } from '../sketch/round-bytes.js'
 import { assertHistory, isAboutShards } from './same-shards.js'
+import { tombstonePiece } from './tombstone-transfer.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -90,6 +91,10 @@ export class PeerServer {
         return this.#pull(question)
       case 'blocks':
         return this.#blocks(question)
+      case 'tombstones':
+        return this.#parts.held.has(shards.topology.groupOf(question.shard))
+          ? tombstonePiece(shards, question, this.#limitsFor(question))
+          : null
       case 'covers':
         return shards.withCursors(
           question.cursors.map(([shard]) => shards.topology.groupOf(shard)),

@@ -1,4 +1,6 @@
 /** The diff of one shard for a peer: in one piece, or in blocks where no answer takes that. */
+import { EMPTY_ARCHIVE, mostRows } from '../../engine/archive/archive.js'
+import { ROW_BYTES } from '../../engine/archive/table.js'
 import { covers, decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
 import { leastDiffBytes, sendBlocks, startOfBlocks,
@@ -10,6 +12,7 @@ import type { Shard } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { WHOLE_SHARD, type Need } from '../../storage/residency/residency.js'
 import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
+import { rowsPerPiece } from './tombstone-transfer.js'
 import { encodeUpdate } from '../../engine/log/update.js'
 
 /**
@@ -41,10 +44,13 @@ export function diffOf (
   // To read it back may have ended a long merge.
   if (found !== vectors) return diffOf(found, since, () => found, limits)
   const leastBytes = leastDiffBytes(found, isWhole ? new Map() : since, maxDiffReplyBytes)
+  if (lacksArchive(found, since, limits)) {
+    return Math.max(maxDiffReplyBytes, leastBytes + mostRows(found.floor.archive) * ROW_BYTES)
+  }
   if (leastBytes > maxDiffReplyBytes) return leastBytes
   const update = isWhole ? found.encode() : found.encode(since)
   if (update.length > maxDiffReplyBytes) return update.length
-  return { shard, update, known: encodeStateVector(known), ...endOfDiff(found, since) }
+  return { shard, update, known: encodeStateVector(known), ...endOfDiff(found, since, limits) }
 }
 
 export function encodePosition ({ since, reached, until, cutsRest }: TransferPosition) {
@@ -92,12 +98,20 @@ export function blocksOfDiff (
     below: encodeStateVector(sender.below),
     blocks,
     isRest,
-    end: isLast ? endOfDiff(shard, position.since) : null
+    end: isLast ? endOfDiff(shard, position.since, limits) : null,
+    ...isLast && lacksArchive(shard, position.since, limits) && { lacksArchive: true }
   }
 }
 
-function endOfDiff (shard: Shard, since: StateVector): DiffEnd {
-  const { floor } = shard
+/** Whether a full resync is due, and its compacted tombstones have to travel in pieces. */
+function lacksArchive ({ floor }: Shard, since: StateVector, limits: Limits): boolean {
+  return !canPatch(floor, since) && mostRows(floor.archive) > rowsPerPiece(limits)
+}
+
+function endOfDiff (shard: Shard, since: StateVector, limits: Limits): DiffEnd {
+  const floor = lacksArchive(shard, since, limits)
+    ? { ...shard.floor, archive: EMPTY_ARCHIVE }
+    : shard.floor
   return {
     floor: canPatch(floor, since) ? null : encodeFloor(floor),
     retired: retiredAt(shard, since)

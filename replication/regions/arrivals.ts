@@ -6,6 +6,7 @@
  * A reset, and a diff that is larger than a delta, are only merged. The other replicas get them by
  * anti-entropy.
  */
+import type { TombstoneArchive } from '../../engine/archive/archive.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { decodeStateVector, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { plainParts, plainRuns } from '../../engine/cold/blind-writes.js'
@@ -32,6 +33,8 @@ export interface RegionDiff {
   /** All that its sender has seen. */
   readonly known: Uint8Array
   readonly floor: Uint8Array | null
+  /** The compacted tombstones of that floor, if they came in pieces. */
+  readonly archive?: TombstoneArchive
 }
 
 export interface Arrival {
@@ -109,7 +112,7 @@ export class Arrivals {
 
   #merge (
     { shard, since }: Arrival,
-    { update, known, floor }: RegionDiff,
+    { update, known, floor, archive }: RegionDiff,
     eras: readonly StateVector[]
   ): MergeResult {
     const { limits } = this.context
@@ -119,7 +122,8 @@ export class Arrivals {
     }
     shards.assertRoom()
     if (floor !== null) {
-      const result = shards.reset(shard, update, this.#floorOf(shard, floor))
+      const whole = { ...this.#floorOf(shard, floor), ...archive && { archive } }
+      const result = shards.reset(shard, update, whole)
       if (result.outcome === 'merged') this.resets++
       return result
     }

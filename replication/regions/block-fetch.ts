@@ -10,6 +10,7 @@ import type { FloorMarks } from '../../engine/garbage/floor.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
 import { encodePosition } from '../peers/shard-diffs.js'
+import { fetchTombstones } from '../peers/tombstone-transfer.js'
 import { shaped } from '../sketch/round-bytes.js'
 import type { RegionDiff } from './arrivals.js'
 import type { RegionAnswer } from './region-protocol.js'
@@ -40,14 +41,15 @@ export class BlockFetch {
    * @throws what `ask` throws; UnavailableError where it has to begin anew; as IncomingDiff.keep
    */
   async run (
-    ask: (position: ReturnType<typeof encodePosition>) => Promise<RegionAnswer<'blocks'>>
+    ask: (position: ReturnType<typeof encodePosition>) => Promise<RegionAnswer<'blocks'>>,
+    askTombstones: (after: string | null) => Promise<RegionAnswer<'tombstones'>>
   ): Promise<FetchedBlocks> {
     const [{ limits, ports }, incoming] = [this.#context, this.#incoming]
     for (;;) {
       const { sent: answer } = await ask(encodePosition(incoming))
-      const { incarnation, floorDigest, isRest, blocks, end } = answer
+      const { incarnation, isRest, blocks, end } = answer
       const known = this.#vectorOf(answer.known)
-      const sender = { incarnation, known, below: this.#vectorOf(answer.below), floorDigest }
+      const sender = { incarnation, known, below: this.#vectorOf(answer.below) }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) {
         throw new UnavailableError(
@@ -56,12 +58,14 @@ export class BlockFetch {
       }
       for (const block of blocks) await turnsOf(ports).runAhead(() => incoming.keep(block))
       if (end === null) continue
+      const archive = answer.lacksArchive &&
+        await fetchTombstones(async after => (await askTombstones(after)).sent, incarnation)
       const runs = incoming.runs(known)
       // On a narrow link most diffs come in blocks. As one update they can be a delta here.
       const isShort = end.floor === null && incoming.blockBytes <= limits.maxDeltaBytes
       const update = (isShort ? asOneUpdate(runs, limits) : null) ?? runs
       return {
-        diff: { update, known: answer.known, floor: end.floor },
+        diff: { update, known: answer.known, floor: end.floor, ...archive && { archive } },
         assertSafe: floor => {
           if (!incoming.mayRevive(known, floor)) return
           throw new UnavailableError(

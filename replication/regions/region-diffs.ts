@@ -47,6 +47,8 @@ interface FetchListener {
   readonly onFailed: (error: unknown) => void
 }
 
+type SizedQuestion = Extract<RegionQuestion, { op: 'diffs' | 'blocks' | 'tombstones' }>
+
 export class RegionDiffs {
   readonly rests: Rests
   /** Shards whose last diff did not fit into an answer. */
@@ -168,15 +170,16 @@ export class RegionDiffs {
 
   async #blocks (life: number, wanted: WantedShard, fetch: BlockFetch): Promise<FetchedBlocks> {
     const { shard, followed } = wanted
+    const ask = <Q extends SizedQuestion>(questionFor: (maxBytes: number) => Q) => {
+      this.#assertWanted(wanted)
+      this.#listener.onAsking(wanted)
+      return this.#sized(life, questionFor)
+    }
     try {
-      return await fetch.run(position => {
-        this.#assertWanted(wanted)
-        this.#listener.onAsking(wanted)
-        return this.#sized(
-          life,
-          maxBytes => ({ op: 'blocks' as const, maxBytes, shard, ...position })
-        )
-      })
+      return await fetch.run(
+        position => ask(maxBytes => ({ op: 'blocks' as const, maxBytes, shard, ...position })),
+        after => ask(maxBytes => ({ op: 'tombstones' as const, maxBytes, shard, after }))
+      )
     } catch (error) {
       if (isUnanswered(error)) this.broken.set(followed, fetch)
       throw error
@@ -187,7 +190,7 @@ export class RegionDiffs {
    * Asks for as much as the link carries in a short time (SPEC R30). Each answer with entries has
    * its time checked: a clock may jump in the middle of a transfer (SPEC R56).
    */
-  async #sized<Q extends Extract<RegionQuestion, { op: 'diffs' | 'blocks' }>> (
+  async #sized<Q extends SizedQuestion> (
     life: number,
     questionFor: (maxBytes: number) => Q
   ): Promise<RegionAnswer<Q['op']>> {

@@ -7,6 +7,7 @@
  *   changes   the shards that changed since an earlier offer, or all: after offers were missed
  *   diffs     the entries above state vectors
  *   blocks    a diff that is too large for one answer (SPEC R28)
+ *   tombstones  the next compacted tombstones, after the blocks of a full resync
  *   seen      what all replicas and consumer groups of the region have seen
  *   reminder  the number of a question whose answer has not come (region-wire.ts)
  *
@@ -20,6 +21,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { TopologyShape } from '../../engine/topology/topology.js'
 import { compress, decompress } from '../../storage/stores/blocks/compression.js'
 import { ShardBlocks } from '../peers/peer-protocol.js'
+import { TombstonePiece, TombstonesAfter } from '../peers/tombstone-transfer.js'
 import { shaped } from '../sketch/round-bytes.js'
 
 /** The deepest nesting of a message that is decoded. No answer comes near it. */
@@ -76,6 +78,12 @@ const RegionQuestion = v.variant('op', [
     reached: v.bytes,
     until: v.nullable(v.bytes)
   }),
+  v.object({
+    op: v.literal('tombstones'),
+    maxBytes: v.count,
+    shard: v.count,
+    after: TombstonesAfter
+  }),
   v.object({ op: v.literal('seen'), group: v.count, shards: v.array(v.count) })
 ])
 export type RegionQuestion = v.InferOutput<typeof RegionQuestion>
@@ -100,6 +108,7 @@ export const RegionAnswers = {
     rest: v.array(v.count)
   }),
   blocks: v.object({ nowMs: v.count, sent: ShardBlocks }),
+  tombstones: v.object({ nowMs: v.count, sent: TombstonePiece }),
   seen: v.object({
     /** Shard, what all replicas have seen, and what the consumer groups have seen as well. */
     vectors: v.array(v.tuple([v.count, v.bytes, v.bytes])),

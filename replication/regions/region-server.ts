@@ -11,6 +11,7 @@ import type { CacheContext } from '../contexts.js'
 import { isProven } from '../membership/phase-names.js'
 import { answerDiffs } from '../peers/diffs-answer.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
+import { tombstonePiece } from '../peers/tombstone-transfer.js'
 import { shaped } from '../sketch/round-bytes.js'
 import type { SparedShards } from '../upkeep/spared-shards.js'
 import { Stability, type StabilityParts } from '../upkeep/stability.js'
@@ -58,6 +59,8 @@ export class RegionServer {
             return this.#diffs(question)
           case 'blocks':
             return this.#blocks(question)
+          case 'tombstones':
+            return this.#tombstones(question)
           case 'seen':
             return this.#seen(question)
         }
@@ -164,6 +167,14 @@ export class RegionServer {
       const sent = { ...blocksOfDiff(found, position, limits, upTo), isProven: true }
       return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
     })
+  }
+
+  async #tombstones (question: AskedFor<'tombstones'>): Promise<RegionAnswer<'tombstones'>> {
+    this.#assertShards([question.shard], 1)
+    this.#parts.spared.askedFor(question.shard)
+    const limits = this.#limitsFor(question.maxBytes)
+    const sent = await tombstonePiece(this.#parts.shards, question, limits)
+    return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
   }
 
   async #seen ({ group, shards: page }: AskedFor<'seen'>): Promise<RegionAnswer<'seen'>> {

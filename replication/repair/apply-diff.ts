@@ -1,4 +1,5 @@
 /** A diff that was fetched is merged, resets the shard, or has to wait for its sender. */
+import type { TombstoneArchive } from '../../engine/archive/archive.js'
 import { decodeStateVector } from '../../engine/base/state-vector.js'
 import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
@@ -16,6 +17,8 @@ import { settledWithin } from '../../engine/base/settled-within.js'
 
 export interface FetchedDiff extends Omit<ShardDiff, 'update'> {
   readonly update: UpdateOrRuns
+  /** The compacted tombstones of its floor, if they came in pieces. */
+  readonly archive?: TombstoneArchive
 }
 
 /**
@@ -28,8 +31,8 @@ export function* applyDiff (
   phase: Phase | undefined,
   limits: Limits
 ): Steps<MergeResult['outcome'] | 'below'> {
-  const { shard, update, known } = diff
-  const floor = diff.floor === null ? null : decodeFloor(diff.floor, limits)
+  const { shard, update, known, archive } = diff
+  const floor = diff.floor && { ...decodeFloor(diff.floor, limits), ...archive && { archive } }
   // A peer below our floor may still have records that were deleted. When that peer asks in turn,
   // it will be reset.
   const isBelow = !canPatch(shards.floor(shard), decodeStateVector(known, limits))

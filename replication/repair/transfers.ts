@@ -19,6 +19,7 @@ import type { NodeLife } from '../membership/heartbeat.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { ShardBlocks } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
+import { fetchTombstones, type TombstonePiece } from '../peers/tombstone-transfer.js'
 import type { Run } from '../../engine/log/run.js'
 import { retiresMore, type FetchedDiff } from './apply-diff.js'
 import { BrokenTransfers } from './broken-transfers.js'
@@ -163,10 +164,10 @@ export class Transfers {
       const answer = restored.shift() ?? await this.#ask(order, incoming)
       if (answer === null) return 'given up'
       if (isNew) await onAnswer(answer)
-      const { incarnation, floorDigest, isRest, blocks, end } = answer
+      const { incarnation, isRest, blocks, end } = answer
       const known = decodeStateVector(answer.known, limits)
       const below = decodeStateVector(answer.below, limits)
-      const sender = { incarnation, known, below, floorDigest }
+      const sender = { incarnation, known, below }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) return setback
       const diff = { shard, known: answer.known, floor: null, retired: [] }
@@ -187,7 +188,9 @@ export class Transfers {
         if (isNew && !this.#closed && isWanted()) kept.note(answer)
         continue
       }
-      const whole = { ...diff, ...end, update: incoming.runs(known) }
+      const archive = answer.lacksArchive &&
+        await fetchTombstones(after => this.#askTombstones(order, after), incarnation)
+      const whole = { ...diff, ...end, ...archive && { archive }, update: incoming.runs(known) }
       const merging = () => this.#inTurns(this.#merging(order, incoming, known, whole))
       let outcome = await merging()
       while (outcome === 'cold') outcome = await this.#parts.shards.during(shard, merging)
@@ -240,6 +243,14 @@ export class Transfers {
     const question = { shard, ...encodePosition(incoming) }
     // Under a limit below the pace of its writers, a shard would never be caught up with.
     return this.#parts.client.ask(peer, 'blocks', question, { isUrgent: incoming.isInRest })
+  }
+
+  async #askTombstones (
+    { peer, shard, isWanted }: TransferOrder,
+    after: string | null
+  ): Promise<TombstonePiece | null> {
+    if (!isWanted() || this.#closed) return null
+    return await this.#parts.client.ask(peer, 'tombstones', { shard, after })
   }
 
   #isSlow (peer: NodeLife): boolean {

@@ -91,10 +91,12 @@ export class Stability {
   }
 
   seenByConsumers (shard: number, stable: StateVector): StateVector {
-    return this.#positions(shard, this.abandonedIn(this.#context.topology.groupOf(shard))).reduce(
-      meet,
-      stable
-    )
+    return this.ofConsumers(shard).reduce(meet, stable)
+  }
+
+  /** The positions of the consumer groups that tombstones wait for. */
+  ofConsumers (shard: number): StateVector[] {
+    return this.#positions(shard, this.abandonedIn(this.#context.topology.groupOf(shard)))
   }
 
   /**
@@ -133,10 +135,15 @@ export class Stability {
   }
 
   #positions (shard: number, leftOut?: ReadonlySet<string>): StateVector[] {
+    return this.groupPositions(shard).filter(([name]) => leftOut?.has(name) !== true)
+      .map(([, position]) => position)
+  }
+
+  /** The committed positions of all consumer groups that have not expired. */
+  groupPositions (shard: number): Array<[consumerGroup: string, position: StateVector]> {
     return this.#parts.shards.cursors.of([shard]).flatMap(([, consumerGroup, bytes]) => {
-      if (leftOut?.has(consumerGroup) === true) return []
       const { seen, retired, isForgotten } = decodeCursor(bytes, shard, this.#context.limits)
-      return isForgotten === true ? [] : [join(seen, retired)]
+      return isForgotten === true ? [] : [[consumerGroup, join(seen, retired)]]
     })
   }
 

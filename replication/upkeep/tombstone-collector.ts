@@ -4,8 +4,9 @@
  *
  *   tombstone   younger than tombstoneMinAgeMs    stays: an earlier event may still be on its way
  *               stable                            dropped
- *               older than tombstoneMaxAgeMs,     dropped; a replica or consumer that has not seen
- *               or one of too many                it will be reset
+ *               older than a week, and all        dropped; a replica that has not seen it will get
+ *               consumer groups have seen it      a full resync
+ *               older than tombstoneMaxAgeMs      dropped; consumer groups are reset too
  *
  * Ages are by the time that the nodes agree on, not by the clock of this one.
  *
@@ -13,35 +14,38 @@
  * comes to its own conclusion, and those that drop later agree on every record meanwhile. The same
  * round retires incarnations that own nothing live.
  */
-import type { CollectOptions } from '../../engine/garbage/garbage.js'
+import type { Retention } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { Timer } from '../../engine/ports.js'
-import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
+import { EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
-import type { GraveMemory } from '../../engine/garbage/floor.js'
+import { intervals, retentionOf } from '../../engine/timing.js'
+import { fetchTombstones } from '../peers/tombstone-transfer.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
 import type { TidyOrder } from '../../storage/residency/shard-access.js'
+import { WHOLE_SHARD } from '../../storage/residency/residency.js'
 import { ColdLooks } from './cold-looks.js'
 
-/**
- * A reader that passes records at a quarter of the speed at which they are deleted comes to its end
- * before so many tombstones wait for it. A slower one never would.
- */
-const TOMBSTONES_PER_RECORD = 4
+/** An archive is rewritten once its oldest row is this share of its retention overdue. */
+const OVERDUE_SHARE = 1 / 8
+
+export interface CollectorParts extends StabilityParts {
+  readonly client: Pick<PeerClient, 'ask'>
+}
 
 export class TombstoneCollector {
   readonly #context: CacheContext
-  readonly #parts: StabilityParts
+  readonly #parts: CollectorParts
   readonly #stability: Stability
   readonly #looks = new ColdLooks()
   #timer: Timer | undefined
   #closed = false
 
-  constructor (context: CacheContext, parts: StabilityParts) {
+  constructor (context: CacheContext, parts: CollectorParts) {
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
@@ -80,20 +84,17 @@ export class TombstoneCollector {
     this.#stability.abandonedIn(group) // the first look must not wait for a tombstone
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
-    const forcedBefore = (nowMs - timing.tombstoneMaxAgeMs) * VERSION_UNITS_PER_MS
-    const memory = {
-      since: (nowMs - timing.deleteMemoryMs) * VERSION_UNITS_PER_MS,
-      bytes: limits.maxGraveBytes / this.#context.shape.shards
-    }
+    const retention = this.#retention(nowMs)
     for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
       if (this.#closed) return
       await turns.next() // other work goes first
       const page: number[] = []
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
       for (const shard of some) {
-        const look = this.#isWorthIt(shard, before, memory)
+        const look = this.#isWorthIt(shard, before)
         const hasWork = await inTurns(look, this.#context, { isWanted }) === true
         if (regions?.spared.look(shard) !== true && hasWork) page.push(shard)
+        await this.#tidyArchive(shard, retention, !hasWork, isWanted)
       }
       if (this.#closed || page.length === 0) continue
       const seen = await this.#stability.seenByReplicas(group, page).catch((error: unknown) => {
@@ -101,54 +102,86 @@ export class TombstoneCollector {
         return new Map<number, StateVector>()
       })
       for (const shard of page) {
-        const ages = { before, forcedBefore, memory }
         if (shards.isPutOff(shard)) continue
-        const terms = () => this.#terms(shard, seen.get(shard) ?? EMPTY_VECTOR, ages)
-        if (shards.isOversize(shard) && await shards.tidyCold(shard, { before, terms, isWanted })) {
-          continue
-        }
+        const terms = () => this.#terms(shard, seen.get(shard) ?? EMPTY_VECTOR, nowMs)
+        const order = { before, retention, terms, isWanted }
+        if (shards.isOversize(shard) && await shards.tidyCold(shard, order)) continue
         await shards.during(
           shard,
-          () => inTurns(this.#drop(shard, terms), this.#context, { isWanted })
+          () => inTurns(this.#drop(shard, order), this.#context, { isWanted })
         )
       }
     }
   }
 
-  #terms (
+  #retention (nowMs: number): Retention {
+    const { deleteMs, expiryMs } = retentionOf(this.#context.timing)
+    const ago = (times: number) => ({
+      deleteS: (nowMs - deleteMs * times) / 1000,
+      expiryS: (nowMs - expiryMs * times) / 1000
+    })
+    return { due: ago(1 + OVERDUE_SHARE), before: ago(1) }
+  }
+
+  /** Never rejects. */
+  async #tidyArchive (
     shard: number,
-    byReplicas: StateVector,
-    ages: Pick<CollectOptions, 'before' | 'forcedBefore' | 'memory'>
-  ): ReturnType<TidyOrder['terms']> {
+    retention: Retention,
+    isIdle: boolean,
+    isWanted: () => boolean
+  ): Promise<void> {
+    const { shards } = this.#parts
+    try {
+      if (shards.pageReader?.incomplete.has(shard) === true) await this.#refetch(shard)
+      await inTurns(shards.tidyingArchive(shard, retention, isIdle), this.#context, { isWanted })
+    } catch (error) {
+      this.#failed(error)
+    }
+  }
+
+  /** Replaces damaged pages of compacted tombstones from a replica that is in sync. */
+  async #refetch (shard: number): Promise<void> {
+    const { shards, peers, client } = this.#parts
+    const group = this.#context.topology.groupOf(shard)
+    const peer = peers.all().find(each => peers.groupAt(each, group)?.phase === 'ready')
+    if (peer === undefined) return
+    const archive = await fetchTombstones(after => client.ask(peer, 'tombstones', { shard, after }))
+    if (this.#closed || shards.at(shard).state === 'absent') return
+    await shards.visit(shard, WHOLE_SHARD, () => shards.restoreTombstones(shard, archive))
+  }
+
+  #terms (shard: number, byReplicas: StateVector, nowMs: number): ReturnType<TidyOrder['terms']> {
+    const { tombstoneMinAgeMs, tombstoneMaxAgeMs } = this.#context.timing
+    const ago = (ms: number): number => (nowMs - ms) * VERSION_UNITS_PER_MS
+    const positions = this.#stability.ofConsumers(shard)
     return {
       options: {
-        stable: this.#stability.seenByConsumers(shard, byReplicas),
-        ...ages,
-        mayWait: this.#context.limits.maxWaitingTombstones,
-        mayWaitPerRecord: TOMBSTONES_PER_RECORD
+        stable: positions.reduce(meet, byReplicas),
+        before: ago(tombstoneMinAgeMs),
+        forcedBefore: ago(tombstoneMaxAgeMs),
+        overdue: { before: ago(intervals.replicaTombstoneWaitMs), positions }
       },
       retirable: this.#stability.retirable(shard, byReplicas),
       inUse: this.#stability.inUse(shard)
     }
   }
 
-  *#drop (shard: number, terms: TidyOrder['terms']): Steps {
+  *#drop (shard: number, { terms, retention }: TidyOrder): Steps {
     const { shards } = this.#parts
+    yield* shards.tidyingArchive(shard, retention, false) // a cold shard is in memory only now
     yield* shards.collecting(shard, terms().options)
     const { retirable, inUse } = terms()
     shards.retire(shard, retirable, inUse)
   }
 
-  *#isWorthIt (shard: number, before: number, memory: GraveMemory): Steps<boolean> {
+  *#isWorthIt (shard: number, before: number): Steps<boolean> {
     const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
-        // In every round: so all replicas forget the same graves at about one time.
-        found.forgetGraves(memory)
         if (found.stateVector.size > maxIdleIncarnations) return true
-        const look = found.hasTombstones({ before, memory })
+        const look = found.hasTombstones(before)
         return (yield* this.#parts.shards.whileResident(found, look)) === true
       }
       case 'cold': {

@@ -4,6 +4,7 @@ import type { CacheContext } from '../contexts.js'
 import type { ScrubParts } from '../scrub/scrub-context.js'
 import { Scrub } from '../scrub/scrub.js'
 import { EndedLives, type EndedLivesParts } from './ended-lives.js'
+import { Erasure, type ErasureParts } from './erasure.js'
 import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
 import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
 import { TombstoneCollector } from './tombstone-collector.js'
@@ -11,15 +12,22 @@ import { TombstoneCollector } from './tombstone-collector.js'
 export class Upkeep {
   readonly idleGroups: IdleGroups
   readonly scrub: Scrub
+  readonly erasure: Erasure
   readonly #all: ReadonlyArray<{ close(): void }>
 
   constructor (
     context: CacheContext,
-    parts: ExpirySweepParts & EndedLivesParts & Pick<IdleGroupsParts, 'writes'> & ScrubParts
+    parts:
+      & ExpirySweepParts
+      & EndedLivesParts
+      & Pick<IdleGroupsParts, 'writes'>
+      & ScrubParts
+      & ErasureParts
   ) {
     this.#all = [
       new ExpirySweep(context, parts),
       new TombstoneCollector(context, parts),
+      this.erasure = new Erasure(context, parts),
       new EndedLives(context, parts, shard => this.scrub.mayCopy(shard)),
       this.scrub = new Scrub(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })

@@ -13,7 +13,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { SimDisk, WrittenShard } from '../world/disk.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
-import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
+import { decodeSnapshot, floorWithBlocks, isPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 
 interface WatchedDisk {
@@ -88,11 +88,11 @@ export function shardOfBlobs (
   }
   const head = snapshot && decodeSnapshot(snapshot, limits)
   blocks.forEach((block, index) => {
-    if (head !== null && !isKeyPage(head, index)) merge(decodeBlock(block).update)
+    if (head !== null && !isPage(head, index)) merge(decodeBlock(block).update)
   })
-  shard.restoreFloor(head?.floor ?? NO_FLOOR)
+  shard.restoreFloor(head ? floorWithBlocks(head, blocks) : NO_FLOOR)
   for (const delta of deltas) {
-    if (delta[0] === BURIAL_FORM) shard.restoreFloor(shard.repeatBurial(delta))
+    if (delta[0] === BURIAL_FORM) shard.repeatBurial(delta)
     else merge(delta)
   }
   return { shard, isWhole }

@@ -7,7 +7,8 @@ import type { Limits } from '../../engine/limits.js'
 import { Shard } from '../../engine/shard.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
 import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
-import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
+import { decodeSnapshot, firstLateBlock, floorWithBlocks,
+  isPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { NodeMachine } from '../world/node-machine.js'
@@ -98,12 +99,12 @@ export function unfolded (
   const snapshot = decodeSnapshot(folded.snapshot, limits)
   if (snapshot === null) return null
   for (const [index, block] of folded.blocks.entries()) {
-    if (isKeyPage(snapshot, index)) continue
+    if (isPage(snapshot, index)) continue
     if (shard.merge(decodeBlock(block).update, true).outcome === 'refused') return null
   }
-  shard.restoreFloor(snapshot.floor)
-  const { facts, directory, keyPages, checksums } = snapshot
-  const areBounds = mayBeCold && !facts.isExact && checksums.length > directory.length + keyPages
+  shard.restoreFloor(floorWithBlocks(snapshot, folded.blocks))
+  const { facts, checksums } = snapshot
+  const areBounds = mayBeCold && !facts.isExact && checksums.length > firstLateBlock(snapshot)
   const surpluses = [facts.liveEntries - shard.liveEntries, facts.keys - shard.index.size]
   const isSame = sameVector(shard.stateVector, snapshot.stateVector) &&
     surpluses.every(surplus => areBounds ? surplus >= 0 : surplus === 0)

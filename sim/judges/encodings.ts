@@ -7,7 +7,7 @@
  */
 import { digest64 } from '../../engine/base/hash.js'
 import { digestOf } from '../../engine/base/state-vector.js'
-import { encodeFloor } from '../../engine/garbage/floor.js'
+import { encodeFloor, marksOf, NO_FLOOR } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { Shard } from '../../engine/shard.js'
 
@@ -35,7 +35,9 @@ const END_OF_TIME = Number.MAX_SAFE_INTEGER
 export function encodingsOf (original: Shard): ShardEncodings {
   const { shard, floor, stateVector, known } = original
   const update = original.encode()
-  const premise = `${digest64(encodeFloor(floor))} ${digestOf(stateVector)}`
+  const premise = `${digest64(encodeFloor({ ...NO_FLOOR, ...marksOf(floor) }))} ${
+    digestOf(stateVector)
+  }`
   const asItIs = { premise, bytes: digest64(update) }
   let incarnation = 1
   while (known.has(incarnation)) incarnation++ // a shard refuses entries of its own life

@@ -99,6 +99,10 @@ export class SimDisk {
       shards: () => this.#read(),
       readBlock: (shard, index) =>
         this.#slowly(process, async () => this.#blockAt(shard, index), spills),
+      readBlockSync: (shard, index) => {
+        this.#assertReadable()
+        return this.#blockAt(shard, index)
+      },
       cold: spills ? this.#coldReads(process) : undefined,
       commit: batch => this.#commit(process, batch),
       close: async () => {
@@ -129,12 +133,16 @@ export class SimDisk {
     if (!takesTime) return await read()
     const wait = () => process.sleep(this.#random.between(...this.latencyMs) / 8)
     await wait()
-    if (this.isUnreadable && this.#mayFail) {
-      throw new StoreError('the disk cannot be read', undefined, { changed: 'no' })
-    }
+    this.#assertReadable()
     const found = await read()
     await wait()
     return found
+  }
+
+  #assertReadable (): void {
+    if (this.isUnreadable && this.#mayFail) {
+      throw new StoreError('the disk cannot be read', undefined, { changed: 'no' })
+    }
   }
 
   /** The blobs of a shard as they were written, whatever has rotted since. */

@@ -7,6 +7,7 @@
  *   invariants   nothing has changed before that step. A delta that came after the collection, and
  *                that a dropped tombstone may hide, ends the work. So those of busy keys stay
  */
+import { hasRowsPurgedBefore } from '../../engine/archive/archive.js'
 import type { BlockWork } from './block-work.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
 import type { EngineEvent } from '../../engine/events.js'
@@ -109,11 +110,11 @@ async function tidy (
   await work.inTurns(excerpt.walking(entry => !isMute(entry) || tombstones.push(entry) > 0))
   const spared = await work.busyKeys()
   const { options, retirable, inUse } = work.now(order.terms)
-  const { records } = work.cold.context.table.rows.get(work.shard).facts
-  const mayWait = Math.max(options.mayWait ?? Infinity, records * (options.mayWaitPerRecord ?? 0))
-  const { dropped } = await work.inTurns(excerpt.collecting({ ...options, mayWait, spared }))
+  const { dropped } = await work.inTurns(excerpt.collecting({ ...options, spared }))
+  const forgets = hasRowsPurgedBefore(excerpt.floor.archive, order.retention.due)
+  if (forgets) await work.inTurns(excerpt.forgetting(order.retention.before))
   const retired = new Set(excerpt.retire(retirable, new Set([...inUse, ...occupied])))
-  if (dropped + retired.size === 0) return undefined
+  if (dropped + retired.size === 0 && !forgets) return undefined
   const bared = new Set<string>()
   await work.inTurns(
     eachInSteps(tombstones, work.source.limits, ({ live, key }) => live || bared.add(key))
@@ -125,6 +126,7 @@ async function tidy (
 
 async function rewrite (work: BlockWork, excerpt: Shard, mayFollow: MayFollow): Promise<void> {
   const { shard, source, cold, cold: { context: { table, persister, limits } } } = work
+  await work.inTurns(excerpt.loadingArchive())
   const refold = new Refold(excerpt, (source.snapshot ?? NO_SHARD_ROW).facts, limits)
   const fold = new ShardFold(refold, limits, coldBlockBytes(persister.bytesOf(shard), limits))
   const blocks = blocksOf(source, 'indexed')
@@ -132,7 +134,7 @@ async function rewrite (work: BlockWork, excerpt: Shard, mayFollow: MayFollow): 
   const step = (): Uint8Array | null => {
     if (persister.isFailing) work.end()
     for (const runs of work.takeLater()) {
-      const fresh = freshRuns(refold.vectors, runs) ?? work.end()
+      const fresh = freshRuns({ ...refold.vectors, floor: excerpt.floor }, runs) ?? work.end()
       if (!fresh.every(mayFollow)) work.end(true)
       refold.append(fresh)
     }

@@ -3,7 +3,7 @@
  * whatever their store is. Here no shard is ever spilled, so nothing waits: spilling-shard-set.ts
  * overrides each of them.
  */
-import type { CollectOptions } from '../../engine/garbage/garbage.js'
+import type { CollectOptions, Retention } from '../../engine/garbage/garbage.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Need, Visitor } from './residency.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
@@ -44,6 +44,7 @@ export interface VisitSeries<T> {
 export interface TidyOrder {
   /** As CollectOptions.before. */
   readonly before: number
+  readonly retention: Retention
   /** Is asked as late as can be. `retirable` and `inUse` are as for Shard.retire. */
   readonly terms: () => {
     readonly options: CollectOptions,

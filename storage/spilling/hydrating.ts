@@ -7,10 +7,10 @@
  *
  *   invariants   a shard that has lost entries writes under a new incarnation: others have its dots
  */
+import { onlyIfResident } from '../residency/residency.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
 import { BURIAL_FORM } from '../../engine/log/premise.js'
-import { DugFloors } from '../../engine/collection/burials.js'
 import { NO_FLOOR } from '../../engine/garbage/floor.js'
 import type { Shard, UpdateOrRuns } from '../../engine/shard.js'
 import { eachOfTail, type StoredShardReads } from './stored-shards.js'
@@ -76,6 +76,8 @@ export class Hydrating {
   /** As ColdReads.mend. A resident shard has lost nothing, and is stored anew. */
   async mend (suspect?: number | 'all'): Promise<void> {
     const { table, folds, persister, onEvent, isRunning } = this.#context
+    // The quarantine takes all blocks of a damaged shard, also the intact tombstone pages.
+    if (typeof suspect === 'number') onlyIfResident(table.at(suspect))?.loadArchive()
     for (const { shard, blobs } of await this.#mended(suspect)) {
       onEvent({ type: 'shard-damaged', shard, blobs })
       if (!isRunning() || table.at(shard).state === 'absent') continue
@@ -108,7 +110,7 @@ export class Hydrating {
 
   /** @param isWhole whether the store is taken to have all of it. @throws DamageError if not */
   async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
-    const { table, drawIncarnation, limits } = this.#context
+    const { table, drawIncarnation } = this.#context
     const { stored, begin, discard } = this.#parts
     const row = table.rows.get(shard)
     const empty = begin(shard, isWhole ? table.incarnationOf(shard) : drawIncarnation())
@@ -123,13 +125,9 @@ export class Hydrating {
         const { snapshot } = opened.source
         const isAsRow = isWhole && !this.withBurials.has(shard)
         found.restoreFloor(isAsRow ? floorWith(row, snapshot) : snapshot?.floor ?? NO_FLOOR)
-        const dug = new DugFloors(limits)
         const take = (delta: Uint8Array) =>
-          delta[0] === BURIAL_FORM ? dug.add(found.repeatBurial(delta)) : mergeStored(found, delta)
-        const steps = eachOfTail(opened, take, () => {
-          found.restoreFloor(dug.all())
-          this.#end(empty, isWhole)
-        })
+          delta[0] === BURIAL_FORM ? found.repeatBurial(delta) : mergeStored(found, delta)
+        const steps = eachOfTail(opened, take, () => this.#end(empty, isWhole))
         await inTurns(steps, this.#context, { inTurn: opened.source.inTurn, isWanted })
       })
     } finally {

@@ -3,8 +3,9 @@
  * snapshot, brought up to date by the tail. A shard whose tail has more than updates and burials
  * was in memory when the last life ended, and is read whole.
  */
+import { ROW_BYTES } from '../../engine/archive/table.js'
 import { NO_SHARD_ROW, endInRow, rowAfter, type ColdRow } from '../../engine/cold/shard-row.js'
-import { decodeSnapshot, isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
+import { decodeSnapshot, firstLateBlock, isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 import type { SpillingContext } from '../spilling/spilling-context.js'
 import { bufferOf, latin1Of } from '../../engine/bytes/byte-reader.js'
 import type { StoredShard } from '../store.js'
@@ -132,9 +133,9 @@ function ofSnapshot (
   if (snapshot === null) return null
   table.rows.set(shard, snapshot, text)
   persister.tails.snapshot(shard, blob.length + snapshot.blockBytes)
-  const { checksums, directory, keyPages } = snapshot
-  persister.tails.hasLateBlocks(shard, checksums.length - directory.length - keyPages)
-  rows.bytes += heapOfRow(snapshot, snapshot.blockBytes)
+  persister.tails.hasLateBlocks(shard, snapshot.checksums.length - firstLateBlock(snapshot))
+  const pagedBytes = (snapshot.floor.archive.pages?.size ?? 0) * ROW_BYTES
+  rows.bytes += heapOfRow(snapshot, snapshot.blockBytes - pagedBytes)
   return snapshot
 }
 

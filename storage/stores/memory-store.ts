@@ -123,6 +123,10 @@ class MemoryStore implements Store {
   }
 
   async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
+    return this.readBlockSync(shard, index)
+  }
+
+  readonly readBlockSync = (shard: number, index: number): Uint8Array | undefined => {
     this.#assertOpen()
     return this.byShard.get(shard)?.blocks[index]?.slice()
   }

@@ -109,6 +109,14 @@ export function putSnapshot (
   return folded
 }
 
+/** Deletes every dead delta and block, also from rows that are mostly live. */
+export function dropAllDead (contents: FileContents): void {
+  const { live, limits } = contents
+  for (let ids; (ids = live.mostlyDead(limits, true)).length > 0;) copyRests(contents, ids)
+  const nothing = { deltas: [], blocks: [], snapshots: [], cursors: [], drops: [] }
+  write(contents, nothing, Infinity, contents.sql.atomically)
+}
+
 /** Copies what is live in these rows of commits into one, and deletes them. */
 export function copyRests ({ sql, live }: FileContents, ids: readonly number[]): void {
   const rows: CommitRow[] = []

@@ -9,7 +9,7 @@
  *            malformed page is made anew (reading/rebuild.ts).
  *   locking  exclusive from open to close; the operating system releases it when the process dies.
  *
- * Out of scope: giving free pages back to the file system. They are reused by later commits.
+ * Free pages are reused by later commits. Only `erase` gives them back to the file system.
  */
 
 import { StoreError } from '../../engine/errors.js'
@@ -17,7 +17,7 @@ import type { Limits } from '../../engine/limits.js'
 import { bytesOfPages, isLogAlone, type SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
-import { extendTrail } from './files/page-trail.js'
+import { extendTrail, removeTrail } from './files/page-trail.js'
 import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
 import { checkSqliteOptions, inLaterTurn, type SqliteStoreOptions } from './sqlite-options.js'
@@ -27,7 +27,7 @@ import { markDamaged, readQuarantine } from './reading/quarantine.js'
 import { openSoundFile, isCheckedAtOpen, isCorruption, isSound,
   rebuilt } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
-import { copyRests, writeBatch, type FileContents } from './sqlite-contents.js'
+import { copyRests, dropAllDead, writeBatch, type FileContents } from './sqlite-contents.js'
 import { ANY_SHARD, type QuarantinePage, type Store, type StoreBatch,
   type StoredShard } from '../store.js'
 import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
@@ -62,17 +62,21 @@ function markMissingCommits ({ path, sql }: SqliteFile): void {
 }
 
 /** An open file, and the parts that belong to it. A rebuild makes all of them anew. */
-function partsOf (file: SqliteFile, { durability, limits }: SqliteStoreOptions) {
-  const { db, sql, path } = file
+function partsOf (file: SqliteFile, options: SqliteStoreOptions) {
+  const [{ sql, path }, { durability }] = [file, options]
   const atomically = durability === 'sync' ? countingCommits(path, sql) : sql.atomically
   return {
     file,
     atomically,
     settings: new SqliteSettings(file, durability === 'sync', atomically),
-    // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
-    files: [new SameFile(path, () => bytesOfPages(db)),
-      new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
+    files: filesOf(file, options)
   }
+}
+
+function filesOf ({ db, path }: SqliteFile, { limits }: SqliteStoreOptions) {
+  // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
+  return [new SameFile(path, () => bytesOfPages(db)),
+    new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
 }
 
 class SqliteStore implements Store {
@@ -153,12 +157,15 @@ class SqliteStore implements Store {
   }
 
   async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
-    return this.cold.read(() => {
+    return this.readBlockSync(shard, index)
+  }
+
+  readonly readBlockSync = (shard: number, index: number): Uint8Array | undefined =>
+    this.cold.read(() => {
       const { sql, lists } = this.#contents
       const id = lists.currentOf(shard)[index]
       return id === undefined ? undefined : readBlockRow(sql, shard, id)
     })
-  }
 
   async quarantined (after: number): Promise<QuarantinePage> {
     return this.#guard('read', () => readQuarantine(this.#file.sql, after, this.#limits))
@@ -178,6 +185,23 @@ class SqliteStore implements Store {
     const wasteful = this.#contents.live.wasteful(this.#limits)
     if (wasteful.length > 0) await this.#upkeep(() => copyRests(this.#contents, wasteful))
     if (this.#walPages >= this.#limits.maxWalPages) await this.#upkeep(() => this.#checkpoint())
+  }
+
+  /** VACUUM is the only way to clear the free space within pages too. */
+  readonly erase = async (): Promise<void> => {
+    this.cold.search(true)
+    this.#change(() => {
+      removeTrail(this.#path)
+      dropAllDead(this.#contents)
+      this.#db.exec('DELETE FROM quarantine')
+      this.#db.pragma('temp_store = FILE')
+      try {
+        this.#db.exec('VACUUM')
+      } finally {
+        this.#db.pragma('wal_checkpoint(TRUNCATE)')
+        this.#parts = { ...this.#parts, files: filesOf(this.#file, this.#options) } // they shrank
+      }
+    })
   }
 
   async #upkeep (piece: () => void): Promise<void> {

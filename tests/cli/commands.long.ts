@@ -4,7 +4,7 @@
  * only wait for each other.
  */
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -15,6 +15,9 @@ import { connectNats } from '../../replication/transport/nats/nats-transport.js'
 import { millpond, output, parseLines, startMillpond, startNode,
   type MillpondProcess } from '../support/millpond-process.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
+import { CONFIG, unpack } from '../storage/released/directories.js'
+import { FORGOTTEN_MS } from '../storage/released/expected.js'
+import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { waitFor } from '../../testing/wait-for.js'
 
 const ROWS = [
@@ -534,32 +537,37 @@ test.serial('ingest ends with status 1 when no row could be used (SPEC I4)', asy
 })
 
 test.serial('a row before a forgotten delete needs --if-forgotten take (SPEC E28)', async t => {
-  const where = place()
+  const [servers, dataDir] = [nats?.url ?? '', unpack(t, 'schema-10/stopped')]
   const node = await openNode(
-    {
-      cluster: where.cluster[1] ?? '',
-      name: 'n1',
-      nats: { servers: nats?.url ?? '' },
-      caches: { offers: { shards: 1, replicas: 1 } },
-      timing: { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
-    },
+    { ...CONFIG, name: 'a', nats: { servers }, dataDir },
     { onEvent: () => {} }
   )
   t.teardown(() => node.close())
+  await node.whenReady()
   const cache = node.cache('offers')
-  const keys = Array.from({ length: limits.minGravesPerShard * 2 }, (_, i) => `k${i}`)
-  await Promise.all(keys.map((key, i) => cache.delete(key, { at: AT_MS + 1 + i })))
-  await waitFor(
-    () => cache.put('k0', { price: 0 }, { at: AT_MS }).then(() => false, () => true),
-    'the first delete to be forgotten'
-  )
-  const row = JSON.stringify({ sku: 'k0', price: 1, at: AT_MS })
-  const refused = await millpond(t, [...INGEST, ...where.cache], row)
+  const flags = ['--nats', servers, '--cluster', CONFIG.cluster, '--cache', 'offers']
+  const row = JSON.stringify({ sku: '{old}-0', price: 1, at: FORGOTTEN_MS - 1 })
+  const refused = await millpond(t, [...INGEST, ...flags], row)
   t.like([refused.status, JSON.parse(refused.stdout)], [1, { written: 0, rejected: 1 }])
   t.regex(refused.stderr, /line 1: .*--if-forgotten take/)
-  t.is(await cache.get('k0'), undefined)
-  await output(t, [...INGEST, '--if-forgotten', 'take', ...where.cache], row)
-  t.deepEqual(await cache.get('k0'), { price: 1 })
+  t.is(await cache.get('{old}-0'), undefined)
+  await output(t, [...INGEST, '--if-forgotten', 'take', ...flags], row)
+  t.deepEqual(await cache.get('{old}-0'), { price: 1 })
+})
+
+test.serial('purge removes a deleted record from the files of a node (SPEC I16)', async t => {
+  const [where, dataDir, secret] = [place(), temporaryFolder(t), 'q7Zx@w1Ky.example']
+  await startNode(t, [...where.cache, '--name', 'n1', '--replicas', '1', '--data', dataDir])
+  const isStored = (): boolean =>
+    readdirSync(dataDir).some(file => readFileSync(join(dataDir, file)).includes(secret))
+  await output(t, [...INGEST, ...where.cache], JSON.stringify({ sku: secret, price: 1, at: AT_MS }))
+  await output(t, ['delete', secret, ...where.cache])
+  t.true(isStored())
+  t.deepEqual(JSON.parse(await output(t, ['purge', ...where.cache])), {
+    cache: 'offers',
+    purged: true
+  })
+  t.false(isStored())
 })
 
 test.serial('status ends with status 1 once a killed node is out of view (SPEC I4)', async t => {

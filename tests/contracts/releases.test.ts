@@ -7,7 +7,9 @@
 import test from 'ava'
 import { digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeFloor, floorOf, joinFloors, NO_FLOOR } from '../../engine/garbage/floor.js'
+import { encodeFloor, floorOf, forgottenOf, graveOf } from '../../engine/garbage/floor.js'
+import { purgedRemovalOf } from '../../engine/garbage/removals.js'
+import { decodeSchema10Floor } from '../../engine/garbage/schema-10-floor.js'
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
 import { foldWhole } from '../../engine/blocks/fold.js'
@@ -73,8 +75,6 @@ test('equal shards, groups and cursors have the same digests in every release (S
   })
 })
 
-const FORGET_ALL = { since: Infinity, bytes: Infinity }
-
 test('a floor and a snapshot have the same bytes for ever', t => {
   const deletes = [new Entry('k', 1000, 1000, NO_ROW, true, 7, 4),
     new Entry('other', 900, 900, rowOf({ price: undefined }), false, 300, 1)]
@@ -85,22 +85,16 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   t.deepEqual({
     floor: hex(encodeFloor(floorOf(deletes))),
     stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
-    sketched: hex(
-      encodeFloor(
-        joinFloors(NO_FLOOR, floorOf(deletes), { ...limits, minGravesPerShard: 0 }, FORGET_ALL)
-      )
-    ),
     snapshot: hex(snapshot),
     blocks: blocks.map(hex)
   }, {
-    floor: '0602ac02020705e80754' +
-      '03f5c6a6c2e2526c408c200000000000408c20000000000000000001' +
-      '4047570e346c395a408c200000000000408c20000000000000000001' +
-      'c3d31922c50b1b63408f400000000000408f4000000000000000000100',
-    stamped: '03010705e8071cc3d31922c50b1b63408f400000000000408f4800000000000000000100',
-    sketched: '0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807',
-    snapshot: '0403010702000102e907ffffffffffffff0fffffffffffffff0f01000101e9073048' +
-      '020700000701010103d5ce949805fbb585d109cdaff9b10a',
+    floor: '0602ac02020705e80763' +
+      '03f5c6a6c2e2526c408c200000000000408c200000000000000000016cd6886a02' +
+      '4047570e346c395a408c200000000000408c200000000000000000016cd6886a02' +
+      'c3d31922c50b1b63408f400000000000408f40000000000000000001ea505c240200',
+    stamped: '03010705e80721c3d31922c50b1b63408f400000000000408f48000000000000000001ea505c240200',
+    snapshot: '0503010702000102e907ffffffffffffff0fffffffffffffff0f01000101e9073048' +
+      '020700000701010103d5ce949805fbb585d109cdaff9b10a00',
     blocks: [
       '000100e2010101057072696365e807010700010304016b000003f94100',
       '000100e20101010573746f636be907010701010304016b00000103',
@@ -119,6 +113,39 @@ test('a snapshot of form 3 is still read, and its count of records is a bound (S
   })
 })
 
+test('the floors and snapshots of schema 10 are still read (SPEC S23)', t => {
+  const floorIn = (text: string) => decodeSchema10Floor(Buffer.from(text, 'hex'), limits)
+  const floor = floorIn(
+    '0602ac02020705e80754' +
+      '03f5c6a6c2e2526c408c200000000000408c20000000000000000001' +
+      '4047570e346c395a408c200000000000408c20000000000000000001' +
+      'c3d31922c50b1b63408f400000000000408f4000000000000000000100'
+  )
+  t.deepEqual(
+    [graveOf(floor, 'k'), graveOf(floor, 'other', 'price'), graveOf(floor, 'other')],
+    [1000, 900, -1]
+  )
+  const sketched = floorIn('0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807')
+  t.is(forgottenOf(sketched, 'k', 'price'), 1000)
+  const { archive } = floorIn(
+    '03010705091c1b4bbcea3bdec75440220000000000004022000000000000000000010001e7c5cbdbfaefeb070309'
+  )
+  const add = {
+    kind: 'add',
+    field: 'tags',
+    epoch: 8,
+    element: 'x',
+    writer: 5,
+    sequence: 3
+  } as const
+  t.like(purgedRemovalOf(archive, 'k', add), { kind: 'remove', epoch: 9, sequence: 3 })
+  const form4 = '0403010702000102e907ffffffffffffff0fffffffffffffff0f01000101e9073048' +
+    '020700000701010103d5ce949805fbb585d109cdaff9b10a'
+  t.like(decodeSnapshot(Buffer.from(form4, 'hex'), limits), {
+    facts: { records: 1, isExact: true }
+  })
+})
+
 test('the grave of a removal has the same bytes for ever', t => {
   const claims = [
     { kind: 'remove', field: 'tags', epoch: 9, element: 'x', writer: 5, sequence: 3 } as const
@@ -126,7 +153,8 @@ test('the grave of a removal has the same bytes for ever', t => {
   const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, claims })
   t.is(
     hex(encodeFloor(floorOf([removal]))),
-    '03010705091c1b4bbcea3bdec75440220000000000004022000000000000000000010001e7c5cbdbfaefeb070309'
+    '030107050942000faf7fab72e2e74008000000000000402200000000000000000001ea505c2402' +
+      '1b4bbcea3bdec7544022000000000000402200000000000000000001ea505c240200'
   )
 })
 

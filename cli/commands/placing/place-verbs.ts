@@ -1,4 +1,4 @@
-/** The commands that change a running cluster: `place`, `drain`, `replicas`, `split`, `merge`. */
+/** The commands that change a running cluster, such as `drain`, `replicas`, `split` and `purge`. */
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
@@ -8,6 +8,7 @@ import { writeNdjson } from '../../output.js'
 import { jsonAnywayOption, typedFlags, withCache, withCluster,
   type Command } from '../../shared-options.js'
 import { placeAt, runDrain, type DrainFlags } from './drain.js'
+import { runPurge, type PurgeFlags } from './purge.js'
 import { runReplicas, type ReplicasFlags } from './replicas.js'
 import { runChangeOfShards, type ShardsFlags } from './change-shards.js'
 
@@ -61,6 +62,13 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
       )
   ).addOption(jsonAnywayOption())
     .action(async (count: number, flags: ReplicasFlags) => end(await runReplicas(count, flags)))
+
+  withCache(
+    program.command('purge')
+      .description('remove deleted keys and values from the files of all nodes, and wait for that')
+  ).option('--force', 'reset consumer groups that have not read the deletes, instead of waiting')
+    .addOption(jsonAnywayOption())
+    .action(async (flags: PurgeFlags) => end(await runPurge(flags)))
 
   const changes = [
     ['split', 'double the shards of a running cache', 2],

@@ -1,4 +1,6 @@
 /** The part of a node in an export and an import (pubsub/portable/). */
+import { isEmpty } from '../../../engine/archive/archive.js'
+import { IMPORTED_TOMBSTONES_FORM } from '../../../engine/log/imported-tombstones.js'
 import { pageWithoutLog } from '../../../engine/changes.js'
 import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
@@ -10,6 +12,7 @@ import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import type { Shard } from '../../../engine/shard.js'
 import { DEFAULT_CONCERN } from '../../../replication/deltas/write-concern.js'
+import { tombstonePiece } from '../../../replication/peers/tombstone-transfer.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
@@ -53,7 +56,20 @@ function pageOf (
     records.push([placesOf(cursors, cursor => wasGiven(cursor, entries)), sent])
   }
   const more = next !== null || records.length < keys.length
-  return { records, resets, dropped: found?.floor.newest ?? 0, more }
+  const { archive, forgotten } = found?.floor ?? NO_FLOOR
+  return { records, resets, hasTombstones: !isEmpty(archive), forgotten, more }
+}
+
+/** @throws as exportPage; StoreError */
+export async function exportTombstones (
+  replicator: Replicator,
+  asked: Asked<'tombstones'>,
+  limits: Limits
+): Promise<ReadReply<'tombstones'>> {
+  assertReadable(replicator, asked.shard)
+  const piece = await tombstonePiece(replicator.shards, asked, limits)
+  assertReadable(replicator, asked.shard)
+  return piece
 }
 
 function placesOf (
@@ -101,8 +117,7 @@ export function standingRecords (
       entries: sent,
       buried: lastBuried(floor, key),
       stamp: Math.max(0, graveDateOf(floor, key).stamp),
-      forgotten: Math.max(0, lastForgotten(floor, key)),
-      newest: floor.newest
+      forgotten: Math.max(0, lastForgotten(floor, key))
     })
     return bytes < maxDeltaBytes
   }
@@ -121,9 +136,9 @@ export async function importUpdates (
   writes.assertReachable(concern)
   const shards = [...updates, ...cursors].map(([shard]) => shard)
   for (const shard of shards) assertReadable(replicator, shard)
-  if (
-    updates.some(([, update]) => update.length > limits.maxDeltaBytes || update[0] !== UPDATE_FORM)
-  ) {
+  const isUsable = ({ length, 0: form }: Uint8Array): boolean =>
+    length <= limits.maxDeltaBytes && (form === UPDATE_FORM || form === IMPORTED_TOMBSTONES_FORM)
+  if (!updates.every(([, update]) => isUsable(update))) {
     throw new EnvelopeError(
       'shape',
       'an imported update is too large, or has an unknown format'

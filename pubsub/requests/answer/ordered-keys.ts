@@ -48,7 +48,7 @@ export function needOfKeys (
   const unfinished = () =>
     'limit' in asked
       ? { records: encodeRecords([]), more: true, followed: 0, next: after, isReading: true }
-      : { records: [], resets: [], dropped: 0, more: true }
+      : { records: [], resets: [], hasTombstones: false, forgotten: 0, more: true }
   return {
     need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },
     terms: {

@@ -9,7 +9,8 @@ import type { Replicator } from '../../../replication/replicator.js'
 import { queryPage, conditionsOf } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitOfAny, committedCursors, consumerGroupsIn } from './committed.js'
-import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
+import { exportPage, exportTombstones, importUpdates,
+  standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups } from '../../groups/served-groups.js'
@@ -158,6 +159,8 @@ export class RequestServer {
         return consumerGroupsIn(replicator, request)
       case 'export':
         return this.#page(replicator, request, exportPage)
+      case 'tombstones':
+        return exportTombstones(replicator, request, limits)
       case 'standing':
         return standingRecords(replicator, request, limits)
       case 'import':
@@ -184,6 +187,8 @@ export class RequestServer {
         const splits = this.#options.splitsOf(request.cache)
         return splits.merge(request.shards) ? [] : splits.awaited
       }
+      case 'purge':
+        return replicator.upkeep.erasure.ask(request)
       case 'replicas':
         this.#options.setReplicas(request.cache, request.replicas)
         return null

@@ -175,12 +175,16 @@ export class LiveDeltas {
     return this.mostlyDead(limits)
   }
 
-  /** The oldest rows that are at most half live, about as large as a commit together. */
-  mostlyDead ({ maxCommitBytes, maxCommitBlobs }: Limits): number[] {
+  /**
+   * The oldest rows that are at most half live, about as large as a commit together.
+   * @param orPartly takes all rows that have a dead delta
+   */
+  mostlyDead ({ maxCommitBytes, maxCommitBlobs }: Limits, orPartly = false): number[] {
     const ids: number[] = []
     let bytes = 0
     for (const [id, use] of this.#uses) {
-      if (use.isDamaged || use.liveBytes * 2 > use.bytes) continue
+      const isLive = orPartly ? use.liveBytes === use.bytes : use.liveBytes * 2 > use.bytes
+      if (use.isDamaged || isLive) continue
       ids.push(id)
       bytes += use.bytes
       if (bytes >= maxCommitBytes || ids.length >= maxCommitBlobs) break

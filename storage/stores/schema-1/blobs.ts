@@ -26,7 +26,8 @@ import type { Dot } from '../../../engine/fields/kind.js'
 import type { Claim } from '../../../engine/fields/kinds.js'
 import { NO_FLOOR, type Floor } from '../../../engine/garbage/floor.js'
 import { NO_SKETCH, sketchOfUnknownNames } from '../../../engine/garbage/grave-sketch.js'
-import { gravesOf } from '../../../engine/garbage/graves.js'
+import { archiveOf } from '../../../engine/archive/archive.js'
+import { tableOf } from '../../../engine/archive/table.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Run } from '../../../engine/log/run.js'
 import { encodeUpdate } from '../../../engine/log/update.js'
@@ -84,7 +85,7 @@ function readFloor (reader: ByteReader, limits: Limits, now: number): Floor {
     return { hash, version, stamp: version, sinceS }
   })
   const sketch = forgotten === 0 ? NO_SKETCH : sketchOfUnknownNames(forgotten)
-  return { ...NO_FLOOR, below, graves: gravesOf(graves), sketch, forgotten, newest }
+  return { ...NO_FLOOR, below, archive: archiveOf(tableOf(graves)), sketch, forgotten, newest }
 }
 
 function readRuns (reader: ByteReader, limits: Limits): Run[] {

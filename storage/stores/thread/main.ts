@@ -80,6 +80,8 @@ function serve (request: StoreRequest): unknown {
       return store.cold?.[request.method](request.argument as never, request.filter)
     case 'commit':
       return store.commit(unpackedBatch(request.batch))
+    case 'erase':
+      return store.erase?.()
     case 'close':
       stores.delete(request.store)
       // SQLite closes no file while a table is being read.

@@ -36,7 +36,7 @@ export type StoreRequest =
     readonly filter: TailFilter | undefined
   }
   | { readonly type: 'commit', readonly store: number, readonly batch: PackedBatch }
-  | { readonly type: 'close', readonly store: number }
+  | { readonly type: 'erase' | 'close', readonly store: number }
 
 export interface ShardPage {
   /** A large shard is cut into several, each with the next of its blocks and deltas. */

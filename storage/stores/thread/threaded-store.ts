@@ -8,6 +8,7 @@
  *                         A damaged shard begins a page, so its damage is set aside only when the
  *                         caller asks for it.
  *   getMeta, setMeta      keep the event loop, as the port asks, behind the commits before them.
+ *                         So does readBlockSync.
  *
  * A commit that is overdue keeps the event loop too, on purpose: a node whose disk hangs must fall
  * silent, so that others take its place. Else it stays a holder that confirms nothing.
@@ -99,6 +100,13 @@ export class ThreadedStore implements Store {
     return block === undefined ? undefined : unpackedBlock(block)
   }
 
+  readonly readBlockSync = (shard: number, index: number): Uint8Array | undefined => {
+    this.#assertOpen('read')
+    const call = this.#thread.send({ type: 'block', store: this.#id, shard, index })
+    const block = this.#thread.resultNow(call) as string | undefined
+    return block === undefined ? undefined : unpackedBlock(block)
+  }
+
   async quarantined (after: number): Promise<QuarantinePage> {
     this.#assertOpen('read')
     const call = this.#thread.send({ type: 'quarantined', store: this.#id, after })
@@ -110,6 +118,11 @@ export class ThreadedStore implements Store {
     const batch = packedBatch(given)
     const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [batch.buffer])
     await this.#thread.resultOrStandStill(call, this.#onSlow)
+  }
+
+  readonly erase = async (): Promise<void> => {
+    this.#assertOpen('write to')
+    await this.#thread.result(this.#thread.send({ type: 'erase', store: this.#id }))
   }
 
   async close (): Promise<void> {

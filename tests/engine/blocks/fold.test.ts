@@ -5,7 +5,7 @@ import * as fc from 'fast-check'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { decodeBlock } from '../../../engine/blocks/block.js'
 import { ShardFold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
-import { decodeSnapshot, isKeyPage, type Snapshot } from '../../../engine/blocks/snapshot.js'
+import { decodeSnapshot, isPage, type Snapshot } from '../../../engine/blocks/snapshot.js'
 import { changesSince, type ChangedRecord } from '../../../engine/changes.js'
 import { startOf } from '../../../engine/cursor.js'
 import { isMute } from '../../../engine/garbage/garbage.js'
@@ -139,7 +139,7 @@ test('a get reads a key page and a block, and a poll no key page (SPEC S10)', as
   const folded = foldWhole(filled(20_000), limits)
   const reads: number[] = []
   const reader = await readerOf(folded, reads)
-  const keyPagesRead = () => reads.splice(0).map(index => isKeyPage(headOf(folded), index))
+  const keyPagesRead = () => reads.splice(0).map(index => isPage(headOf(folded), index))
   t.deepEqual(await reader.get('k12345', 0), { price: 12_345 })
   t.deepEqual(keyPagesRead(), [true, false])
   t.is(await reader.get('none', 0), undefined)

@@ -41,8 +41,7 @@ function threeReplicas () {
       return shard.collect({
         stable: hasAll ? vectors.reduce(meet) : new Map(),
         before: now - MIN_AGE_MS * VERSION_UNITS_PER_MS,
-        forcedBefore: 0,
-        memory: { since: now - MEMORY_MS * VERSION_UNITS_PER_MS, bytes: Infinity }
+        forcedBefore: 0
       })
     },
     settle: (): void => {
@@ -53,25 +52,38 @@ function threeReplicas () {
   }
 }
 
-test('a removal holds against late events for deleteMemoryMs, and then goes (SPEC E31)', t => {
-  const { all: [a], wait, write, collect, settle } = threeReplicas()
+test('a purged removal holds against smaller numbers, until a delete ends it (SPEC E31)', t => {
+  const { all, all: [a], wait, write, remove, collect, settle } = threeReplicas()
+  const purge = (): void => {
+    settle()
+    wait(MEMORY_MS)
+    for (const shard of all) collect(shard)
+    t.deepEqual(all.map(({ index }) => index.size), [0, 0, 0])
+  }
   write(a, 1, 10)
   write(a, 9)
+  for (const keepLoser of [false, true]) {
+    purge()
+    write(a, 4, 40, keepLoser)
+    t.deepEqual(dump(a), {})
+  }
+  remove(a)
+  purge()
+  write(a, 2, 20)
   settle()
-  wait(MEMORY_MS - 1)
-  t.is(collect(a), 0)
-  write(a, 4, 40)
-  a.flush()
-  t.is(a.deltas.length, 1, 'a late event that is not logged changes nothing')
-  write(a, 5, 50, true)
-  t.deepEqual(dump(a), {})
-  settle()
-  wait(MEMORY_MS - 1)
-  t.is(collect(a), 0, 'one that is logged renews it')
-  wait(2)
-  t.is(collect(a), 1)
-  t.is(a.index.size, 0)
+  t.deepEqual(all.map(dump), all.map(() => ({ k: { f: 20 } })))
   assertWhole(t, a)
+})
+
+test('a value from a replica that was away meets a purged removal (SPEC E31)', t => {
+  const { all, all: [a, b, away], pull, wait, write, collect, settle } = threeReplicas()
+  write(a, 9)
+  pull(b, a)
+  wait(MEMORY_MS)
+  t.is(collect(a, away) + collect(b, away), 2)
+  write(away, 5, 50)
+  settle()
+  t.deepEqual(all.map(dump), [{}, {}, {}])
 })
 
 for (const how of ['there', 'beside the removal, to be confirmed'] as const) {

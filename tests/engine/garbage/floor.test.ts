@@ -1,15 +1,12 @@
 /** A grave decides between writes of one event time as its tombstone did (SPEC E2, E3, E21). */
 import test from 'ava'
-import * as fc from 'fast-check'
+import { mostRows } from '../../../engine/archive/archive.js'
 import { hash32 } from '../../../engine/base/hash.js'
 import { decodeFloor, encodeFloor, floorOf, isBuried, joinFloors,
   type Floor } from '../../../engine/garbage/floor.js'
-import { bytesOfGraves, GRAVE_BYTES, gravesOf, joinGraves, readGraves, thinned,
-  type Graves } from '../../../engine/garbage/graves.js'
 import { limits } from '../../../engine/limits.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { assertProperty } from '../../support/properties.js'
 import { del, openShard, type TestShard } from '../shards.js'
 
 const AT = 100
@@ -55,52 +52,8 @@ test('of two graves of a name the later one stays, in whichever order they are j
     const buried = (stamp: number): boolean =>
       isBuried(floor, { key: 'k', version: 10, stamp }, 'v')
     t.deepEqual([29, 30].map(buried), [true, false])
-    t.deepEqual(decodeFloor(encodeFloor(floor), limits), floor)
+    t.deepEqual(encodeFloor(decodeFloor(encodeFloor(floor), limits)), encodeFloor(floor))
   }
-})
-
-test('graves are joined and thinned out as a list of them would be (SPEC E28)', async t => {
-  const Some = fc.array(fc.record({
-    hash: fc.bigInt(0n, 15n).map(n => n % 4n << 62n | n / 4n << 30n),
-    version: fc.nat(3),
-    stamp: fc.nat(1),
-    sinceS: fc.nat(3)
-  }))
-  const hex = (graves: Graves): string => Buffer.from(bytesOfGraves(graves)).toString('hex')
-  await assertProperty(
-    t,
-    'tests/engine/garbage/floor.test.ts',
-    fc.property(Some, Some, fc.nat(8), fc.nat(3), (a, b, most, sinceS) => {
-      const both = joinGraves(gravesOf(a), gravesOf(b))
-      const { kept, gone } = thinned(both, { least: 0, most, sinceS })
-      const young = thinned(both, { least: 0, most: 0, sinceS: 0 }).gone.filter(grave =>
-        grave.sinceS >= sinceS
-      )
-      const newest = young.toSorted((x, y) => x.version - y.version).toReversed().slice(0, most)
-      return hex(both) === hex(gravesOf([...a, ...b])) && hex(kept) === hex(gravesOf(newest)) &&
-        hex(joinGraves(kept, gravesOf(gone))) === hex(both)
-    }),
-    300
-  )
-})
-
-test('graves that no replica would write are refused', t => {
-  const { graves } = joinFloors(floorWith('a', 1, 50), floorWith('b', 2, 2), limits)
-  const rows = Buffer.from(bytesOfGraves(graves))
-  t.deepEqual(readGraves(rows, 2), graves)
-  const [first, second] = [rows.subarray(0, GRAVE_BYTES), rows.subarray(GRAVE_BYTES)]
-  const withTimes = [NaN, -1, -0, 0.5, 2 ** 53].flatMap(time =>
-    [8, 16].map(at => {
-      const row = Buffer.from(first)
-      row.writeDoubleBE(time, at)
-      return row
-    })
-  )
-  const misplaced = [Buffer.concat([second, first]), Buffer.concat([first, first])]
-  for (const bytes of [...withTimes, ...misplaced, rows.subarray(1)]) {
-    t.throws(() => readGraves(bytes, 2), { instanceOf: RangeError })
-  }
-  t.throws(() => readGraves(rows, 1), { instanceOf: RangeError })
 })
 
 test('the grave of a key buries no other key that is routed by the same hash (SPEC E3)', t => {
@@ -118,5 +71,5 @@ test('300,000 names have as many graves, where 32 bits would give ten of them no
     { length: 300_000 },
     (_, i) => new Entry(`order-${i}`, AT, AT, NO_ROW, true, 1, i)
   )
-  t.is(floorOf(tombstones).graves.size, tombstones.length)
+  t.is(mostRows(floorOf(tombstones).archive), tombstones.length)
 })

@@ -3,11 +3,12 @@
  * back.
  */
 import test, { type ExecutionContext } from 'ava'
-import { canPatch, decodeFloor, encodeFloor, floorOf, graveOf,
+import { canPatch, decodeFloor, encodeFloor, floorOf,
   NO_FLOOR } from '../../../engine/garbage/floor.js'
 import { sketchOf } from '../../../engine/garbage/grave-sketch.js'
 import { eraOf } from '../../../engine/garbage/eras.js'
-import { gravesOf } from '../../../engine/garbage/graves.js'
+import { archiveOf } from '../../../engine/archive/archive.js'
+import { tableOf } from '../../../engine/archive/table.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { changesSince } from '../../../engine/changes.js'
@@ -149,15 +150,13 @@ test('a reader that had not met a dropped tombstone starts over, others go on (S
   t.not(readAll(a, begun), 'reset', 'one that began after the drop goes on')
 })
 
-test('of tombstones that nobody has seen the oldest go where they are too many (SPEC E21)', t => {
+test('old tombstones stop waiting for replicas, but not for consumer groups (SPEC E21)', t => {
   const a = openShard(1)
   const unseen = { stable: new Map<number, number>(), ...ALWAYS }
-  for (let i = 0; i < 12; i++) a.write(del(`k${i}`, 100 + i * 5 % 12))
-  t.is(a.collect(unseen), 0)
-  t.is(a.collect({ ...unseen, mayWait: 9 }), 3)
-  t.deepEqual([...a.index.values()].map(({ version }) => version).sort((x, y) => x - y), [103, 104,
-    105, 106, 107, 108, 109, 110, 111])
-  t.is(a.collect({ ...unseen, mayWait: 9 }), 0)
+  for (let i = 0; i < 12; i++) a.write(del(`k${i}`, 100 + i))
+  const overdue = (before: number, read: number) =>
+    a.collect({ ...unseen, overdue: { before, positions: [a.known, new Map([[1, read]])] } })
+  t.deepEqual([a.collect(unseen), overdue(200, 0), overdue(200, 3), overdue(105, 12)], [0, 0, 3, 2])
 })
 
 test('an incarnation owning nothing live is retired, and returns whole if alive (SPEC E22)', t => {
@@ -197,14 +196,15 @@ test('a floor is the same after a journey as bytes', t => {
   const floors = [NO_FLOOR, { ...NO_FLOOR, eras }, {
     eras,
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
-    graves: gravesOf([{ hash: 0n, version: 1.6e15, stamp: 1.7e15, sinceS: 1.7e9 }, {
-      hash: 2n ** 64n - 1n,
-      version: 0,
-      stamp: 0,
-      sinceS: 0
-    }]),
+    archive: archiveOf(
+      tableOf([{ hash: 0n, version: 1.6e15, stamp: 1.7e15, sinceS: 1.7e9 }, {
+        hash: 2n ** 64n - 1n,
+        version: 0,
+        stamp: 0,
+        sinceS: 0
+      }])
+    ),
     sketch: sketchOf([{ hash: 2n ** 64n - 1n, version: 12 }]),
-    removals: new Map([[7, { sequence: 3, epoch: 1.7e15 }]]),
     forgotten: 12,
     newest: 1.7e15
   }]
@@ -213,18 +213,6 @@ test('a floor is the same after a journey as bytes', t => {
     const bytes of [new Uint8Array(0), Uint8Array.of(200), Uint8Array.of(1, 0, 5),
       Uint8Array.of(1, 0, 0, 0, 200, 200, 2)]
   ) t.throws(() => decodeFloor(bytes, limits), { instanceOf: RangeError })
-})
-
-test('a floor remembers a bounded number of graves, the newest, and what it has forgotten', t => {
-  const shard = openShard(1)
-  const count = limits.maxGravesPerShard + 10
-  for (let i = 1; i <= count; i++) shard.write(del(`k${i}`, i))
-  t.is(shard.collect(FORCED), count)
-  t.is(shard.floor.graves.size, limits.maxGravesPerShard)
-  t.is(shard.floor.forgotten, 10)
-  t.is(shard.floor.newest, count)
-  t.is(graveOf(shard.floor, `k${count}`), count)
-  t.is(graveOf(shard.floor, 'k3'), -1)
 })
 
 test('a life that was retired while a replica was away is forgotten there (SPEC E22)', t => {
@@ -605,8 +593,8 @@ test('a claim that stands proves that an equal hash is that of another name (SPE
       clears: false,
       shape: { names: ['b'] }
     }
-    const { graves } = floorOf([{ ...unset, extra: null } as unknown as Entry])
-    shard.restoreFloor({ ...shard.floor, graves })
+    const { archive } = floorOf([{ ...unset, extra: null } as unknown as Entry])
+    shard.restoreFloor({ ...shard.floor, archive })
   }
   a.write(increment('a', 30))
   tell(a, b)

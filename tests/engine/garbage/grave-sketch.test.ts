@@ -28,7 +28,7 @@ test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E2
     fc.property(fc.array(Graves), fc.integer({ min: 1, max: 40 }), (lists, most) => {
       const joined = (order: typeof lists): GraveSketch =>
         order.reduce((all, list) => joinSketches(all, sketchOf(list), most), NO_SKETCH)
-      const sketch = readSketch(new ByteReader(bytesOf(joined(lists))), most)
+      const sketch = readSketch(new ByteReader(bytesOf(joined(lists))))
       return lists.flat().every(({ hash, version }) => sketchedVersion(sketch, hash) >= version) &&
         Buffer.from(bytesOf(sketch)).equals(bytesOf(joined([...lists.toReversed(), ...lists])))
     }),
@@ -37,10 +37,10 @@ test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E2
 })
 
 test('a sketch that no replica would write is refused', t => {
-  const read = (...bytes: number[]) => readSketch(new ByteReader(Uint8Array.from(bytes)), 2)
+  const read = (...bytes: number[]) => readSketch(new ByteReader(Uint8Array.from(bytes)))
   t.is(sketchedVersion(read(2, 1, 0, 7, 1, 9), 2n ** 63n), 9)
   for (
-    const bytes of [[2, 1, 1, 9, 0, 7], [1, 1, 2, 7], [1, 33, 0, 7], [3, 2, 0, 7, 1, 7, 2, 7], [1]]
+    const bytes of [[2, 1, 1, 9, 0, 7], [1, 1, 2, 7], [1, 33, 0, 7], [9, 2, 0, 7], [1]]
   ) t.throws(() => read(...bytes), { instanceOf: RangeError })
 })
 
@@ -51,8 +51,8 @@ test('a forgotten grave with a short hash of schema 1 counts for every name', t 
     sketchOf([{ hash: recent, version: 9 }]),
     2
   )
-  const sketch = readSketch(new ByteReader(bytesOf(joined)), 2)
+  const sketch = readSketch(new ByteReader(bytesOf(joined)))
   t.deepEqual([migrated, recent, other].map(hash => sketchedVersion(sketch, hash)), [7, 9, 7])
   const firstCellBelowBase = Uint8Array.of(1, 0x81, 7, 0, 6)
-  t.throws(() => readSketch(new ByteReader(firstCellBelowBase), 2), { instanceOf: RangeError })
+  t.throws(() => readSketch(new ByteReader(firstCellBelowBase)), { instanceOf: RangeError })
 })

@@ -149,16 +149,15 @@ test('a grave leaves adds that its removal had not seen (SPEC E16)', t => {
   }
 })
 
-test('a shard keeps the graves of its latest removals only', t => {
-  const few = { ...limits, maxRemovalGraves: 2 }
-  const apart = openShardWithClock(1, () => 100, few, MIN_AGE_MS)
-  const dropped = openShardWithClock(2, () => 100, few, MIN_AGE_MS)
-  for (const i of [10, 20, 30]) {
-    for (const shard of [apart, dropped]) shard.write({ ...change('add', i), key: `k${i}` })
-    dropped.write({ ...change('remove', i + 1), key: `k${i}` })
+test('a shard remembers any number of purged removals', t => {
+  const apart = openShardWithClock(1, () => 100, limits, MIN_AGE_MS)
+  const dropped = openShardWithClock(2, () => 100, limits, MIN_AGE_MS)
+  for (const i of Array(2000).keys()) {
+    for (const shard of [apart, dropped]) shard.write({ ...change('add', 10), key: `k${i}` })
+    dropped.write({ ...change('remove', 11), key: `k${i}` })
   }
   dropped.flush()
   dropped.collect(ALL)
   patch(apart, dropped)
-  t.deepEqual(dump(dropped), { k10: { tags: ['x'] } })
+  t.deepEqual(dump(dropped), {})
 })

@@ -1,25 +1,28 @@
-/** An event either has the effect that it would have with all tombstones there, or is refused. */
+/**
+ * An event has the effect that it would have with all tombstones there. Only a shard in which an
+ * earlier release had forgotten deletes may refuse it instead.
+ */
 import test from 'ava'
 import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import { EventTooOldError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/kinds.js'
-import { encodeFloor, forgottenOf, graveOf } from '../../../engine/garbage/floor.js'
-import { limits, limitsWith } from '../../../engine/limits.js'
+import { graveOf } from '../../../engine/garbage/floor.js'
+import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
+import { finish } from '../../../engine/steps.js'
+import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
 
 const SECOND = 1e6
 const NOW = 1000 * SECOND
-const ONE_GRAVE = limitsWith({ maxGravesPerShard: 1 })
-const ONE_FOR_EVER = limitsWith({ minGravesPerShard: 1 })
 const TOO_OLD = { instanceOf: EventTooOldError, code: 'EVENT_TOO_OLD' }
 
-function collect (shard: TestShard, memory = { since: 0, bytes: Infinity }): void {
-  shard.collect({ stable: shard.stateVector, before: Infinity, forcedBefore: 0, memory })
+function collect (shard: TestShard): void {
+  shard.collect({ stable: shard.stateVector, before: Infinity, forcedBefore: 0 })
 }
 
 function operate (key: string, at: number, operation: Operation): Write {
@@ -28,9 +31,10 @@ function operate (key: string, at: number, operation: Operation): Write {
 
 /** Its one cell says of every name that it may have been deleted at 500. */
 function forgetful (): TestShard {
-  const shard = openShardWithClock(1, () => 0, ONE_GRAVE)
+  const shard = openShard(1)
   for (let i = 0; i < 40; i++) shard.write(del(`other ${i}`, 500, NOW))
   collect(shard)
+  forgetIntoSketch(shard)
   return shard
 }
 
@@ -87,47 +91,67 @@ test('an old delete ends counters and sets, or is refused (SPEC E18, E28)', t =>
   }
 })
 
-test('a grave is forgotten by its age, and its cell refuses no other name (SPEC E28)', t => {
-  const shard = openShardWithClock(1, () => 0, ONE_FOR_EVER)
-  for (let i = 0; i < 1000; i++) shard.write(del(`old ${i}`, 500, 10 * SECOND))
-  shard.write(del('young', 400, 20 * SECOND))
-  collect(shard, { since: 20 * SECOND, bytes: Infinity })
-  t.is(shard.floor.graves.size, 1)
-  t.false(shard.write(put('young', 100, { v: 1 }, NOW)))
-  for (let i = 0; i < 1000; i++) {
-    t.throws(() => shard.write(put(`old ${i}`, 100, { v: 1 }, NOW)), TOO_OLD)
-    shard.write(put(`new ${i}`, 100, { v: 1 }, NOW))
-  }
-  t.is(shard.countRecords(), 1000)
-})
+const NEVER = { deleteS: 0, expiryS: 0 }
 
-test('the age of a grave counts from an expiry, and from a forced drop (SPEC E28)', t => {
-  const shard = openShardWithClock(1, () => NOW, ONE_FOR_EVER)
-  const memory = { since: NOW - SECOND, bytes: Infinity }
-  shard.write({ ...put('expired', 5, { v: 1 }), expires: NOW })
-  shard.expire()
-  collect(shard, memory)
-  shard.write(del('forced', 6))
-  shard.collect({ stable: new Map(), before: NOW, forcedBefore: NOW, memory })
-  t.deepEqual([graveOf(shard.floor, 'expired', 'v'), graveOf(shard.floor, 'forced')], [5, 6])
-})
-
-test('graves and sketch keep to their bytes, at any number of deletes (SPEC E28)', t => {
+test('a delete that is past its retention refuses no event (SPEC E28)', t => {
   const shard = openShard(1)
-  const bytes = Math.floor(limits.maxGraveBytes / 30_000)
+  shard.write(del('old', 500, 10 * SECOND))
+  shard.write(del('young', 500, 20 * SECOND))
+  collect(shard)
+  finish(shard.forgetting({ ...NEVER, deleteS: 20 }))
+  for (const key of ['old', 'young', 'new']) shard.write(put(key, 100, { v: 1 }, NOW))
+  t.deepEqual(Object.keys(dump(shard)).sort(), ['new', 'old'])
+})
+
+test('expiries are forgotten apart from deletes, counted from their end (SPEC E28)', t => {
+  const shard = openShardWithClock(1, () => NOW)
+  shard.write({ key: 'unset before', version: 4, stamp: 4, row: rowOf({ v: undefined }) })
+  collect(shard)
+  for (const key of ['expired', 'unset before']) {
+    shard.write({ ...put(key, 5, { v: 1 }), expires: NOW })
+  }
+  shard.write(del('deleted', 5))
+  shard.expire()
+  collect(shard)
+  const remembered = (expiryS: number): number[] => {
+    finish(shard.forgetting({ ...NEVER, expiryS }))
+    return ['expired', 'unset before', 'deleted'].map(key => graveOf(shard.floor, key, 'v'))
+  }
+  t.deepEqual(remembered(NOW / SECOND), [5, 5, 5])
+  t.deepEqual(remembered(Infinity), [-1, 5, 5])
+})
+
+for (
+  const late of [put('k', 100, { v: 1 }, NOW),
+    operate('k', 100, { kind: 'max', field: 'v', value: 1 })]
+) {
+  const what = late.operations === undefined ? 'event' : 'operation'
+  test(`a tombstone hides an ${what} of a replica that has forgotten it (SPEC E2)`, t => {
+    const [forgot, kept] = [1, 2].map(id => openShardWithClock(id, () => NOW, limits, 1000)) as [
+      TestShard,
+      TestShard
+    ]
+    forgot.write(del('k', 500))
+    kept.merge(forgot.encode())
+    collect(forgot)
+    finish(forgot.forgetting({ ...NEVER, deleteS: Infinity }))
+    t.true(forgot.write(late))
+    kept.merge(forgot.encode(kept.known))
+    forgot.merge(kept.encode(forgot.known))
+    t.deepEqual([dump(forgot), dump(kept)], [{}, {}])
+  })
+}
+
+test('any number of deletes hides their own old events, and no others (SPEC E28)', t => {
+  const shard = openShard(1)
   const keys = Array.from({ length: 20_000 }, (_, i) => `k${i}`)
   keys.forEach((key, i) => {
-    shard.write(del(key, 1.7e15 + i))
-    if (i % 2000 === 1999) collect(shard, { since: 0, bytes })
+    shard.write(del(key, 1000 + i))
+    if (i % 2000 === 1999) collect(shard)
   })
-  const { floor } = shard
-  t.is(floor.graves.size, 577)
-  t.true(encodeFloor(floor).length <= bytes)
-  t.true(
-    keys.every((key, i) =>
-      Math.max(graveOf(floor, key), forgottenOf(floor, key, 'v')) >= 1.7e15 + i
-    )
-  )
+  t.is(shard.index.size, 0)
+  t.false(keys.some(key => shard.write(put(key, 999, { v: 1 }, NOW))))
+  t.true(keys.every(key => shard.write(put(`other ${key}`, 999, { v: 1 }, NOW))))
 })
 
 const Step = fc.record({
@@ -158,19 +182,21 @@ test('an accepted event has the same effect as with all tombstones (SPEC E28)', 
   await assertProperty(
     t,
     'tests/engine/write/forgotten-deletes.test.ts',
-    fc.property(History, fc.constantFrom(1, 2, 8), (history, maxGravesPerShard) => {
+    fc.property(History, fc.constantFrom(0, 0, 1, 2), (history, cells) => {
       let now = NOW
-      const few = limitsWith({ maxGravesPerShard })
-      const replicas = [1, 2].map(id => openShardWithClock(id, () => now, few))
+      const replicas = [1, 2].map(id => openShardWithClock(id, () => now))
       const whole = openShardWithClock(9, () => now)
       return history.every(step => {
         const write = writeOf(step, now += 10)
         try {
-          if (step.kind === 'collect') replicas.forEach(shard => collect(shard))
-          else replicas[step.replica]?.write(write, step.isConfirmed)
+          for (const shard of step.kind === 'collect' ? replicas : []) {
+            collect(shard)
+            if (cells > 0) forgetIntoSketch(shard, cells)
+          }
+          if (step.kind !== 'collect') replicas[step.replica]?.write(write, step.isConfirmed)
           if (step.kind !== 'collect') whole.write(write)
         } catch (error) {
-          if (!(error instanceof EventTooOldError)) throw error
+          if (!(error instanceof EventTooOldError) || cells === 0) throw error
           refused++
         }
         for (const from of [...replicas, ...replicas]) {

@@ -4,10 +4,10 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
-import { limitsWith, type Limits } from '../../../engine/limits.js'
 import type { Write } from '../../../engine/write/write.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
 import { seedsWithinBudget } from '../../support/properties.js'
+import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShardWithClock, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
 
@@ -20,10 +20,11 @@ class World {
   now = BEGIN
   readonly replicas: readonly TestShard[]
 
-  constructor (replicas: number, limits: Limits, deleted: number) {
+  /** @param cells of the sketch into which deletes are forgotten; 0 to remember them */
+  constructor (replicas: number, private readonly cells: number, deleted: number) {
     this.replicas = Array.from(
       { length: replicas },
-      (_, i) => openShardWithClock(i + 1, () => this.now, limits)
+      (_, i) => openShardWithClock(i + 1, () => this.now)
     )
     for (let i = 0; i < deleted; i++) this.replicas[0]?.write(del(`other ${i}`, this.now + i))
     this.exchange()
@@ -44,6 +45,7 @@ class World {
         before: this.now - 10 * MINUTE,
         forcedBefore: 0
       })
+      if (this.cells > 0) forgetIntoSketch(shard, this.cells)
     }
   }
 }
@@ -71,8 +73,8 @@ test('the delete of an event ends older events, however old they are (SPEC E3)',
       [put(10, {}), { name: 'n', old: 1 }]
     ] as const
   ) {
-    // One grave is remembered, so that all these events are older than a forgotten one.
-    const world = new World(2, limitsWith({ maxGravesPerShard: 1 }), 3)
+    // All these events are older than a forgotten delete.
+    const world = new World(2, 1, 3)
     const [a] = world.replicas as [TestShard]
     a.write(written(put(20, { name: 'n', old: 1 }), BEGIN + HOUR))
     a.write(written(event, BEGIN + HOUR + 2))
@@ -85,7 +87,7 @@ test('the delete of an event ends older events, however old they are (SPEC E3)',
 for (const keepLoser of [false, true]) {
   const confirmed = keepLoser ? ', confirmed by replicas,' : ''
   test(`a late event${confirmed} ends no other write (SPEC E3)`, t => {
-    const world = new World(2, limitsWith({}), 0)
+    const world = new World(2, 0, 0)
     const [a, b] = world.replicas as [TestShard, TestShard]
     const at = world.now
     a.write(del('k', at, at + 5))
@@ -102,7 +104,7 @@ for (const keepLoser of [false, true]) {
 }
 
 test('the next write of one event time is a write of its own (SPEC E10)', t => {
-  const world = new World(1, limitsWith({}), 1)
+  const world = new World(1, 0, 1)
   const [shard] = world.replicas as [TestShard]
   const version = BEGIN - HOUR
   shard.write({ key: 'k', version, stamp: BEGIN + 2, row: rowOf({ a: 1 }), clears: true })
@@ -112,7 +114,7 @@ test('the next write of one event time is a write of its own (SPEC E10)', t => {
 
 test('an event beats an earlier one that another replica had to raise (SPEC E3)', t => {
   for (const isDelete of [false, true]) {
-    const world = new World(2, limitsWith({ maxGravesPerShard: 8 }), 0)
+    const world = new World(2, 0, 0)
     const [forgetful, other] = world.replicas as [TestShard, TestShard]
     const begin = world.now
     for (let i = 0; i < 30; i++) forgetful.write(del(`other ${i}`, begin + i * MINUTE))
@@ -120,6 +122,7 @@ test('an event beats an earlier one that another replica had to raise (SPEC E3)'
     world.now = begin + HOUR
     const stable = new Map(forgetful.stateVector)
     forgetful.collect({ stable, before: world.now, forcedBefore: 0 }) // the other one is not due
+    forgetIntoSketch(forgetful)
     const put = (version: number, fields: EntryFields): Event => ({
       key: 'k',
       version,
@@ -143,8 +146,8 @@ function replay (t: ExecutionContext, seed: number): void {
   const random = seededRandom(seed)
   const below = (end: number): number => random.uint32() % end
   const pick = <T>(items: readonly T[]): T => items[below(items.length)] as T
-  const maxGravesPerShard = pick([1, 8, 1024])
-  const world = new World(1 + below(2), limitsWith({ maxGravesPerShard }), pick([1, 12]))
+  const cells = pick([1, 2, 0])
+  const world = new World(1 + below(2), cells, pick([1, 12]))
   let version = BEGIN - 24 * HOUR
   const log = Array.from({ length: 2 + below(4) }, (_, i): Event => {
     if (below(6) > 0) version += HOUR

@@ -264,7 +264,7 @@ test('an add that is called again with its id brings back nothing that was remov
   for (const shard of [a, b]) {
     shard.collect({ stable: a.stateVector, before: 1000, forcedBefore: 0 })
     t.is(shard.get('k'), undefined)
-    t.false(finish(shard.hasTombstones({ before: 1000 })), 'nothing is left to be dropped')
+    t.false(finish(shard.hasTombstones(1000)), 'nothing is left to be dropped')
   }
 })
 
@@ -300,7 +300,7 @@ test('the grave of another name makes no increment count twice (SPEC E15)', t =>
   other.collect({ stable: other.stateVector, before: 15, forcedBefore: 0 })
   operate(b, 20, increment(1))
   a.merge(b.encode())
-  b.reset(a.encode(), { ...a.floor, graves: other.floor.graves })
+  b.reset(a.encode(), { ...a.floor, archive: other.floor.archive })
   t.deepEqual(b.get('k'), { n: 1 })
 })
 

@@ -1,15 +1,13 @@
 /** Entries that stand above a write where it is about to be taken. */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { limitsWith } from '../../../engine/limits.js'
+import { forgetIntoSketch } from '../legacy-floors.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
 import { del, openShard, openShardWithClock, put, replace } from '../shards.js'
 import { NO_ROW, rowOf, fieldsIn } from '../../../engine/row/row.js'
 
-/** So few are remembered that nearly every one is forgotten. */
-const fewGraves = limitsWith({ maxGravesPerShard: 1 })
 const ALWAYS = { before: Infinity, forcedBefore: Infinity }
 
 /** Whether the record is as a write must leave it that has its whole effect. */
@@ -82,8 +80,8 @@ function writeOf (kind: string, version: number, names: readonly string[], n: nu
 }
 
 test('a copy of an add stays away when its removal was dropped (SPEC E9)', t => {
-  for (const [limits, others] of [[undefined, 0], [fewGraves, 5]] as const) {
-    const shard = openShardWithClock(1, () => 0, limits)
+  for (const others of [0, 5]) {
+    const shard = openShardWithClock(1, () => 0)
     const add = (version: number, sequence: number): Write => ({
       key: 'k',
       version,
@@ -100,6 +98,7 @@ test('a copy of an add stays away when its removal was dropped (SPEC E9)', t => 
     for (let i = 0; i < others; i++) shard.write(del(`other ${i}`, 30 + i))
     shard.flush()
     shard.collect({ stable: shard.stateVector, ...ALWAYS })
+    if (others > 0) forgetIntoSketch(shard)
     t.is(shard.get('k'), undefined)
     t.true(shard.standingAbove(add(10, 1)) >= 20, 'the copy')
     t.is(shard.standingAbove(add(100, 3)), 0, 'a later add')
@@ -118,11 +117,12 @@ test('only a write with nothing newer has its whole effect (SPEC T2, E18)', asyn
     t,
     'tests/engine/write/standing.test.ts',
     fc.property(History, fc.boolean(), (history, isLogged) => {
-      const shard = openShardWithClock(1, () => 0, fewGraves)
+      const shard = openShardWithClock(1, () => 0)
       history.forEach(({ kind, version, names }, n) => {
         if (kind === 'collect') {
           shard.flush()
           shard.collect({ stable: shard.stateVector, ...ALWAYS })
+          if (n % 2 === 0) forgetIntoSketch(shard)
           return
         }
         // Two writes of one version would count as one, taken twice.

@@ -3,8 +3,8 @@ import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { KindError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/kinds.js'
-import { limitsWith } from '../../../engine/limits.js'
 import { enteredAs, type Entered, type Write } from '../../../engine/write/write.js'
+import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShard, openShardWithClock, put, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
 
@@ -40,8 +40,8 @@ function exchange (...shards: readonly TestShard[]): void {
 }
 
 test('a value that a set refuses changes nothing, whatever its time is (SPEC E19)', t => {
-  for (const maxGravesPerShard of [1024, 1]) {
-    const shard = openShardWithClock(1, () => 0, limitsWith({ maxGravesPerShard }))
+  for (const forgets of [false, true]) {
+    const shard = openShardWithClock(1, () => 0)
     shard.write(operation(50, add('early')))
     shard.write(operation(150, add('late')))
     shard.write(operation(150, increment(1)))
@@ -56,6 +56,7 @@ test('a value that a set refuses changes nothing, whatever its time is (SPEC E19
     // Older than tombstones that were dropped: such a write is taken in parts.
     for (const key of ['a', 'b', 'c']) shard.write(del(key, 300))
     shard.collect({ stable: shard.stateVector, before: 1000, forcedBefore: 0 })
+    if (forgets) forgetIntoSketch(shard)
     t.throws(() => shard.write(eventOf(100, 400, { a: 1, b: 2, tags: 'text' })))
     t.deepEqual(dump(shard), before)
   }

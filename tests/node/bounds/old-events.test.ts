@@ -1,7 +1,5 @@
 /** A topic is replayed long after its deletes, through a restart and a new replica. */
 import test from 'ava'
-import { limitsWith } from '../../../engine/limits.js'
-import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { WriteOptions } from '../../../node/cache/write-options.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
@@ -9,54 +7,44 @@ import { CACHE, startCluster } from '../../support/cluster.js'
 const TIMING = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
 const KEYS = Array.from({ length: 1500 }, (_, i) => `k${i}`)
 
-/** @returns how many puts were refused */
-async function replay (cache: Cache): Promise<number> {
-  const codes = await Promise.all(
-    KEYS.map((key, i) =>
-      cache.put(key, { i }, { at: 1000 + i }).catch((error: unknown) => {
-        if (!(error instanceof MillpondError)) throw error
-        if (error.code !== 'EVENT_TOO_OLD' || error.changed !== 'no') throw error
-        return error.code
-      })
-    )
-  )
-  return codes.filter(code => code !== undefined).length
-}
+const replay = (cache: Cache, keys = KEYS) =>
+  Promise.all(keys.map((key, i) => cache.put(key, { i }, { at: 1000 + i })))
 
-for (
-  const [what, bounds, memory, refused] of [
-    ['is remembered', {}, {}, 0],
-    ['is older than deleteMemoryMs', {}, { deleteMemoryMs: 3000 }, 1500 - 1024],
-    ['is one of too many', { maxGraveBytes: 100 * 31 }, {}, 1400]
-  ] as const
-) {
-  test(`no event brings a record back whose delete ${what} (SPEC E28)`, async t => {
-    const cluster = await startCluster(t, ['a'], {
-      shards: 1,
-      groups: 1,
-      replicas: 1,
-      timing: { ...TIMING, ...memory },
-      limits: limitsWith(bounds)
-    })
-    const { time } = cluster
-    const cache = await cluster.client('w')
-    await time.wait(Promise.all(KEYS.map((key, i) => cache.delete(key, { at: 2000 + i }))))
-    await time.advance(6000)
-    const assertGone = async (): Promise<void> => {
-      t.is(await time.wait(replay(cache)), refused)
-      t.is((await cluster.scan(cache)).size, 0)
-    }
-    await assertGone()
-    await cluster.close('a')
-    await cluster.start('a', 'b')
-    await cluster.untilSettled()
-    await cluster.close('a')
-    await cluster.untilSettled()
-    await assertGone()
-    await time.wait(cache.put('k0', { i: 0 }, { at: 1000, ifForgotten: 'take' }))
-    t.deepEqual(await time.wait(cache.get('k0')), refused > 0 ? { i: 0 } : undefined)
+test('an old event brings no record back after a year (SPEC E28)', async t => {
+  const cluster = await startCluster(t, ['a'], {
+    shards: 1,
+    groups: 1,
+    replicas: 1,
+    timing: TIMING
   })
-}
+  const { time } = cluster
+  const cache = await cluster.client('w')
+  await time.wait(Promise.all(KEYS.map((key, i) => cache.delete(key, { at: 2000 + i }))))
+  await time.advance(6000)
+  await cluster.close('a')
+  for (const name of ['a', 'b', 'w']) time.setWrong(name, 400 * 86_400_000)
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  await cluster.close('a')
+  await cluster.untilSettled()
+  await time.advance(2000)
+  await time.wait(replay(cache))
+  t.is((await cluster.scan(cache)).size, 0)
+})
+
+test('after deleteMemoryMs an old event is taken, and none is refused (SPEC E28)', async t => {
+  const timing = { ...TIMING, deleteMemoryMs: 3000 }
+  const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, timing })
+  const { time } = cluster
+  const cache = await cluster.client('w')
+  await time.wait(Promise.all(KEYS.map((key, i) => cache.delete(key, { at: 2000 + i }))))
+  await time.advance(2000)
+  await time.wait(replay(cache, KEYS.slice(0, 10)))
+  t.is((await cluster.scan(cache)).size, 0)
+  await time.advance(6000)
+  await time.wait(replay(cache))
+  t.is((await cluster.scan(cache)).size, KEYS.length)
+})
 
 test('ifForgotten is checked by every call that takes it', async t => {
   const cache = (await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })).cache('a')
@@ -75,8 +63,7 @@ test('a holder that lacks the floor takes no old event (SPEC E28)', async t => {
     shards: 1,
     groups: 1,
     replicas: 1,
-    timing: { ...TIMING, deleteMemoryMs: 0 },
-    limits: limitsWith({ minGravesPerShard: 1 })
+    timing: TIMING
   })
   const { time } = cluster
   const keys = KEYS.slice(0, 20)

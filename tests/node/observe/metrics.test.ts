@@ -115,6 +115,8 @@ const EVENTS: {
     'millpond_cold_failures_total{cache="c"} 1'],
   'shard-damaged': [{ type: 'shard-damaged', cache: 'c', shard: 1, blobs: 2 },
     'millpond_damaged_blobs_total{cache="c"} 2'],
+  'tombstones-damaged': [{ type: 'tombstones-damaged', cache: 'c', shard: 1 },
+    'millpond_damaged_blobs_total{cache="c"} 1'],
   'waiting-for-nodes': [{ type: 'waiting-for-nodes', cache: 'c', reason: 'x' }, null],
   'store-damaged': [{ type: 'store-damaged', cache: 'c', groups: [1] }, null],
   'scrub-differs': [

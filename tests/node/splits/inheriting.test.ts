@@ -23,7 +23,7 @@ for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
       await Promise.all(deleted.map(key => from.cache.delete(key)))
       for await (const item of from.cache.export()) items.push(item)
     })())
-    const small = limitsWith({ maxWritesPerBatch: 10, minGravesPerShard: 1, maxGravesPerShard: 2 })
+    const small = limitsWith({ maxWritesPerBatch: 10 })
     const timing = { collectIntervalMs: 500, tombstoneMinAgeMs: 100 }
     const cluster = new Cluster(t, { shards: 1, groups: 1, replicas: 1, limits: small, timing })
     await cluster.start('a')

@@ -236,15 +236,14 @@ test('a reset of one cache ends no later counter of the other (SPEC I6)', async 
   t.deepEqual(await to.time.wait(to.cache.get('there')), { n: 3 })
 })
 
-test('an import brings back no record whose delete is forgotten (SPEC I6, E28)', async t => {
+test('an import brings back no record whose tombstone was purged (SPEC I6, E28)', async t => {
   const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
-  const limits = limitsWith({ maxGravesPerShard: 16, minGravesPerShard: 1 })
-  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing, limits })
+  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing })
   await time.wait(Promise.all(KEYS.map(key => cache.put(key, { key }, { ack: 2 }))))
   const items = await exported()
   await time.wait(Promise.all(KEYS.map(key => cache.delete(key, { ack: 2 }))))
   await time.advance(3000)
-  t.true((await time.wait(cache.import(items))).leftOut >= KEYS.length - 16)
+  await time.wait(cache.import(items))
   t.deepEqual(await records(), {})
 })
 
@@ -292,9 +291,8 @@ test('the process that has copied a cache goes on changing its sets (SPEC I6)', 
 })
 
 test('a second import undoes no delete and no removal (SPEC I6, E18, E28)', async t => {
-  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
-  const limits = limitsWith({ minGravesPerShard: 1, maxRemovalGraves: 1 })
-  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing, limits })
+  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
+  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing })
   const each = (write: (key: string) => Promise<void>) =>
     time.wait(Promise.all(['a', 'b', 'c'].map(write)))
   const ack = { ack: 2 } as const
@@ -317,7 +315,7 @@ test('a second import undoes no delete and no removal (SPEC I6, E18, E28)', asyn
 
 test('the tombstones of an import put none of its records in doubt (SPEC I6)', async t => {
   const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
-  const limits = limitsWith({ maxGravesPerShard: 4, minGravesPerShard: 1, maxWritesPerBatch: 8 })
+  const limits = limitsWith({ maxWritesPerBatch: 8 })
   const { cluster, time, cache } = await side(t, { shards: 1, groups: 1, timing, limits })
   async function* items (): AsyncGenerator<Exported> {
     yield { millpondExport: 1, cache: 'c', groups: [] }
@@ -339,10 +337,51 @@ test('a damaged line is not imported (SPEC I6)', async t => {
   t.is((await to.time.wait(to.cache.import(await all(readExport(file))))).entries, KEYS.length)
 })
 
-test('an import tells up to when deletes stayed behind (SPEC I6)', async t => {
-  const from = await side(t, { timing: { collectIntervalMs: 500, tombstoneMinAgeMs: 1000 } })
-  await from.time.wait(from.cache.delete('k', { at: 5000 }))
+test('an import tells up to when an export of form 1 lacks deletes (SPEC I6)', async t => {
+  const { time, cache } = await side(t, {})
+  const items = [{ millpondExport: 1, cache: 'c', groups: [] }, {
+    end: 0,
+    resets: [],
+    deletedUntil: 5e6
+  }]
+  t.like(await time.wait(cache.import(items)), { deletedUntilMs: 5000 })
+})
+
+test('purged deletes and removals reach each replica, and reset no group (SPEC I6)', async t => {
+  const timing = { collectIntervalMs: 500, tombstoneMinAgeMs: 100 }
+  const limits = limitsWith({ maxTombstonesPerPage: 4, maxTombstonesPerReply: 7 })
+  const from = await side(t, { shards: 4, groups: 2, timing, limits })
+  await from.time.wait(Promise.all(KEYS.flatMap(key => [
+    from.cache.delete(key, { at: 5000 }),
+    from.cache.patch(`cdc ${key}`, { row: { sequence: 9 } }),
+    from.cache.addToSet(`set ${key}`, 's', ['x', 'y']),
+    from.cache.removeFromSet(`set ${key}`, 's', 'x')
+  ])))
   await from.time.advance(3000)
-  const to = await side(t, {})
-  t.like(await to.time.wait(to.cache.import(await from.exported())), { deletedUntilMs: 5000 })
+  const file = join(temporaryFolder(t), 'export.ndjson')
+  writeFileSync(file, (await from.exported()).map(exportLineOf).join(''))
+  const items = await all(readExport(file))
+  t.false(items.some(item => 'key' in item && !item.key.startsWith('set')))
+
+  const { cluster, time, cache, records } = await side(t, { shards: 7, groups: 3, limits })
+  await time.advance(2000)
+  await time.wait(Promise.all(KEYS.map(key => cache.put(`here ${key}`, { n: 1 }))))
+  await consumed(cluster, cache, 'g')
+  await cluster.close('b')
+  t.like(await time.wait(cache.import(items)), { leftOut: 0 })
+  await cluster.start('b')
+  await cluster.untilSettled()
+  await cluster.close('a')
+  await cluster.untilSettled()
+  await time.wait(Promise.all(KEYS.flatMap(key => [
+    cache.put(key, { back: true }, { at: 4000 }),
+    cache.patch(`cdc ${key}`, { row: { value: 1, sequence: 8 } })
+  ])))
+  t.deepEqual(
+    await records(),
+    Object.fromEntries(
+      KEYS.flatMap(key => [[`here ${key}`, { n: 1 }], [`set ${key}`, { s: ['y'] }]])
+    )
+  )
+  t.is((await consumed(cluster, cache, 'g')).resets, 0)
 })

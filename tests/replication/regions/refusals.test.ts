@@ -49,11 +49,11 @@ test('a region whose time is far ahead ends no record of another (SPEC R56)', as
   )
 })
 
-test('deletes that a region dated ahead and forgot stop no write elsewhere (SPEC R56)', async t => {
+test('deletes that a region dated ahead stop no write elsewhere (SPEC R56)', async t => {
   const world = await World.of(t, TWO, {
     shards: 1,
     groups: 1,
-    limits: limitsWith({ maxGravesPerShard: 4, minGravesPerShard: 1 }),
+    limits: limitsWith({ maxTombstonesPerReply: 3 }),
     timing: { collectIntervalMs: 500, tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 1000 },
     expect: ['clock-ahead']
   }, 1)
@@ -62,18 +62,11 @@ test('deletes that a region dated ahead and forgot stop no write elsewhere (SPEC
   for (let n = 0; n < 8; n++) await world.time.wait(world.cache('eu1').delete(`gone${n}`))
   await world.time.advance(5000)
   world.time.setWrong('eu1', 0)
-  await world.time.until(
-    () => world.sumOf('resets', 'us') + world.sumOf('failingShards', 'us') > 0,
-    'an answer with the floor'
-  )
+  await world.time.until(() => world.sumOf('resets', 'us') > 0, 'an answer with the floor')
   await world.fill('us1', 'k', 10)
-  const [failure] = world.events.flatMap(({ node, event }) =>
-    node === 'us1' && event.type === 'region-failed' ? [String(event.error)] : []
-  )
-  t.regex(
-    failure ?? '',
-    /tombstones of shard 0 whose timestamps are 3\d{3} s in the future.*empty disks/
-  )
+  for (let n = 0; n < 8; n++) {
+    await world.time.wait(world.cache('us1').put(`gone${n}`, { n }, { at: world.time.wallMs() }))
+  }
   await world.close('eu1')
   world.disks.delete('eu1')
   await world.run('eu1')

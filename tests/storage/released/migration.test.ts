@@ -79,9 +79,9 @@ for (
   })
 }
 
-test('deletes of schema 1 hold after a split, and after their names are forgotten', async t => {
+test('deletes of schema 1 hold after a split and a year', async t => {
   const dataDir = unpack(t, 'schema-1/stopped')
-  const cluster = new ReleasedCluster(t, { limits: { ...limits, minGravesPerShard: 1 } })
+  const cluster = new ReleasedCluster(t)
   await cluster.open(dataDir)
   cluster.time.setWrong('client', cluster.ageMs)
   const client = await cluster.connect('client', { cluster: 'released' })
@@ -95,11 +95,11 @@ test('deletes of schema 1 hold after a split, and after their names are forgotte
   cluster.ageMs = 400 * DAY_MS
   const cache = await cluster.open(dataDir)
   await cluster.time.advance(120_000)
-  for (const [key, at] of [['purged', EVENT_MS - 1], ['{old}-9', FORGOTTEN_MS]] as const) {
-    await t.throwsAsync(cluster.time.wait(cache.put(key, { price: 1 }, { at, ack: 'durable' })), {
-      code: 'EVENT_TOO_OLD'
-    })
-  }
+  const put = (key: string, at: number) =>
+    cluster.time.wait(cache.put(key, { price: 1 }, { at, ack: 'durable' }))
+  await put('purged', EVENT_MS - 1)
+  t.is(await cluster.time.wait(cache.get('purged')), undefined)
+  await t.throwsAsync(put('{old}-0', FORGOTTEN_MS - 1), { code: 'EVENT_TOO_OLD' })
 })
 
 for (const name of ['schema-1/stopped', 'schema-1/killed']) {

@@ -1,0 +1,38 @@
+/** `millpond purge` (SPEC I16). It can be interrupted and run again. */
+import type { PurgeProgress } from '../../../pubsub/admin/purge.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { EXIT } from '../../failure.js'
+import { writeNdjson } from '../../output.js'
+import { tellingOnce } from './obstacles.js'
+
+export interface PurgeFlags extends CacheFlags {
+  readonly force?: boolean
+}
+
+export async function runPurge (flags: PurgeFlags): Promise<number> {
+  const [{ cache, force = false }, tell] = [flags, tellingOnce()]
+  await withClient(
+    flags,
+    client => client.purge(cache, { force, onProgress: progress => tell(reasonsIn(progress)) })
+  )
+  await writeNdjson([{ cache, purged: true }])
+  return EXIT.ok
+}
+
+function reasonsIn ({ groups, stores, silentNodes, otherShards }: PurgeProgress): string[] {
+  const reasons = [
+    ...groups.map(group =>
+      `consumer group ${JSON.stringify(group)} to commit past the deletes. Run it, or pass ` +
+      '--force to reset it'
+    ),
+    ...stores.map(node =>
+      `the store of ${node}, which is away. Start that node, or destroy its disk and run ` +
+      `millpond forget ${node}`
+    ),
+    ...silentNodes.map(node => `${node}, which does not answer`),
+    ...otherShards === 0 || stores.length > 0
+      ? []
+      : ['shards that are moving, or for another replica or region to receive the deletes']
+  ]
+  return reasons.map(reason => `waiting for ${reason}`)
+}

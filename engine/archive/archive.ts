@@ -1,0 +1,167 @@
+/**
+ * The archive of a shard has a compacted tombstone for each name whose tombstone was purged. It is
+ * a value: each change makes a new one, which shares most of its memory with the old one.
+ *
+ * New rows gather in tables in memory. Each table is at least twice as large as the next, so adding
+ * a row copies O(log n) rows. A compaction of the shard moves all of them to pages on disk.
+ */
+import { StoreError } from '../errors.js'
+import { findInPages, pageOf, readPage, type TombstonePages } from './pages.js'
+import { combined, EMPTY_TABLE, filterTable, findRow, isPurgedBefore, mergeTables, oldestIn,
+  ROW_BYTES, rowsUpTo, sliceOf, type CompactedTombstone, type PurgeTimes,
+  type TombstoneTable } from './table.js'
+
+export interface TombstoneArchive {
+  /** The largest first. A name may be in several, and in the pages too. */
+  readonly tables: readonly TombstoneTable[]
+  readonly pages?: TombstonePages
+}
+
+/** The number in a directory and in the list of checksums. */
+const LISTED_PAGE_BYTES = 24
+
+export const EMPTY_ARCHIVE: TombstoneArchive = { tables: [] }
+
+export function archiveOf (table: TombstoneTable): TombstoneArchive {
+  return table.size === 0 ? EMPTY_ARCHIVE : { tables: [table] }
+}
+
+export function isEmpty ({ tables, pages }: TombstoneArchive): boolean {
+  return tables.length === 0 && pages === undefined
+}
+
+export function rowsInMemory ({ tables }: TombstoneArchive): number {
+  return tables.reduce((sum, { size }) => sum + size, 0)
+}
+
+/** The archive has no more names than this. */
+export function mostRows (archive: TombstoneArchive): number {
+  return rowsInMemory(archive) + (archive.pages?.size ?? 0)
+}
+
+export function memoryOf (archive: TombstoneArchive): number {
+  const { filter = [], firstHashes = [] } = archive.pages ?? {}
+  return rowsInMemory(archive) * ROW_BYTES + filter.length + firstHashes.length * LISTED_PAGE_BYTES
+}
+
+/** @throws StoreError if both have pages, and those of `b` cannot be read */
+export function joinArchives (a: TombstoneArchive, b: TombstoneArchive): TombstoneArchive {
+  if (isEmpty(a) || isEmpty(b)) return isEmpty(a) ? b : a
+  const other = a.pages === undefined ? b : withPagesLoaded(b)
+  const pages = a.pages ?? other.pages
+  return { tables: other.tables.reduce(withTable, a.tables), ...pages && { pages } }
+}
+
+function withTable (
+  tables: readonly TombstoneTable[],
+  added: TombstoneTable
+): readonly TombstoneTable[] {
+  if (added.size === 0) return tables
+  const last = tables.at(-1)
+  return last === undefined || last.size >= added.size * 2
+    ? [...tables, added]
+    : withTable(tables.slice(0, -1), mergeTables(last, added))
+}
+
+/**
+ * If the store cannot be read, only the tables in memory count, because a merge cannot stop
+ * halfway. The other replicas then hide what this one missed. Writes call `assertReadable` first.
+ */
+export function findTombstone (
+  { tables, pages }: TombstoneArchive,
+  hash: bigint
+): CompactedTombstone | undefined {
+  let found: CompactedTombstone | undefined
+  try {
+    found = pages && findInPages(pages, hash)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+  }
+  for (const table of tables) {
+    const row = findRow(table, hash)
+    if (row !== undefined) found = found === undefined ? row : combined(found, row)
+  }
+  return found
+}
+
+/** @throws StoreError if the page of this hash is needed and cannot be read */
+export function assertReadable ({ pages }: TombstoneArchive, hash: bigint): void {
+  if (pages !== undefined) findInPages(pages, hash)
+}
+
+/**
+ * The next rows in the order of their hashes. Fewer than `most` only at the end.
+ * @throws StoreError
+ */
+export function rowsAfter (
+  { tables, pages }: TombstoneArchive,
+  after: bigint,
+  most = Infinity
+): TombstoneTable {
+  const cut = (table: TombstoneTable): TombstoneTable => {
+    const from = rowsUpTo(table, after)
+    return sliceOf(table, from, from + most)
+  }
+  let parts: readonly TombstoneTable[] = []
+  if (pages !== undefined) {
+    let page = Math.max(pages.from, pageOf(pages, after))
+    for (let size = 0; size < most && page < pages.firstHashes.length; page++) {
+      const part = cut(readPage(pages, page))
+      parts = withTable(parts, part)
+      size += part.size
+    }
+  }
+  return sliceOf([...tables.map(cut), ...parts].reduceRight(mergeTables, EMPTY_TABLE), 0, most)
+}
+
+/** Moves pages into memory, at most so many. @throws StoreError */
+export function withPagesLoaded (archive: TombstoneArchive, most = Infinity): TombstoneArchive {
+  const { pages } = archive
+  if (pages === undefined) return archive
+  const to = Math.min(pages.firstHashes.length, pages.from + most)
+  let { tables } = archive
+  for (let page = pages.from; page < to; page++) tables = withTable(tables, readPage(pages, page))
+  return to < pages.firstHashes.length ? { tables, pages: { ...pages, from: to } } : { tables }
+}
+
+/** Loads all pages for work that cannot be put off. If that fails, they count as lost. */
+export function withPagesLoadedOrLost (archive: TombstoneArchive): TombstoneArchive {
+  try {
+    return withPagesLoaded(archive)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    const source = archive.pages?.source
+    source?.reader.onLost(source.shard)
+    return { tables: archive.tables }
+  }
+}
+
+/** @throws StoreError */
+export function filterArchive (
+  archive: TombstoneArchive,
+  keeps: (table: TombstoneTable, row: number) => boolean
+): TombstoneArchive {
+  // The rows of one name are judged together: a later expiry of a deleted name is no expiry.
+  const all = withPagesLoaded(archive).tables.reduceRight(mergeTables, EMPTY_TABLE)
+  return archiveOf(filterTable(all, row => keeps(all, row)))
+}
+
+const oldestOfTables = new WeakMap<TombstoneTable, PurgeTimes>()
+
+export function hasRowsPurgedBefore (
+  { tables, pages }: TombstoneArchive,
+  { deleteS, expiryS }: PurgeTimes
+): boolean {
+  const isOld = (oldest: PurgeTimes): boolean =>
+    oldest.deleteS < deleteS || oldest.expiryS < expiryS
+  return (pages !== undefined && isOld(pages.oldest)) ||
+    tables.some(table => isOld(oldestOfTables.getOrInsertComputed(table, oldestIn)))
+}
+
+/** @throws StoreError */
+export function withoutRowsPurgedBefore (
+  archive: TombstoneArchive,
+  times: PurgeTimes
+): TombstoneArchive {
+  return filterArchive(archive, (table, row) => !isPurgedBefore(table, row, times))
+}

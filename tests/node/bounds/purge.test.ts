@@ -1,0 +1,104 @@
+/** `purge` removes deleted keys and values from the files of running nodes (SPEC I16). */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import type { PurgeOptions, PurgeProgress } from '../../../index.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+import { CACHE, Cluster } from '../../support/cluster.js'
+
+/** Nothing in them repeats, so compression leaves them as they are. */
+const [KEY, VALUE, FIELD_VALUE, ELEMENT] = ['q7Zx@w1Ky.example', 'Jb4-Vn8_Rt2', 'Hm5+Lp9~Gd3',
+  'Uf6!Ys0#Oc']
+const KEPT = Array.from({ length: 300 }, (_, i) => `kept ${i}`)
+
+async function withDeletes (t: ExecutionContext) {
+  const cluster = new Cluster(t, { shards: 4, groups: 2, inMemory: true })
+  const folders = { a: temporaryFolder(t), b: temporaryFolder(t) }
+  const start = (name: 'a' | 'b') => cluster.startNode(name, { dataDir: folders[name] })
+  await Promise.all([start('a'), start('b')])
+  t.teardown(() => Promise.all([cluster.close('a'), cluster.close('b')]).then(() => {}))
+  await cluster.untilSettled()
+  const { time } = cluster
+  const client = await cluster.connect('w')
+  const cache = client.cache(CACHE)
+  const consume = () =>
+    time.wait((async () => {
+      const seen = { deleted: [] as string[], resets: 0 }
+      for await (const batch of cache.consume({ group: 'mailer', stopWhenIdleMs: 200 })) {
+        seen.deleted.push(...batch.changes.filter(it => it.deleted).map(({ key }) => key))
+        seen.resets += batch.resets.length
+        await batch.commit()
+      }
+      return seen
+    })())
+  await time.wait(Promise.all([
+    cache.put(KEY, { name: VALUE }, { at: 1000 }),
+    cache.put('kept 0', { phone: FIELD_VALUE }),
+    cache.addToSet('kept 1', 'readers', [ELEMENT, 'other']),
+    ...KEPT.map(key => cache.put(key, { key }))
+  ]))
+  await consume()
+  await time.wait(Promise.all([
+    cache.delete(KEY, { at: 2000 }),
+    cache.unset('kept 0', ['phone']),
+    cache.removeFromSet('kept 1', 'readers', ELEMENT)
+  ]))
+  await time.advance(100)
+  const traces = (): string[] => {
+    const files = Object.values(folders).flatMap(folder =>
+      readdirSync(folder).map(file => readFileSync(join(folder, file)))
+    )
+    return [KEY, VALUE, FIELD_VALUE, ELEMENT].filter(text => files.some(it => it.includes(text)))
+  }
+  const told: PurgeProgress[] = []
+  const purge = (options: PurgeOptions = {}) =>
+    client.purge(CACHE, { onProgress: progress => told.push(progress), ...options })
+  t.is(traces().length, 4)
+  return { cluster, time, cache, start, consume, traces, told, purge }
+}
+
+test('it waits for a group, erases the data, and remembers the delete', async t => {
+  const { cluster, time, cache, start, consume, traces, told, purge } = await withDeletes(t)
+  const purging = purge()
+  await time.until(() => told.some(({ groups }) => groups.includes('mailer')), 'the group')
+  t.deepEqual(await consume(), { deleted: [KEY], resets: 0 })
+  await time.wait(purging)
+  t.deepEqual(traces(), [])
+  await time.wait(cache.put('after', { n: 1 }))
+  for (const name of ['a', 'b'] as const) cluster.kill(name)
+  await time.advance(100)
+  await Promise.all([start('a'), start('b')])
+  await cluster.untilSettled()
+  await time.wait(cache.put(KEY, { name: 'replayed' }, { at: 1000 }))
+  t.deepEqual([...(await cluster.scan(cache)).keys()].sort(), ['after', ...KEPT].sort())
+})
+
+test('with force it resets the group', async t => {
+  const { time, consume, traces, purge } = await withDeletes(t)
+  await time.wait(purge({ force: true }))
+  t.deepEqual(traces(), [])
+  t.true((await consume()).resets > 0)
+})
+
+test('it waits for a store that is away, also with force', async t => {
+  const { cluster, time, start, traces, told, purge } = await withDeletes(t)
+  await cluster.close('b')
+  const purging = purge({ force: true })
+  await time.advance(5000)
+  t.like(told.at(-1), { stores: ['b'] })
+  await start('b')
+  await time.wait(purging)
+  t.deepEqual(traces(), [])
+})
+
+test('it can be aborted, and refuses wrong options', async t => {
+  const { time, purge } = await withDeletes(t)
+  const abort = new AbortController()
+  const purging = purge({ signal: abort.signal })
+  await time.advance(1000)
+  abort.abort()
+  await t.throwsAsync(time.wait(purging), { code: 'ABORTED' })
+  for (const wrong of [{ force: 'yes' }, { onProgress: 1 }, { timeoutMs: 1 }]) {
+    t.throws(() => purge(wrong as unknown as PurgeOptions), { instanceOf: TypeError })
+  }
+})
