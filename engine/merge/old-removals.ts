@@ -105,10 +105,10 @@ export class OldRemovals {
     for (const other of plainEntriesOf(index.get(entry.key), fields)) {
       if (other.hasClaims || !isMute(other) || writtenAt(other, now()) >= this.#before) continue
       const touches = (field: string): boolean => other.clears || other.shape.has(field)
-      const hides = entry.hasClaims
+      const isHidden = entry.hasClaims
         ? claimsOf(entry).some(claim => touches(claim.field) && isEndedBy(claim, other.version))
         : other.isLaterThan(entry) && fields.some(touches)
-      if (hides) this.#tombstones.add(other)
+      if (isHidden) this.#tombstones.add(other)
     }
   }
 

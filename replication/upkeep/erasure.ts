@@ -83,7 +83,7 @@ export class Erasure {
   }
 
   #purgeOf (id: number): Purge {
-    const { clock, limits } = this.#context
+    const { clock, limits } = this.#parts.shards.context
     const purge = this.#purges.getOrInsertComputed(id, () => ({
       id,
       before: clock.next() + 1,

@@ -20,7 +20,7 @@ export interface SpillingOptions {
   readonly idleMs: number
 }
 
-export interface SpillingContext extends SpillingOptions, ShardSetContext {
+export interface SpillingContext extends SpillingOptions, Omit<ShardSetContext, 'store'> {
   readonly table: ShardTable
   readonly folds: Folds
   readonly account: Account
