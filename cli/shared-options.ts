@@ -112,7 +112,7 @@ export const logLevelOption = (usual: LogLevel): Option =>
 export const ifForgottenOption = (): Option =>
   new Option(
     '--if-forgotten <what>',
-    'what to do with rows that may be older than a delete that the shard has forgotten'
+    'what to do with rows that may be older than a delete that an earlier release had forgotten'
   )
     .choices(IF_FORGOTTEN).default('refuse')
 

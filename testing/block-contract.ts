@@ -20,6 +20,9 @@ async function assertBlocks (store: Store, ...bytes: number[]): Promise<void> {
   assert.deepEqual(readAll(store).find(({ shard }) => shard === 1)?.blocks ?? [], blocks)
   for (let index = 0; index <= blocks.length; index++) {
     assert.deepEqual(await store.readBlock(1, index), blocks[index])
+    if (store.readBlockSync !== undefined) {
+      assert.deepEqual(store.readBlockSync(1, index), blocks[index])
+    }
   }
 }
 

@@ -8,6 +8,7 @@ import { appendCost, openAsOnThread, openBareRows } from './appending.js'
 import { largeShardTimes } from './large-shard.js'
 import { withFile, type StorageRun } from './storage-run.js'
 import { coldGets, coldRestart, overBudget } from './cold-shards.js'
+import { rememberedDeletes } from './deletes.js'
 import { flushRates } from './flushes.js'
 
 export interface StorageReport {
@@ -29,7 +30,8 @@ const PARTS = {
   flushes,
   restart: coldRestart,
   'cold gets': coldGets,
-  budget: overBudget
+  budget: overBudget,
+  deletes: rememberedDeletes
 }
 
 /** @param only a part of the name of one of PARTS; '' for all */

@@ -3,7 +3,7 @@
  * the clocks say.
  *
  * A claim without a value, a removal, unsets the field. Only its number tells a late event of its
- * source from a new one, and no grave has that. So it stays for timing.deleteMemoryMs (SPEC E31).
+ * source from a new one, so its compacted tombstone keeps that number (SPEC E31).
  */
 import { ownText } from '../base/own-text.js'
 import { isCount } from '../checks/decoded-values.js'

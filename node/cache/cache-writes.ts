@@ -149,8 +149,8 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Removes a record. Writes with an older time do not bring it back: they lose, or are refused
-   * if the delete has been forgotten (see `ifForgotten`). Fails as put does.
+   * Removes a record. Writes with an older time do not bring it back, however late they come.
+   * Fails as put does.
    */
   delete (key: string, options: WriteOptions = NONE): Promise<void> {
     assertOptions(options, WRITE, 'delete')

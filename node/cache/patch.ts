@@ -22,7 +22,7 @@ export interface RegisterPatch {
 
 /**
  * A field ordered by a sequence number from its source, regardless of clocks. Without a value it is
- * unset, and its number is remembered for `timing.deleteMemoryMs` (7 days).
+ * unset, and its number is remembered like a delete.
  */
 export interface SequencedPatch {
   readonly value?: Value | undefined

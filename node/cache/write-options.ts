@@ -55,10 +55,10 @@ export interface WriteOptions extends AckOptions {
    */
   readonly at?: Date | number
   /**
-   * What to do with an event that may be older than a delete which its shard no longer remembers.
-   * That happens after `timing.deleteMemoryMs`, or after very many deletes. 'refuse' (default)
-   * rejects with the code EVENT_TOO_OLD and changes nothing. 'take' is for backfills: it applies
-   * the event, which may bring deleted data back.
+   * What to do with an event that may be older than a delete which an earlier release had
+   * forgotten. It matters only in a cache that was upgraded or imported from one. 'refuse'
+   * (default) rejects with the code EVENT_TOO_OLD and changes nothing. 'take' is for backfills: it
+   * applies the event, which may bring deleted data back.
    */
   readonly ifForgotten?: IfForgotten
 }

@@ -21,8 +21,7 @@ export interface ConsumeOptions {
    * two groups.
    *
    * A group expires when none of its consumers has run for 30 days (`timing.consumerGroupIdleMs`),
-   * and `forgetGroup` removes it sooner. After 3 idle days (`timing.consumerGroupAbandonedMs`),
-   * tombstones are no longer kept for it, so it may have to read shards again from the start. If
+   * and `forgetGroup` removes it sooner. Until then, the nodes keep every delete for it. If
    * there are already `limits.maxConsumerGroups` (4,096) groups, a consumer of a new group fails
    * when it starts.
    */
