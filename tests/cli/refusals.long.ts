@@ -115,6 +115,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['export', '--after', ''], /^key "": a key must not be empty/],
   [['import', '-', '--stores', '0'], /^--stores "0": give a whole number from 1/],
   [['forget', ''], /^store "": give the id of a store/],
+  [['purge', 'lamp'], /too many arguments/],
   [['drain', 'a.b'], /node name .*a\.b/],
   [['split', 'default', '--to', '1'], /^--to "1": give a whole number/],
   [['merge', 'default', '--to', '0'], /^--to "0": give a whole number/],
@@ -214,7 +215,7 @@ test.serial('a server that is not there is named, by every one-shot command', as
   const commands = [['ingest', '-', '--format', 'csv', '--key', 'k'], ['consume', '--group', 'g'], [
     'get',
     'k'
-  ], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], ['groups']]
+  ], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], ['groups'], ['purge']]
   await Promise.all(
     commands.map(command =>
       refuses(

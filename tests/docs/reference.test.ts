@@ -93,6 +93,7 @@ const UNITS: Record<string, number> = {
 
 /** Reads a cell such as "3,000", "7 days" or "`sync`". */
 function valueOf (cell: string): number | string {
+  if (cell === 'no limit') return Infinity
   const [, digits, unit = ''] = /^([\d,]+) ?(\w*?)s?$/.exec(cell) ?? []
   if (digits === undefined) return cell.replaceAll('`', '')
   return Number(digits.replaceAll(',', '')) * (UNITS[unit] ?? NaN)

@@ -83,6 +83,7 @@ const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
     await it.forgetGroup('paused')
   }],
   ['forget', 'admin', (_, client) => client.forget('nobody')],
+  ['purge', 'admin', (it, client) => client.purge(it.name, { force: true })],
   ['place', 'admin', (_, client) => client.place(client.nodes[0] ?? '', {})],
   ['split', 'admin', async (it, client) => {
     const { caches } = await client.statusOf(client.nodes[0] ?? '')

@@ -1,4 +1,5 @@
 /** Answers of a size that travels, whatever is asked for (SPEC R4). */
+import { rowsPerPiece } from '../../../replication/peers/tombstone-transfer.js'
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
 import { limitsWith } from '../../../engine/limits.js'
@@ -57,13 +58,13 @@ test('an answer has several shards within its bound, and names a larger one', as
 
 test('floors count for the bound of an answer, where shards have little else', async t => {
   const shard = openShard(1)
-  for (let i = 1; i <= 60; i++) shard.write(del(`k${i}`, i))
+  for (let i = 1; i < rowsPerPiece(limits); i++) shard.write(del(`k${i}`, i))
   shard.collect({ stable: shard.stateVector, before: 100, forcedBefore: 0 })
   const peer = server({
     shards: { ...NEVER_SPILLED, at: () => ({ state: 'resident', shard }) },
     held: { has: () => true, phase: () => 'ready' }
   })
   const { diffs, rest } = await pull(peer, [0, 1, 2])
-  t.true((diffs[0]?.floor?.length ?? 0) > limits.maxDiffReplyBytes / 2)
-  t.deepEqual([diffs.length, rest], [1, [1, 2]])
+  t.true((diffs[0]?.floor?.length ?? 0) > limits.maxDiffReplyBytes / 3)
+  t.deepEqual([diffs.length, rest], [2, [2]])
 })

@@ -4,6 +4,8 @@ import { TimeoutError } from '../../../engine/errors.js'
 import { limits as usual } from '../../../engine/limits.js'
 import { intervals, type Timing } from '../../../engine/timing.js'
 import { blocksOfDiff, decodePosition } from '../../../replication/peers/shard-diffs.js'
+import { tombstonePiece } from '../../../replication/peers/tombstone-transfer.js'
+import type { ShardSet } from '../../../storage/shard-set.js'
 import { Transfers, type TransfersParts } from '../../../replication/repair/transfers.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { del, dump, openShard, put } from '../../engine/shards.js'
@@ -17,7 +19,14 @@ function pair (onAsked: (question: number) => unknown = () => {}) {
   const time = new VirtualTime(1)
   const ends = { from: openShard(1), to: openShard(2), questions: 0 }
   for (let i = 0; i < RECORDS; i++) ends.from.write(put(`k${i}`, 1, { i }))
-  const ask = async (_: unknown, __: string, asked: Parameters<typeof decodePosition>[0]) => {
+  const sender = {
+    stateVector: () => ends.from.stateVector,
+    visit: (_: number, __: unknown, work: () => unknown) => work(),
+    withRecords: () => ends.from,
+    incarnationOf: () => 1
+  } as unknown as ShardSet
+  const ask = async (_: unknown, op: string, asked: never) => {
+    if (op === 'tombstones') return tombstonePiece(sender, asked, limits)
     await onAsked(++ends.questions)
     return blocksOfDiff(ends.from, decodePosition(asked, limits), limits)
   }
