@@ -425,6 +425,8 @@ const usual = Object.freeze({
   maxTombstonesPerPage: 128,
   /** Pages of compacted tombstones that a compaction reads in one step. */
   maxTombstonePagesPerStep: 32,
+  /** Once compactions have loaded so many bytes of compacted tombstones, further ones wait. */
+  maxLoadedTombstoneBytes: 16 * MIB,
   /** Pages of compacted tombstones that a cache keeps in memory after a lookup. */
   maxCachedTombstonePages: 256,
   /** Compacted tombstones in one reply to a peer, another region or an export. */

@@ -11,6 +11,7 @@
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
+import { ROW_BYTES } from '../engine/archive/table.js'
 import { ShardFold, coldBlockBytes, folding } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
@@ -56,6 +57,8 @@ export class Folds {
   readonly #unhurried = new Set<number>()
   /** By shard, its latest fold, while that has tombstone pages which are not durable yet. */
   readonly #unstored = new Map<number, ShardFold>()
+  /** By shard, the bytes of the tombstone pages that were loaded for its fold. */
+  readonly #loaded = new Map<number, number>()
   /** By shard, the callers of `afterNext`. */
   readonly #waiters = new Map<number, PromiseWithResolvers<boolean>>()
   /** Below 0 after a block that was larger than what was due. */
@@ -203,7 +206,7 @@ export class Folds {
       const mayGoOn = (): boolean =>
         this.#dueBytes > 0 || !this.#unhurried.has(shard) || madeBytes < unhurriedBytes
       if (!mayGoOn() && this.#unhurried.size === this.#wanted.size) return true
-      if (this.#paused.has(shard) || !mayGoOn()) continue
+      if (this.#paused.has(shard) || !mayGoOn() || this.#waitsForMemory(shard)) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
       while (this.#wanted.has(shard) && !this.#paused.has(shard) && mayGoOn()) {
         if (madeBytes > leastBytes && isOver()) return this.#dueBytes <= 0
@@ -214,6 +217,14 @@ export class Folds {
     }
     this.#dueBytes = Math.min(0, this.#dueBytes)
     return true
+  }
+
+  /** Without a bound, all shards could have their tombstone pages in memory at once. */
+  #waitsForMemory (shard: number): boolean {
+    const { table, limits } = this.#options
+    return this.#loaded.size > 0 && !this.#loaded.has(shard) && !this.isUnderWay(shard) &&
+      onlyIfResident(table.at(shard))?.floor.archive.pages !== undefined &&
+      this.#loaded.values().reduce((sum, bytes) => sum + bytes) >= limits.maxLoadedTombstoneBytes
   }
 
   /** How many bytes of blocks this flush may make for unhurried folds. 1 allows a single block. */
@@ -234,6 +245,7 @@ export class Folds {
       return 0
     }
     if (!this.isUnderWay(shard) && found.floor.archive.pages !== undefined) {
+      this.#loaded.set(shard, found.floor.archive.pages.size * ROW_BYTES)
       void this.#loadArchive(found).finally(this.pause(shard))
       return 0
     }
@@ -274,6 +286,7 @@ export class Folds {
     this.#waiters.get(shard)?.resolve(isFolded)
     this.#waiters.delete(shard)
     this.#unhurried.delete(shard)
+    this.#loaded.delete(shard)
     this.#wanted.delete(shard)
   }
 }

@@ -52,7 +52,7 @@ export interface ShardSetContext {
   /** As in ShardOptions. */
   readonly tombstoneMinAgeMs?: number
   /** Default: compacted tombstones stay in memory, and `purge` only compacts the shards. */
-  readonly store?: Pick<Store, 'readBlock' | 'readBlockSync' | 'erase'>
+  readonly store?: Pick<Store, 'readBlock' | 'readBlockSync' | 'erase' | 'getMeta' | 'setMeta'>
   readonly onEvent: (event: ShardSetEvent) => void
 }
 

@@ -321,7 +321,6 @@ export class ShardSet extends ShardTable {
     const found = this.withRecords(shard)
     found?.restoreFloor({ ...NO_FLOOR, archive })
     if (found !== undefined) this.folds.now(found)
-    this.pageReader?.incomplete.delete(shard)
   }
 
   /** As `archiveUpkeep` in collections.ts. */
@@ -378,7 +377,7 @@ export class ShardSet extends ShardTable {
     this.longMerges.forget(shard)
     this.queue.forget(shard)
     this.indexes.drop(shard)
-    this.pageReader?.incomplete.delete(shard)
+    this.pageReader?.onComplete(shard)
     this.forget(shard, later)
   }
 }

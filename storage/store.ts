@@ -169,8 +169,7 @@ export interface Store {
   readBlock(shard: number, index: number): Promise<Uint8Array | undefined>
   /**
    * The same, blocking the event loop. A node uses it to look up deletes that are only on disk.
-   * Without it, the node keeps 33 bytes in memory for each delete. A store that has offered it once
-   * must go on offering it.
+   * Without it, the node keeps 33 bytes in memory for each delete.
    * @throws StoreError if the store cannot be read
    */
   readonly readBlockSync?: ((shard: number, index: number) => Uint8Array | undefined) | undefined

@@ -3,26 +3,33 @@ import type { PageReader, TombstonePages } from '../engine/archive/pages.js'
 import { EMPTY_TABLE, readTable, type TombstoneTable } from '../engine/archive/table.js'
 import { checksum32 } from '../engine/base/hash.js'
 import { listOf } from '../engine/base/pieces.js'
+import { StoreError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import type { Store } from './store.js'
 
+/** The setting that lists the incomplete shards. Their next snapshot hides the damage. */
+const INCOMPLETE = 'incomplete-tombstones'
+
 export class TombstonePageReader implements PageReader {
-  /** Shards that have lost compacted tombstones, until these are fetched from another replica. */
-  readonly incomplete = new Set<number>()
+  readonly #incomplete: Set<number>
   readonly #cached = new Map<string, TombstoneTable>()
 
+  /** @throws StoreError */
   constructor (
-    private readonly store: Pick<Store, 'readBlock' | 'readBlockSync'>,
+    private readonly store: Pick<Store, 'readBlock' | 'readBlockSync' | 'getMeta' | 'setMeta'>,
     private readonly limits: Pick<Limits, 'maxCachedTombstonePages'>,
     private readonly onIncomplete: (shard: number) => void
-  ) {}
+  ) {
+    this.#incomplete = new Set(store.getMeta(INCOMPLETE)?.match(/\d+/g)?.map(Number))
+  }
 
   read (shard: number, block: number, checksum: number): TombstoneTable {
     const name = nameOf(shard, block, checksum)
     const page = this.#cached.get(name) ??
       pageIn(this.store.readBlockSync?.(shard, block), checksum)
-    if (page === undefined) this.onLost(shard)
-    return this.#keep(name, page ?? EMPTY_TABLE)
+    if (page !== undefined) return this.#keep(name, page)
+    this.onLost(shard)
+    return EMPTY_TABLE
   }
 
   /** Caches the next pages that are to be loaded. @throws StoreError */
@@ -46,10 +53,30 @@ export class TombstonePageReader implements PageReader {
     return page
   }
 
+  /** Whether the shard has lost compacted tombstones, and not fetched them again yet. */
+  isIncomplete (shard: number): boolean {
+    return this.#incomplete.has(shard)
+  }
+
   onLost (shard: number): void {
-    if (this.incomplete.has(shard)) return
-    this.incomplete.add(shard)
+    if (this.#incomplete.has(shard)) return
+    this.#incomplete.add(shard)
+    this.#saveIncomplete()
     this.onIncomplete(shard)
+  }
+
+  /** The shard has all its compacted tombstones again, or has left this node. */
+  onComplete (shard: number): void {
+    if (this.#incomplete.delete(shard)) this.#saveIncomplete()
+  }
+
+  #saveIncomplete (): void {
+    try {
+      this.store.setMeta(INCOMPLETE, [...this.#incomplete].join())
+    } catch (error) {
+      // This may run within a merge, which cannot stop. The next commit reports a failing store.
+      if (!(error instanceof StoreError)) throw error
+    }
   }
 }
 

@@ -5,12 +5,14 @@
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { itemKey, ColdNode } from '../../cli/demo/cold/cold-node.js'
-import { rowsInMemory } from '../../engine/archive/archive.js'
 import { atMost, heapBytes } from '../measure.js'
 import { ANY_BUDGET, withFile, type StorageRun } from './storage-run.js'
 
 const BATCH = 4000
+/** Longer than two rounds of purges. */
+const QUIET_MS = 3000
 const REPLAYED_BATCHES = 25
 const [OLD_EVENT_MS, DELETE_MS] = [Date.UTC(2020, 0), Date.UTC(2021, 0)]
 
@@ -35,7 +37,7 @@ export function rememberedDeletes ({ scale, figures, targets }: StorageRun): Pro
   })
 }
 
-/** Resolves once all tombstones are compacted and on disk. */
+/** Resolves once all tombstones are purged, and no shard is compacted any more. */
 async function deleteItems (node: ColdNode, from: number, to: number): Promise<void> {
   for (let first = from; first < to; first += BATCH) {
     await Promise.all(Array.from(
@@ -43,11 +45,9 @@ async function deleteItems (node: ColdNode, from: number, to: number): Promise<v
       (_, i) => node.cache.delete(itemKey(first + i), { at: DELETE_MS })
     ))
   }
-  await node.until(() =>
-    [...node.shards.residents()].every(({ floor, index }) =>
-      index.size === 0 && rowsInMemory(floor.archive) === 0
-    )
-  )
+  await node.until(() => [...node.shards.residents()].every(({ index }) => index.size === 0))
+  do await sleep(QUIET_MS)
+  while (node.shards.isFolding)
   await node.stored()
 }
 

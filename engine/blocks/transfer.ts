@@ -13,7 +13,8 @@
  *                because of an entry in another. For each kept entry that the sender has lost
  *                since, the entry that took it away is kept as well, or is yet to come
  */
-import { covers, join, meet, type StateVector } from '../base/state-vector.js'
+import { mostRows } from '../archive/archive.js'
+import { covers, join, meet, sameVector, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
 import { spelledOut } from '../garbage/eras.js'
 import { canPatch, type FloorMarks } from '../garbage/floor.js'
@@ -45,6 +46,8 @@ export interface SenderState {
   readonly known: StateVector
   /** Of its floor. */
   readonly below: StateVector
+  /** The number of its compacted tombstones. */
+  readonly purged: number
 }
 
 export interface TransferPosition {
@@ -144,7 +147,8 @@ export function sendBlocks (
     blocks.push(block)
     room -= block.length
   }
-  const sender = { incarnation, known: new Map(known), below: floor.below }
+  const purged = mostRows(floor.archive)
+  const sender = { incarnation, known: new Map(known), below: floor.below, purged }
   return { sender, blocks, isRest, isLast: covers(from, log.stateVector) }
 }
 
@@ -235,13 +239,13 @@ export class IncomingDiff implements TransferPosition {
 
   /**
    * Another sender may go on where the last one could have become it by merging. The blocks of a
-   * reset lack the tombstones that the last one had dropped, so the next one must have purged them
-   * too.
+   * full resync lack the tombstones that the last one had purged, so the next one must have purged
+   * the same. Equal GC horizons alone do not show that: tombstones are not purged in dot order.
    */
   #mayFollow (last: SenderState, next: SenderState): boolean {
     if (next.incarnation === last.incarnation) return true
-    return covers(next.known, last.known) &&
-      (covers(this.since, last.below) || covers(next.below, last.below))
+    const hasPurgedAlike = next.purged === last.purged && sameVector(next.below, last.below)
+    return covers(next.known, last.known) && (covers(this.since, last.below) || hasPurgedAlike)
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */

@@ -57,7 +57,7 @@ function hashOfAdd (key: string, { field, element, writer }: SetClaim): bigint {
   return BigInt(hash53(JSON.stringify([key, field, element, writer])))
 }
 
-/** No key begins with NUL in the hashes of other names without its length behind it. */
+/** The prefix keeps these apart from the hashes of keys and fields (floor.ts). */
 export function hashOfSequenced (key: string, field: string): bigint {
   return hashOfText(`\u0000${JSON.stringify([key, field])}`)
 }

@@ -38,7 +38,7 @@ export async function* exportAll (
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
   const { cache, topology } = router
   const firstShard = first === undefined ? 0 : topology.firstOf(topology.shardOf(first))
-  const [resets, withTombstones] = [new Set<number>(), new Set<number>()]
+  const resets = new Set<number>()
   let [end, deletedUntil] = [0, 0]
   yield {
     millpondExport: EXPORT_FORM,
@@ -46,7 +46,7 @@ export async function* exportAll (
     groups,
     ...first === undefined ? {} : { after: first }
   }
-  const read = async (heir: HeirPages, by: Topology): Promise<boolean> => {
+  const read = async (heir: HeirPages, by: Topology, sources: Sources): Promise<boolean> => {
     const { shard, after } = heir
     const request = { cache, shape: by.shape, shard, after, consumerGroups: [...groups] }
     const call = requests.begin(bounds)
@@ -55,13 +55,17 @@ export async function* exportAll (
     if (page === undefined) return false
     for (const place of page.resets) resets.add(place)
     deletedUntil = Math.max(deletedUntil, page.forgotten)
-    if (page.hasTombstones) withTombstones.add(by.firstOf(shard))
+    sources.hasTombstones ||= page.hasTombstones
+    if (sources.incarnations.getOrInsert(shard, page.incarnation) !== page.incarnation) {
+      sources.areMixed = true
+    }
     heir.records = page.records.toReversed()
     heir.isMore = page.more
     return true
   }
   for (let shard = firstShard; shard < firstShards(topology.shape); shard++) {
     let after = shard === firstShard ? first ?? null : null
+    const sources = { incarnations: new Map(), hasTombstones: false, areMixed: after !== null }
     let [by, heirs]: [Topology | undefined, HeirPages[]] = [undefined, []]
     for (;;) {
       if (by === undefined) {
@@ -70,7 +74,7 @@ export async function* exportAll (
       }
       const unread = heirs.find(it => nextOf(it, limits) === undefined && it.isMore)
       if (unread !== undefined) {
-        if (!await read(unread, by)) by = undefined
+        if (!await read(unread, by, sources)) [by, sources.areMixed] = [undefined, true]
         continue
       }
       const [heir] = heirs.filter(({ next }) => next !== undefined)
@@ -86,12 +90,9 @@ export async function* exportAll (
         yield seenBy.length === 0 ? entry : { ...entry, seenBy }
       }
     }
+    if (!sources.hasTombstones && !sources.areMixed) continue
     // After the records, so that a tombstone which is purged meanwhile is in one or the other.
-    for await (
-      const item of withTombstones.has(shard)
-        ? tombstonesOf(context, shard, bounds)
-        : []
-    ) {
+    for await (const item of tombstonesOf(context, shard, sources, bounds)) {
       end++
       yield item
     }
@@ -103,29 +104,51 @@ export async function* exportAll (
   }
 }
 
-/** Of all heirs of a first shard. After a split it begins again, so some may come twice. */
+/**
+ * Where the records of a first shard came from. Replicas purge at different times, so a delete may
+ * be missing from the records of one and from the compacted tombstones of another.
+ */
+interface Sources {
+  /** By heir. */
+  readonly incarnations: Map<number, number>
+  hasTombstones: boolean
+  /** Whether more than one replica may have answered: then unpurged tombstones are added. */
+  areMixed: boolean
+}
+
+/** Of all heirs of a first shard. After a split or a failover, some come twice. */
 async function* tombstonesOf (
   { router, requests }: ReadContext,
   first: number,
+  { incarnations, areMixed }: Sources,
   bounds: CallOptions
 ): AsyncGenerator<ExportedTombstones, void, undefined> {
-  for (let by: Topology | undefined; by === undefined;) {
+  attempts: for (let withUnpurged = areMixed;; withUnpurged = true) {
     const { cache, topology, topology: { shape } } = router
-    by = topology
     for (const shard of topology.heirsOf(first)) {
-      for (let after: string | null | undefined = null; after !== undefined && by !== undefined;) {
-        const request: Omit<Asked<'tombstones'>, 'op'> = { cache, shape, shard, after }
-        const call = requests.begin(bounds)
-        const asking = requests.askHolder(router, by.groupOf(shard), 'tombstones', request, call)
-        const piece: ReadReply<'tombstones'> | undefined = await unlessSplit(router, by, asking)
-        if (piece === undefined) by = undefined
-        else {
-          const [table, { rows: tombstones, newest }] = [tableIn(piece), piece]
-          if (table.size > 0) yield { tombstones, newest, shard: [first, firstShards(shape)] }
-          after = piece.isLast ? undefined : lastHashOf(table)
+      for (let after: string | null | undefined = null; after !== undefined;) {
+        const request: Omit<Asked<'tombstones'>, 'op'> = {
+          cache,
+          shape,
+          shard,
+          after,
+          withUnpurged
         }
+        const [call, group] = [requests.begin(bounds), topology.groupOf(shard)]
+        const asking = requests.askHolder(router, group, 'tombstones', request, call)
+        const piece: ReadReply<'tombstones'> | undefined = await unlessSplit(
+          router,
+          topology,
+          asking
+        )
+        if (piece === undefined) continue attempts
+        if (!withUnpurged && piece.incarnation !== incarnations.get(shard)) continue attempts
+        const [table, { rows: tombstones, newest }] = [tableIn(piece), piece]
+        if (table.size > 0) yield { tombstones, newest, shard: [first, firstShards(shape)] }
+        after = piece.isLast ? undefined : lastHashOf(table)
       }
     }
+    return
   }
 }
 

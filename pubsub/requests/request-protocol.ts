@@ -219,7 +219,15 @@ export function requestWithin (limits: Limits) {
       consumerGroups: few(v.string())
     }),
     /** The next compacted tombstones of a shard, for an export. */
-    v.object({ op: v.literal('tombstones'), cache, shape, shard, after: TombstonesAfter }),
+    v.object({
+      op: v.literal('tombstones'),
+      cache,
+      shape,
+      shard,
+      after: TombstonesAfter,
+      /** Adds those that are not purged here yet: the records came from another replica. */
+      withUnpurged: v.boolean()
+    }),
     /** The entries of these records, for an import. */
     v.object({ op: v.literal('standing'), cache, shape, keys: few(v.string()) }),
     /** Updates and cursors of one placement group. Answered once so many stores have them. */
@@ -336,6 +344,8 @@ export const ReadReplies = {
   export: v.object({
     records: v.array(v.tuple([v.array(v.count), SentEntries])),
     resets: v.array(v.count),
+    /** Of the shard at this replica. */
+    incarnation: v.count,
     /** Whether it has compacted tombstones. */
     hasTombstones: v.boolean(),
     /** The greatest version of a delete that an earlier release had forgotten; 0 for none. */

@@ -148,6 +148,7 @@ export const ShardBlocks = v.pipe(
     incarnation: v.count,
     known: v.bytes,
     below: v.bytes,
+    purged: v.count,
     isRest: v.boolean(),
     isProven: v.boolean(),
     blocks: v.array(v.bytes),

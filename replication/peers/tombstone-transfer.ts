@@ -10,7 +10,7 @@ import { BEFORE_ALL, bytesOfTable, hashAt, readTable, ROW_BYTES,
 import { hexOf } from '../../engine/base/hash.js'
 import * as v from '../../engine/checks/schema.js'
 import { EnvelopeError, UnavailableError } from '../../engine/errors.js'
-import { NO_FLOOR } from '../../engine/garbage/floor.js'
+import { NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { shaped } from '../sketch/round-bytes.js'
@@ -37,12 +37,15 @@ export function rowsPerPiece ({ maxTombstonesPerReply, maxDiffReplyBytes }: Limi
 export function tombstonePiece (
   shards: ShardSet,
   { shard, after }: { readonly shard: number, readonly after: string | null },
-  limits: Limits
+  limits: Limits,
+  added: Pick<Floor, 'archive' | 'newest'> = NO_FLOOR
 ): TombstonePiece | Promise<TombstonePiece> {
   const most = rowsPerPiece(limits)
   const since = shards.stateVector(shard)
   return shards.visit(shard, { kind: 'above', since, most: 1, isForPeer: true }, () => {
-    const { archive, newest } = shards.withRecords(shard)?.floor ?? NO_FLOOR
+    const floor = shards.withRecords(shard)?.floor ?? NO_FLOOR
+    const archive = joinArchives(floor.archive, added.archive)
+    const newest = Math.max(floor.newest, added.newest)
     const table = rowsAfter(archive, after === null ? BEFORE_ALL : BigInt(`0x${after}`), most)
     const incarnation = shards.incarnationOf(shard)
     return { incarnation, newest, rows: bytesOfTable(table), isLast: table.size < most }

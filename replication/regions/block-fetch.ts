@@ -47,9 +47,9 @@ export class BlockFetch {
     const [{ limits, ports }, incoming] = [this.#context, this.#incoming]
     for (;;) {
       const { sent: answer } = await ask(encodePosition(incoming))
-      const { incarnation, isRest, blocks, end } = answer
+      const { incarnation, purged, isRest, blocks, end } = answer
       const known = this.#vectorOf(answer.known)
-      const sender = { incarnation, known, below: this.#vectorOf(answer.below) }
+      const sender = { incarnation, known, below: this.#vectorOf(answer.below), purged }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) {
         throw new UnavailableError(

@@ -164,10 +164,10 @@ export class Transfers {
       const answer = restored.shift() ?? await this.#ask(order, incoming)
       if (answer === null) return 'given up'
       if (isNew) await onAnswer(answer)
-      const { incarnation, isRest, blocks, end } = answer
+      const { incarnation, purged, isRest, blocks, end } = answer
       const known = decodeStateVector(answer.known, limits)
       const below = decodeStateVector(answer.below, limits)
-      const sender = { incarnation, known, below }
+      const sender = { incarnation, known, below, purged }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) return setback
       const diff = { shard, known: answer.known, floor: null, retired: [] }

@@ -9,6 +9,7 @@
 import { piecesOf } from '../../engine/base/pieces.js'
 import { covers, EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
+import { hasSeen } from '../../engine/garbage/floor.js'
 import { idleCheck } from '../../engine/garbage/garbage.js'
 import type { Shard } from '../../engine/shard.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
@@ -43,12 +44,27 @@ export interface ErasureParts extends StabilityParts {
 
 interface Purge {
   readonly id: number
-  /** A version-time after every write that the node had seen when it was first asked. */
+  /** The version-time at which the node was first asked. */
   readonly before: number
-  readonly doneShards: Set<number>
+  readonly shards: Map<number, ShardProgress>
   stage: ErasureStatus['stage']
   waits: Waits
   error?: Error | undefined
+}
+
+interface ShardProgress {
+  /** Progress counts only for one copy of the shard, and until the next split or merge. */
+  readonly copy: string
+  /** What any replica had at first. It is fixed, so that writes cannot outrun the purge. */
+  readonly due: StateVector
+  isDone: boolean
+}
+
+interface ShardTerms extends Pick<ShardProgress, 'due'> {
+  readonly before: number
+  readonly force: boolean
+  /** By all replicas. */
+  readonly seen: StateVector
 }
 
 interface Waits {
@@ -76,9 +92,9 @@ export class Erasure {
     const { stage, waits: { groups, otherShards }, error } = purge
     purge.error = undefined
     if (error !== undefined) throw error
+    const stores = this.#parts.roster.absent.map(({ node }) => node)
     if (stage === 'compacting') this.#work(purge, () => this.#compactAll(purge, force))
     else if (stage === 'compacted' && mayRewrite) this.#work(purge, () => this.#rewrite(purge))
-    const stores = this.#parts.roster.absent.map(({ node }) => node)
     return { stage, groups: [...groups], stores, otherShards }
   }
 
@@ -87,7 +103,7 @@ export class Erasure {
     const purge = this.#purges.getOrInsertComputed(id, () => ({
       id,
       before: clock.next() + 1,
-      doneShards: new Set(),
+      shards: new Map(),
       stage: 'compacting',
       waits: { groups: new Set(), otherShards: 0 }
     }))
@@ -107,21 +123,36 @@ export class Erasure {
 
   async #compactAll (purge: Purge, force: boolean): Promise<void> {
     const { topology, limits, ports } = this.#context
-    const { held, shards } = this.#parts
+    const { held, shards, roster } = this.#parts
     const waits: Waits = { groups: new Set(), otherShards: 0 }
     const [{ history }, groups] = [topology, [...held.all]]
+    const copyOf = (shard: number): string => `${history} ${shards.incarnationOf(shard)}`
+    const progressOf = (shard: number): ShardProgress | undefined => {
+      const progress = purge.shards.get(shard)
+      return progress?.copy === copyOf(shard) ? progress : undefined
+    }
     for (const group of groups) {
-      const left = topology.shardsOf(group).filter(shard => !purge.doneShards.has(shard))
-      const isReady = (): boolean => !this.#closed && held.phase(group) === 'ready'
+      const left = topology.shardsOf(group).filter(shard => progressOf(shard)?.isDone !== true)
+      // A store that is away may have deletes that no other has.
+      const isReady = (): boolean =>
+        !this.#closed && held.phase(group) === 'ready' && roster.absent.length === 0
       for (const page of piecesOf(left, limits.maxShardsPerCollection)) {
         await turnsOf(ports).next()
         if (isReady()) await shards.withCursors([group], () => {})
-        const seen = isReady() ? await this.#stability.seenByReplicas(group, page) : undefined
+        const seen = isReady() ? await this.#stability.seenByReplicas(group, page, true) : undefined
+        const begun = page.filter(shard => seen?.has(shard) === true && !progressOf(shard))
+        const dues = begun.length === 0 ? [] : await this.#stability.seenByAnyReplica(group, begun)
+        for (const [shard, due] of dues) {
+          purge.shards.set(shard, { copy: copyOf(shard), due, isDone: false })
+        }
         for (const some of piecesOf(page, limits.maxHydrations)) {
           await Promise.all(some.map(async shard => {
+            const progress = progressOf(shard)
             const terms = { before: purge.before, force, seen: seen?.get(shard) ?? EMPTY_VECTOR }
-            const outcome = await this.#compact(shard, terms, isReady)
-            if (outcome === 'done') purge.doneShards.add(shard)
+            const outcome = progress === undefined
+              ? []
+              : await this.#compact(shard, { ...terms, due: progress.due }, isReady)
+            if (outcome === 'done') (progress as ShardProgress).isDone = true
             else if (outcome.length === 0) waits.otherShards++
             else for (const name of outcome) waits.groups.add(name)
           }))
@@ -136,11 +167,12 @@ export class Erasure {
   /** @returns the consumer groups that it waits for; none if it waits for something else */
   async #compact (
     shard: number,
-    { before, force, seen }: { before: number, force: boolean, seen: StateVector },
+    { before, due, force, seen }: ShardTerms,
     isWanted: () => boolean
   ): Promise<'done' | string[]> {
     const { shards } = this.#parts
     if (!isWanted() || shards.isInSplit(shard)) return []
+    if (!hasSeen({ known: shards.known(shard), floor: shards.floor(shard) }, due)) return []
     if (this.#hasOnlyLiveData(shard)) return 'done'
     const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
     return await shards.during(shard, async () => {
@@ -149,8 +181,9 @@ export class Erasure {
       shards.folds.restart(shard) // a compaction under way would put the purge off
       const positions = force ? [] : this.#stability.groupPositions(shard)
       const stable = positions.reduce((all, [, position]) => meet(all, position), seen)
-      await run(shards.collecting(shard, { stable, before, forcedBefore: 0 }))
-      const left = await run(shards.whileResident(found, tombstonesBefore(found, before)))
+      const now = shards.context.clock.next() + 1
+      await run(shards.collecting(shard, { stable, before: now, forcedBefore: 0 }))
+      const left = await run(shards.whileResident(found, dueTombstones(found, before, due)))
       if (left?.size === 0) return await shards.folds.afterNext(shard) ? 'done' : []
       return positions.filter(([, at]) => !covers(at, left ?? EMPTY_VECTOR)).map(([name]) => name)
     })
@@ -178,12 +211,16 @@ export class Erasure {
 
 /**
  * A state vector above the tombstones that are due, also those that have to stay a little longer.
+ * Time alone would miss the deletes of a fast clock, and dots alone the copies of a tombstone.
  */
-function* tombstonesBefore (found: Shard, before: number): Steps<StateVector> {
-  const [isIdle, above] = [idleCheck(found.index, before, Infinity), new Map<number, number>()]
+function* dueTombstones (found: Shard, before: number, due: StateVector): Steps<StateVector> {
+  const isOld = idleCheck(found.index, before, Infinity)
+  const isTombstone = idleCheck(found.index, Infinity, Infinity)
+  const above = new Map<number, number>()
   found.flush()
   yield* found.walking(entry => {
-    if (isIdle(entry)) above.set(entry.incarnation, entry.clock + 1)
+    const isDue = entry.clock < (due.get(entry.incarnation) ?? 0) ? isTombstone : isOld
+    if (isDue(entry)) above.set(entry.incarnation, entry.clock + 1)
     return true
   }, 'objects')
   return above

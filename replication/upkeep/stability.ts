@@ -54,11 +54,16 @@ export class Stability {
   /**
    * The state vector that every replica has seen, per shard; empty unless as many replicas are
    * there as there should be, and all of them ready. Fewer will do where no other node is known.
+   * @param areAllHere whether no other node is expected
    */
-  async seenByReplicas (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
+  async seenByReplicas (
+    group: number,
+    page: readonly number[],
+    areAllHere = this.#parts.roster.areAllInView
+  ): Promise<Map<number, StateVector>> {
     const { shape, self } = this.#context
-    const { held, shards, peers, coverage, roster } = this.#parts
-    const replicas = roster.areAllInView ? held.owners(group).length : shape.replicas
+    const { held, shards, peers, coverage } = this.#parts
+    const replicas = areAllHere ? held.owners(group).length : shape.replicas
     const holders = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
     const isSettled = holders.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
     if (
@@ -78,6 +83,24 @@ export class Stability {
       }
     }
     return this.#parts.regions === undefined ? seen : this.#parts.regions.seenByAll(group, seen)
+  }
+
+  /** For each shard, what this node or any other replica has. @throws as Coverage.vectors */
+  async seenByAnyReplica (
+    group: number,
+    page: readonly number[]
+  ): Promise<Map<number, StateVector>> {
+    const { shards, peers, coverage } = this.#parts
+    const seen = new Map<number, StateVector>(
+      page.map(shard => [shard, new Map(shards.known(shard))])
+    )
+    for (const holder of peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)) {
+      const theirs = await coverage.vectors(holder.id, page)
+      for (const [shard, mine] of seen) {
+        seen.set(shard, join(mine, theirs.get(shard) ?? EMPTY_VECTOR))
+      }
+    }
+    return seen
   }
 
   /**

@@ -132,7 +132,7 @@ export class TombstoneCollector {
   ): Promise<void> {
     const { shards } = this.#parts
     try {
-      if (shards.pageReader?.incomplete.has(shard) === true) await this.#refetch(shard)
+      if (shards.pageReader?.isIncomplete(shard) === true) await this.#refetch(shard)
       await inTurns(shards.tidyingArchive(shard, retention, isIdle), this.#context, { isWanted })
     } catch (error) {
       this.#failed(error)
@@ -148,6 +148,8 @@ export class TombstoneCollector {
     const archive = await fetchTombstones(after => client.ask(peer, 'tombstones', { shard, after }))
     if (this.#closed || shards.at(shard).state === 'absent') return
     await shards.visit(shard, WHOLE_SHARD, () => shards.restoreTombstones(shard, archive))
+    await shards.context.persister.synced()
+    shards.pageReader?.onComplete(shard)
   }
 
   #terms (shard: number, byReplicas: StateVector, nowMs: number): ReturnType<TidyOrder['terms']> {

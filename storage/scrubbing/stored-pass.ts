@@ -3,6 +3,7 @@
  * R39). As in a cold fold, only the records that the tail touches are in memory. The shard is not
  * hydrated, and counts as no more used than before.
  */
+import { EMPTY_ARCHIVE } from '../../engine/archive/archive.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
 import { heapOfEntry, heapOfKey } from '../../engine/cold/heap-bytes.js'
@@ -81,7 +82,8 @@ async function read (
     })
   }
   if (touched === null) return 'unread'
-  excerpt.restoreFloor(snapshot?.floor ?? NO_FLOOR)
+  // Stored deltas have been checked against the compacted tombstones already.
+  excerpt.restoreFloor({ ...snapshot?.floor ?? NO_FLOOR, archive: EMPTY_ARCHIVE })
   await inTurns(eachOfTail(opened, delta => mergeStored(excerpt, delta), () => {}), pace, pace)
   return await inTurns(passResident(excerpt, cut, take), pace, pace) === true ? 'read' : 'unread'
 }

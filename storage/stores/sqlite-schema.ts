@@ -13,7 +13,7 @@
  */
 
 /** Raised with every change of the tables, or of the form of their blobs. */
-export const SCHEMA_VERSION = 10
+export const SCHEMA_VERSION = 11
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c
@@ -43,8 +43,9 @@ const NOTES = `CREATE TABLE notes (
 /**
  * By version, the statements that make a file one of the next version (SPEC S23). The release with
  * schema 10 leaves a file at version 9 until its first commit. For version 1, see schema-1/.
+ * Version 11 has the same tables, but snapshots that the release before would take for damaged.
  */
-export const MIGRATIONS: ReadonlyMap<number, string> = new Map([[9, NOTES]])
+export const MIGRATIONS: ReadonlyMap<number, string> = new Map([[9, NOTES], [10, '']])
 
 export const SCHEMA = `
   CREATE TABLE meta (

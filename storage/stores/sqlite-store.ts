@@ -24,8 +24,8 @@ import { checkSqliteOptions, inLaterTurn, type SqliteStoreOptions } from './sqli
 import { readBlockRow } from './blocks/block-table.js'
 import { COMMIT_COUNT, countingCommits, missingCommits } from './commit-count.js'
 import { markDamaged, readQuarantine } from './reading/quarantine.js'
-import { openSoundFile, isCheckedAtOpen, isCorruption, isSound,
-  rebuilt } from './reading/rebuild.js'
+import { openSoundFile, isCheckedAtOpen, isCorruption, isSound, rebuilt,
+  removeReplacedFiles } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
 import { copyRests, dropAllDead, writeBatch, type FileContents } from './sqlite-contents.js'
 import { ANY_SHARD, type QuarantinePage, type Store, type StoreBatch,
@@ -192,6 +192,7 @@ class SqliteStore implements Store {
     this.cold.search(true)
     this.#change(() => {
       removeTrail(this.#path)
+      removeReplacedFiles(this.#path)
       dropAllDead(this.#contents)
       this.#db.exec('DELETE FROM quarantine')
       this.#db.pragma('temp_store = FILE')

@@ -32,7 +32,10 @@ function reasonsIn ({ groups, stores, silentNodes, otherShards }: PurgeProgress)
     ...silentNodes.map(node => `${node}, which does not answer`),
     ...otherShards === 0 || stores.length > 0
       ? []
-      : ['shards that are moving, or for another replica or region to receive the deletes']
+      : [
+        'shards that are moving, deletes that another replica or region lacks, or removals from ' +
+        'sets, which can take 11 minutes'
+      ]
   ]
   return reasons.map(reason => `waiting for ${reason}`)
 }

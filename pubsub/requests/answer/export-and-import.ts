@@ -4,13 +4,16 @@ import { IMPORTED_TOMBSTONES_FORM } from '../../../engine/log/imported-tombstone
 import { pageWithoutLog } from '../../../engine/changes.js'
 import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
-import { graveDateOf, lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { floorOf, graveDateOf, lastBuried, lastForgotten, NO_FLOOR,
+  type Floor } from '../../../engine/garbage/floor.js'
+import { isMute } from '../../../engine/garbage/garbage.js'
 import type { Limits } from '../../../engine/limits.js'
 import { UPDATE_FORM } from '../../../engine/log/update.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import type { Shard } from '../../../engine/shard.js'
+import { inTurns } from '../../../engine/steps.js'
 import { DEFAULT_CONCERN } from '../../../replication/deltas/write-concern.js'
 import { tombstonePiece } from '../../../replication/peers/tombstone-transfer.js'
 import type { Replicator } from '../../../replication/replicator.js'
@@ -18,6 +21,8 @@ import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
 import { keysAbove } from './ordered-keys.js'
 import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
+
+type Pace = Parameters<typeof inTurns>[1]
 
 /**
  * @param behindExcerpt as Selection.next, where the shard is an excerpt
@@ -57,19 +62,36 @@ function pageOf (
   }
   const more = next !== null || records.length < keys.length
   const { archive, forgotten } = found?.floor ?? NO_FLOOR
-  return { records, resets, hasTombstones: !isEmpty(archive), forgotten, more }
+  const incarnation = replicator.shards.incarnationOf(shard)
+  return { records, resets, incarnation, hasTombstones: !isEmpty(archive), forgotten, more }
 }
 
 /** @throws as exportPage; StoreError */
 export async function exportTombstones (
   replicator: Replicator,
   asked: Asked<'tombstones'>,
-  limits: Limits
+  pace: Pace
 ): Promise<ReadReply<'tombstones'>> {
   assertReadable(replicator, asked.shard)
-  const piece = await tombstonePiece(replicator.shards, asked, limits)
+  // In this order, a tombstone that is purged meanwhile is found at least once.
+  const unpurged = asked.withUnpurged ? await unpurgedOf(replicator, asked.shard, pace) : NO_FLOOR
+  const piece = await tombstonePiece(replicator.shards, asked, pace.limits, unpurged)
   assertReadable(replicator, asked.shard)
   return piece
+}
+
+/** The floor that the live tombstones of a shard would leave. */
+function unpurgedOf ({ shards }: Replicator, shard: number, pace: Pace): Promise<Floor> {
+  return shards.during(shard, async () => {
+    const [found, tombstones] = [shards.withRecords(shard), [] as Entry[]]
+    found?.flush()
+    const walk = found?.walking(entry => {
+      if (isMute(entry)) tombstones.push(entry)
+      return true
+    }, 'objects')
+    if (walk !== undefined) await inTurns(walk, pace)
+    return floorOf(tombstones)
+  })
 }
 
 function placesOf (

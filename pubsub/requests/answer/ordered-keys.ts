@@ -2,13 +2,14 @@
  * Pages of the keys of a shard. The first page of a large shard waits while its keys are put in
  * order, over many turns. A reader that has no time for that is answered without it (SPEC B12).
  */
+import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Limits } from '../../../engine/limits.js'
 import { pageOfUnordered, type KeyOrder, type KeyPage } from '../../../engine/query/key-order.js'
 import type { Shard } from '../../../engine/shard.js'
 import { inTurns } from '../../../engine/steps.js'
 import { turnsOf, type TurnPorts } from '../../../engine/turns.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
-import type { ShardAccess, VisitTerms } from '../../../storage/residency/shard-access.js'
+import type { VisitTerms } from '../../../storage/residency/shard-access.js'
 import { WHOLE_SHARD, type Need } from '../../../storage/residency/residency.js'
 import { encodeRecords } from '../record-bytes.js'
 import { intervals } from '../../../engine/timing.js'
@@ -38,17 +39,18 @@ export function onceOrdered<T> (
 
 /** The records that a page needs of its first shard. An oversize one may answer "not yet". */
 export function needOfKeys (
-  shards: ShardAccess,
+  shards: Pick<ShardSet, 'isOversize' | 'incarnationOf'>,
   shard: number,
   asked: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
   limits: Limits
 ): { readonly need: Need, readonly terms?: VisitTerms<ReadReply<'scan'> | ReadReply<'export'>> } {
   const { after, waitMs = 0 } = asked
   if ('where' in asked || !shards.isOversize(shard)) return { need: WHOLE_SHARD }
+  const incarnation = shards.incarnationOf(shard)
   const unfinished = () =>
     'limit' in asked
       ? { records: encodeRecords([]), more: true, followed: 0, next: after, isReading: true }
-      : { records: [], resets: [], hasTombstones: false, forgotten: 0, more: true }
+      : { records: [], resets: [], incarnation, hasTombstones: false, forgotten: 0, more: true }
   return {
     need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },
     terms: {

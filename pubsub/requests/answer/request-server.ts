@@ -160,7 +160,7 @@ export class RequestServer {
       case 'export':
         return this.#page(replicator, request, exportPage)
       case 'tombstones':
-        return exportTombstones(replicator, request, limits)
+        return exportTombstones(replicator, request, this.#options)
       case 'standing':
         return standingRecords(replicator, request, limits)
       case 'import':

@@ -7,9 +7,9 @@
  *
  *   invariants   the path has the old file or the whole new one; the old one is never overwritten
  */
-import { closeSync, existsSync, ftruncateSync, linkSync, openSync, renameSync, rmSync,
+import { closeSync, existsSync, ftruncateSync, linkSync, openSync, readdirSync, renameSync, rmSync,
   statSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 import { ANY_SHARD } from '../../store.js'
 import { syncFolder } from '../files/sync.js'
@@ -244,6 +244,14 @@ function replace ({ db, path }: SqliteFile, by: string): void {
   }
   // After a power cut the old file must not be back beside the log of the new one.
   syncFolder(dirname(path))
+}
+
+/** Removes the malformed files that `replace` has kept. */
+export function removeReplacedFiles (path: string): void {
+  const folder = dirname(path)
+  for (const name of readdirSync(folder)) {
+    if (/^(.*)-damaged-\d+$/.exec(name)?.[1] === basename(path)) rmSync(join(folder, name))
+  }
 }
 
 export function isCorruption (error: unknown): boolean {

@@ -150,3 +150,21 @@ test('the size of a diff is estimated from all of it (SPEC R31)', t => {
   }
   t.true(Math.abs(leastDiffBytes(shard, new Map(), 1000) / shard.encode().length - 1) < 0.2)
 })
+
+test('a full resync does not go on at a replica that has purged less (SPEC E28)', t => {
+  const [first, second] = [openShard(1), openShard(2)]
+  // The earlier dot has the later time, so both replicas get the same GC horizon.
+  for (const write of [del('x', 200), del('y', 100), ...['p', 'q'].map(k => put(k, 300, { k }))]) {
+    first.write(write)
+    first.flush()
+  }
+  second.merge(first.encode())
+  const stable = new Map(first.stateVector)
+  first.collect({ stable, before: 250, forcedBefore: 0 })
+  second.collect({ stable, before: 150, forcedBefore: 0 })
+  const incoming = new IncomingDiff(openShard(3).known, TINY)
+  const sent = sendBlocks(first, incoming, TINY)
+  t.is(incoming.hear(sent), null)
+  for (const block of sent.blocks) incoming.keep(block)
+  t.regex(incoming.hear(sendBlocks(second, incoming, TINY)) ?? '', /another node/)
+})

@@ -153,6 +153,81 @@ test('a damaged page is reported, and fetched again from another replica', async
   await assertExact()
 })
 
+test('a damaged page is fetched again even if a compaction and a kill come first', async t => {
+  let damagedBlock = -1
+  const timing = { ...OPTIONS.timing, collectIntervalMs: 2000 }
+  const options = { timing, limits: limitsWith({}), expect: ['tombstones-damaged' as const] }
+  const withDamage = (store: Store): Store => ({
+    ...withSyncReads(
+      store,
+      (shard, index) => index === damagedBlock ? undefined : store.readBlockSync?.(shard, index)
+    ),
+    readBlock: async (shard, index) =>
+      index === damagedBlock ? undefined : await store.readBlock(shard, index)
+  })
+  for (const isKilled of [false, true]) {
+    const { cluster, time, assertExact, archivesOf } = await withDeletes(
+      t,
+      ['a', 'b'],
+      options,
+      (store, node) => node === 'a' ? withDamage(store) : store
+    )
+    await time.advance(4000)
+    cluster.commitMs = 100
+    damagedBlock = archivesOf('a')[0]?.pages?.firstBlock ?? t.fail()
+    cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.folds.soon(0)
+    await time.until(() => cluster.eventsOf('tombstones-damaged').length > 0, 'the damage')
+    await time.advance(400)
+    damagedBlock = -1
+    if (isKilled) {
+      cluster.kill('a')
+      await cluster.start('a')
+    }
+    await time.advance(10_000)
+    await cluster.close('b')
+    await cluster.untilSettled()
+    await assertExact()
+  }
+})
+
+test('the scrub compares a shard that has pages and counters', async t => {
+  const timing = { ...OPTIONS.timing, scrubPeriodMs: 5000 }
+  const { cluster, time, cache } = await withDeletes(t, ['a', 'b'], { timing })
+  await time.wait(cache.increment('k1', 'n'))
+  await time.advance(20_000)
+  t.deepEqual(cluster.eventsOf('upkeep-failed'), [])
+  t.like(cluster.node('a').status().caches[CACHE]?.scrub, { uncomparedShards: 0 })
+})
+
+test('an export has them all, although it moves to a replica that has not purged yet', async t => {
+  const cluster = new Cluster(t, OPTIONS)
+  const { time } = cluster
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  const [first = '', second = ''] = cluster.node('a').status().caches[CACHE]?.held[0]?.owners ?? []
+  await cluster.close(second)
+  await cluster.startNode(second, { timing: { ...OPTIONS.timing, collectIntervalMs: 60_000 } })
+  await cluster.untilSettled()
+  const cache = await cluster.client('w')
+  await time.wait(cache.put('live', { n: 1 }))
+  await time.wait(Promise.all(KEYS.map(key => cache.delete(key, { at: 2000 }))))
+  await time.advance(3000)
+  const failedOver = await time.wait(Array.fromAsync(cache.export(), item => {
+    if ('key' in item && item.key === 'live') cluster.kill(first)
+    return item
+  }))
+  const resumed = await time.wait(Array.fromAsync(cache.export({ after: 'live' })))
+  for (const items of [failedOver, resumed]) {
+    const target = new Cluster(t, { ...OPTIONS, replicas: 1 })
+    await target.start('a')
+    await target.untilSettled()
+    const copy = target.cache('a')
+    await target.time.wait(copy.import(items))
+    await target.time.wait(copy.putMany(KEYS.map(key => [key, { n: 1 }]), { at: 1000 }))
+    t.deepEqual([...(await target.scan(copy)).keys()].filter(key => key !== 'live'), [])
+  }
+})
+
 test('a group that was away gets every delete, however many and however old', async t => {
   const { cluster, time, cache } = await withDeletes(t, ['a', 'b'])
   const keys = Array.from({ length: 12_000 }, (_, i) => `item ${i}`)

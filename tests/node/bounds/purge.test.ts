@@ -1,8 +1,8 @@
 /** `purge` removes deleted keys and values from the files of running nodes (SPEC I16). */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { PurgeOptions, PurgeProgress } from '../../../index.js'
+import type { Cache, PurgeOptions, PurgeProgress } from '../../../index.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 
@@ -11,7 +11,14 @@ const [KEY, VALUE, FIELD_VALUE, ELEMENT] = ['q7Zx@w1Ky.example', 'Jb4-Vn8_Rt2', 
   'Uf6!Ys0#Oc']
 const KEPT = Array.from({ length: 300 }, (_, i) => `kept ${i}`)
 
-async function withDeletes (t: ExecutionContext) {
+const deleteAll = (cache: Cache, options: { ack?: number } = {}) =>
+  Promise.all([
+    cache.delete(KEY, { at: 2000, ...options }),
+    cache.unset('kept 0', ['phone'], options),
+    cache.removeFromSet('kept 1', 'readers', ELEMENT, options)
+  ])
+
+async function withDeletes (t: ExecutionContext, { isDeleting = true } = {}) {
   const cluster = new Cluster(t, { shards: 4, groups: 2, inMemory: true })
   const folders = { a: temporaryFolder(t), b: temporaryFolder(t) }
   const start = (name: 'a' | 'b') => cluster.startNode(name, { dataDir: folders[name] })
@@ -38,11 +45,7 @@ async function withDeletes (t: ExecutionContext) {
     ...KEPT.map(key => cache.put(key, { key }))
   ]))
   await consume()
-  await time.wait(Promise.all([
-    cache.delete(KEY, { at: 2000 }),
-    cache.unset('kept 0', ['phone']),
-    cache.removeFromSet('kept 1', 'readers', ELEMENT)
-  ]))
+  if (isDeleting) await time.wait(deleteAll(cache))
   await time.advance(100)
   const traces = (): string[] => {
     const files = Object.values(folders).flatMap(folder =>
@@ -54,7 +57,7 @@ async function withDeletes (t: ExecutionContext) {
   const purge = (options: PurgeOptions = {}) =>
     client.purge(CACHE, { onProgress: progress => told.push(progress), ...options })
   t.is(traces().length, 4)
-  return { cluster, time, cache, start, consume, traces, told, purge }
+  return { cluster, time, cache, folders, start, consume, traces, told, purge }
 }
 
 test('it waits for a group, erases the data, and remembers the delete', async t => {
@@ -87,6 +90,42 @@ test('it waits for a store that is away, also with force', async t => {
   t.like(told.at(-1), { stores: ['b'] })
   await start('b')
   await time.wait(purging)
+  t.deepEqual(traces(), [])
+})
+
+test('it goes on once a lost store is given up, with fewer nodes than replicas', async t => {
+  const { cluster, time, folders, traces, purge } = await withDeletes(t)
+  await cluster.close('b')
+  for (const file of readdirSync(folders.b)) rmSync(join(folders.b, file))
+  await cluster.forget('b')
+  await time.wait(purge({ force: true }))
+  t.deepEqual(traces(), [])
+})
+
+test('it removes the malformed files that a node has replaced', async t => {
+  const { time, folders, traces, purge } = await withDeletes(t)
+  writeFileSync(join(folders.a, `${CACHE}.sqlite-damaged-2`), KEY)
+  await time.wait(purge({ force: true }))
+  t.deepEqual(traces(), [])
+})
+
+test('it waits until a replica has the deletes that it had missed', async t => {
+  const { cluster, time, traces, purge } = await withDeletes(t, { isDeleting: false })
+  cluster.network.partition(['a'], ['b'])
+  await time.wait(deleteAll(cluster.cache('a'), { ack: 1 }))
+  const purging = purge({ force: true })
+  await time.advance(1000)
+  cluster.network.heal()
+  await time.wait(purging)
+  await time.advance(2000)
+  t.deepEqual(traces(), [])
+})
+
+test('it erases the delete of a client whose clock is ahead', async t => {
+  const { time, cache, traces, purge } = await withDeletes(t, { isDeleting: false })
+  time.setWrong('w', 20_000)
+  await time.wait(deleteAll(cache))
+  await time.wait(purge({ force: true }))
   t.deepEqual(traces(), [])
 })
 
