@@ -96,11 +96,11 @@ for (const [name, damage] of Object.entries(DAMAGES)) {
 test('a file of schema version 9 is migrated by its first commit (SPEC S23)', async t => {
   const { path } = await stoppedPair(t)
   inFile(path, db => db.exec('DROP TABLE notes; PRAGMA user_version = 9'))
-  for (const version of [9, 10]) {
+  for (const version of [9, 11]) {
     const store = openSqliteStore({ path, limits })
     t.is(await store.cold?.hotSet(), undefined)
     t.is(readAll(store).length, 4)
-    if (version === 10) await store.commit(batch({}))
+    if (version === 11) await store.commit(batch({}))
     await store.close()
     t.is(inFile(path, db => db.pragma('user_version', { simple: true })), version)
   }

@@ -397,7 +397,7 @@ test('a setting whose name has rotted does not pass for one that was never set',
   }
 })
 
-for (const version of [2, 8, 11]) {
+for (const version of [2, 8, 12]) {
   test(`a file of schema version ${version} is refused in one line, and left as it is`, async t => {
     const path = await createFilled(t)
     const db = openBare(path)
@@ -405,7 +405,7 @@ for (const version of [2, 8, 11]) {
     db.close()
     t.throws(() => openSqliteStore({ path, limits }), {
       instanceOf: StoreError,
-      message: new RegExp(`^.*schema version ${version}\\b.*reads 10.*$`)
+      message: new RegExp(`^.*schema version ${version}\\b.*reads 11.*$`)
     })
     const after = openBare(path)
     t.is(after.pragma('user_version', { simple: true }), version)
