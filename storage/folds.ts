@@ -206,7 +206,13 @@ export class Folds {
       const mayGoOn = (): boolean =>
         this.#dueBytes > 0 || !this.#unhurried.has(shard) || madeBytes < unhurriedBytes
       if (!mayGoOn() && this.#unhurried.size === this.#wanted.size) return true
-      if (this.#paused.has(shard) || !mayGoOn() || this.#waitsForMemory(shard)) continue
+      if (this.#paused.has(shard) || !mayGoOn()) continue
+      if (this.#waitsForMemory(shard)) {
+        if (!this.#unhurried.has(shard)) {
+          for (const other of this.#loaded.keys()) this.hurry(other)
+        }
+        continue
+      }
       if (shards++ >= limits.maxSnapshotsPerFlush) break
       while (this.#wanted.has(shard) && !this.#paused.has(shard) && mayGoOn()) {
         if (madeBytes > leastBytes && isOver()) return this.#dueBytes <= 0

@@ -316,6 +316,13 @@ export class ShardSet extends ShardTable {
     return collection({ table: this, folds: this.folds, persister }, shard, options)
   }
 
+  /** Reads no record. The facts of a cold shard are exact only without deltas and late blocks. */
+  isKnownToLackTombstones (shard: number): boolean {
+    if (!this.isSpilled(shard)) return this.at(shard).state === 'absent'
+    const { isExact, oldestTombstone } = this.rows.get(shard).facts
+    return isExact && oldestTombstone === Infinity
+  }
+
   /** Adds compacted tombstones from another replica, in place of damaged ones. */
   restoreTombstones (shard: number, archive: TombstoneArchive): void {
     const found = this.withRecords(shard)

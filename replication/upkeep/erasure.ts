@@ -89,6 +89,8 @@ export class Erasure {
   /** @throws the error with which the last piece of work has failed */
   ask ({ id, force, mayRewrite }: ErasureRequest): ErasureStatus {
     const purge = this.#purgeOf(id)
+    // A shard that has arrived since may have brought deleted data.
+    if (purge.stage !== 'compacting' && !this.#isAllDone(purge)) purge.stage = 'compacting'
     const { stage, waits: { groups, otherShards }, error } = purge
     purge.error = undefined
     if (error !== undefined) throw error
@@ -125,14 +127,8 @@ export class Erasure {
     const { topology, limits, ports } = this.#context
     const { held, shards, roster } = this.#parts
     const waits: Waits = { groups: new Set(), otherShards: 0 }
-    const [{ history }, groups] = [topology, [...held.all]]
-    const copyOf = (shard: number): string => `${history} ${shards.incarnationOf(shard)}`
-    const progressOf = (shard: number): ShardProgress | undefined => {
-      const progress = purge.shards.get(shard)
-      return progress?.copy === copyOf(shard) ? progress : undefined
-    }
-    for (const group of groups) {
-      const left = topology.shardsOf(group).filter(shard => progressOf(shard)?.isDone !== true)
+    for (const group of [...held.all]) {
+      const left = topology.shardsOf(group).filter(shard => !this.#isDone(purge, shard))
       // A store that is away may have deletes that no other has.
       const isReady = (): boolean =>
         !this.#closed && held.phase(group) === 'ready' && roster.absent.length === 0
@@ -140,14 +136,10 @@ export class Erasure {
         await turnsOf(ports).next()
         if (isReady()) await shards.withCursors([group], () => {})
         const seen = isReady() ? await this.#stability.seenByReplicas(group, page, true) : undefined
-        const begun = page.filter(shard => seen?.has(shard) === true && !progressOf(shard))
-        const dues = begun.length === 0 ? [] : await this.#stability.seenByAnyReplica(group, begun)
-        for (const [shard, due] of dues) {
-          purge.shards.set(shard, { copy: copyOf(shard), due, isDone: false })
-        }
+        await this.#setDue(purge, group, page.filter(shard => seen?.has(shard) === true))
         for (const some of piecesOf(page, limits.maxHydrations)) {
           await Promise.all(some.map(async shard => {
-            const progress = progressOf(shard)
+            const progress = this.#progressOf(purge, shard)
             const terms = { before: purge.before, force, seen: seen?.get(shard) ?? EMPTY_VECTOR }
             const outcome = progress === undefined
               ? []
@@ -160,8 +152,44 @@ export class Erasure {
       }
     }
     purge.waits = waits
-    const isSame = history === topology.history && [...held.all].every(it => groups.includes(it))
-    if (isSame && waits.groups.size + waits.otherShards === 0) purge.stage = 'compacted'
+    if (this.#isAllDone(purge)) purge.stage = 'compacted'
+  }
+
+  /** A due that is not reached is asked for again, because the replica that had it may be lost. */
+  async #setDue (purge: Purge, group: number, page: readonly number[]): Promise<void> {
+    const open = page.filter(shard => {
+      const due = this.#progressOf(purge, shard)?.due
+      return due === undefined || !this.#hasSeen(shard, due)
+    })
+    if (open.length === 0) return
+    for (const [shard, seen] of await this.#stability.seenByAnyReplica(group, open)) {
+      const due = meet(this.#progressOf(purge, shard)?.due ?? seen, seen)
+      purge.shards.set(shard, { copy: this.#copyOf(shard), due, isDone: false })
+    }
+  }
+
+  #hasSeen (shard: number, vector: StateVector): boolean {
+    const { shards } = this.#parts
+    return hasSeen({ known: shards.known(shard), floor: shards.floor(shard) }, vector)
+  }
+
+  #copyOf (shard: number): string {
+    return `${this.#context.topology.history} ${this.#parts.shards.incarnationOf(shard)}`
+  }
+
+  #progressOf (purge: Purge, shard: number): ShardProgress | undefined {
+    const progress = purge.shards.get(shard)
+    return progress?.copy === this.#copyOf(shard) ? progress : undefined
+  }
+
+  #isDone (purge: Purge, shard: number): boolean {
+    return this.#progressOf(purge, shard)?.isDone === true
+  }
+
+  #isAllDone (purge: Purge): boolean {
+    return [...this.#parts.held.all].every(group =>
+      this.#context.topology.shardsOf(group).every(shard => this.#isDone(purge, shard))
+    )
   }
 
   /** @returns the consumer groups that it waits for; none if it waits for something else */
@@ -171,9 +199,8 @@ export class Erasure {
     isWanted: () => boolean
   ): Promise<'done' | string[]> {
     const { shards } = this.#parts
-    if (!isWanted() || shards.isInSplit(shard)) return []
-    if (!hasSeen({ known: shards.known(shard), floor: shards.floor(shard) }, due)) return []
-    if (this.#hasOnlyLiveData(shard)) return 'done'
+    if (!isWanted() || shards.isInSplit(shard) || !this.#hasSeen(shard, due)) return []
+    if (shards.isKnownToLackTombstones(shard)) return 'done'
     const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
     return await shards.during(shard, async () => {
       const found = shards.withRecords(shard)
@@ -187,14 +214,6 @@ export class Erasure {
       if (left?.size === 0) return await shards.folds.afterNext(shard) ? 'done' : []
       return positions.filter(([, at]) => !covers(at, left ?? EMPTY_VECTOR)).map(([name]) => name)
     })
-  }
-
-  /** The facts of a cold shard are exact only if it has neither deltas nor late blocks. */
-  #hasOnlyLiveData (shard: number): boolean {
-    const { shards } = this.#parts
-    if (!shards.isSpilled(shard)) return shards.at(shard).state === 'absent'
-    const { isExact, oldestTombstone } = shards.rows.get(shard).facts
-    return isExact && oldestTombstone === Infinity
   }
 
   async #rewrite (purge: Purge): Promise<void> {

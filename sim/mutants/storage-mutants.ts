@@ -2,6 +2,8 @@
  * Planted bugs of storage: writes are confirmed before they are on disk, shards stay on disk for
  * ever, and a node begins a new life under the id of an old one.
  */
+import { EMPTY_TABLE } from '../../engine/archive/table.js'
+import { TombstonePageReader } from '../../storage/tombstone-pages.js'
 import type { MergeResult } from '../../engine/shard.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import { ShardSet } from '../../storage/shard-set.js'
@@ -12,6 +14,13 @@ import { patch } from '../patch.js'
 import { all, type Mutant } from './mutant.js'
 
 export const STORAGE_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'tombstone-pages-lost',
+    breaks: 'compacted tombstones are not found once they are on disk, so old events come back',
+    from: 9,
+    seeds: 40,
+    plant: () => patch(TombstonePageReader.prototype, 'read', () => () => EMPTY_TABLE)
+  },
   {
     name: 'acknowledged-before-durable',
     breaks: 'a write with concern durable is acknowledged before it is on disk',

@@ -82,6 +82,7 @@ export async function exportTombstones (
 
 /** The floor that the live tombstones of a shard would leave. */
 function unpurgedOf ({ shards }: Replicator, shard: number, pace: Pace): Promise<Floor> {
+  if (shards.isKnownToLackTombstones(shard)) return Promise.resolve(NO_FLOOR)
   return shards.during(shard, async () => {
     const [found, tombstones] = [shards.withRecords(shard), [] as Entry[]]
     found?.flush()

@@ -18,12 +18,14 @@ const deleteAll = (cache: Cache, options: { ack?: number } = {}) =>
     cache.removeFromSet('kept 1', 'readers', ELEMENT, options)
   ])
 
-async function withDeletes (t: ExecutionContext, { isDeleting = true } = {}) {
+async function withDeletes (t: ExecutionContext, { isDeleting = true, isTrio = false } = {}) {
   const cluster = new Cluster(t, { shards: 4, groups: 2, inMemory: true })
-  const folders = { a: temporaryFolder(t), b: temporaryFolder(t) }
-  const start = (name: 'a' | 'b') => cluster.startNode(name, { dataDir: folders[name] })
-  await Promise.all([start('a'), start('b')])
-  t.teardown(() => Promise.all([cluster.close('a'), cluster.close('b')]).then(() => {}))
+  const folders = { a: temporaryFolder(t), b: temporaryFolder(t), c: temporaryFolder(t) }
+  const start = (name: keyof typeof folders) => cluster.startNode(name, { dataDir: folders[name] })
+  await Promise.all([start('a'), start('b'), isTrio && start('c')])
+  t.teardown(async () => {
+    await Promise.all([...cluster.nodes.keys()].map(name => cluster.close(name)))
+  })
   await cluster.untilSettled()
   const { time } = cluster
   const client = await cluster.connect('w')
@@ -57,7 +59,7 @@ async function withDeletes (t: ExecutionContext, { isDeleting = true } = {}) {
   const purge = (options: PurgeOptions = {}) =>
     client.purge(CACHE, { onProgress: progress => told.push(progress), ...options })
   t.is(traces().length, 4)
-  return { cluster, time, cache, folders, start, consume, traces, told, purge }
+  return { cluster, time, client, cache, folders, start, consume, traces, told, purge }
 }
 
 test('it waits for a group, erases the data, and remembers the delete', async t => {
@@ -127,6 +129,23 @@ test('it erases the delete of a client whose clock is ahead', async t => {
   await time.wait(deleteAll(cache))
   await time.wait(purge({ force: true }))
   t.deepEqual(traces(), [])
+})
+
+test('a node that was done begins again when it is handed a shard', async t => {
+  const { cluster, time, client, cache, consume, traces, purge } = await withDeletes(t, {
+    isDeleting: false,
+    isTrio: true
+  })
+  await time.wait(cache.delete(KEY, { at: 2000 }))
+  const purging = purge()
+  await time.advance(3000)
+  const { topology } = cluster.insides.get('a')?.replicas.get(CACHE)?.replicator ?? t.fail()
+  const [holder = ''] = cluster.holders(topology.groupOf(topology.shardOf(KEY)))
+  await time.wait(client.place(holder, { isDrained: true }))
+  await time.advance(3000)
+  await consume()
+  await time.wait(purging)
+  t.deepEqual(traces(), [FIELD_VALUE, ELEMENT])
 })
 
 test('it can be aborted, and refuses wrong options', async t => {
