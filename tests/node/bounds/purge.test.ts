@@ -1,12 +1,13 @@
 /** `purge` removes deleted keys and values from the files of running nodes (SPEC I16). */
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { brotliDecompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
 import type { Cache, PurgeOptions, PurgeProgress } from '../../../index.js'
+import { openBare } from '../../storage/stores/drivers/bare-file.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 
-/** Nothing in them repeats, so compression leaves them as they are. */
 const [KEY, VALUE, FIELD_VALUE, ELEMENT] = ['q7Zx@w1Ky.example', 'Jb4-Vn8_Rt2', 'Hm5+Lp9~Gd3',
   'Uf6!Ys0#Oc']
 const KEPT = Array.from({ length: 300 }, (_, i) => `kept ${i}`)
@@ -17,6 +18,18 @@ const deleteAll = (cache: Cache, options: { ack?: number } = {}) =>
     cache.unset('kept 0', ['phone'], options),
     cache.removeFromSet('kept 1', 'readers', ELEMENT, options)
   ])
+
+/** The bytes of all files, and each block of the store without its compression. */
+function contentsOf (t: ExecutionContext, folder: string): Buffer[] {
+  const files = readdirSync(folder).map(file => readFileSync(join(folder, file)))
+  if (files.length === 0) return []
+  const copy = temporaryFolder(t) // a running node locks its store
+  cpSync(folder, copy, { recursive: true })
+  const db = openBare(join(copy, `${CACHE}.sqlite`))
+  const blocks = db.prepare<[], { data: Uint8Array }>('SELECT data FROM blocks').all()
+  db.close()
+  return [...files, ...blocks.map(({ data }) => brotliDecompressSync(data))]
+}
 
 async function withDeletes (t: ExecutionContext, { isDeleting = true, isTrio = false } = {}) {
   const cluster = new Cluster(t, { shards: 4, groups: 2, inMemory: true })
@@ -50,9 +63,7 @@ async function withDeletes (t: ExecutionContext, { isDeleting = true, isTrio = f
   if (isDeleting) await time.wait(deleteAll(cache))
   await time.advance(100)
   const traces = (): string[] => {
-    const files = Object.values(folders).flatMap(folder =>
-      readdirSync(folder).map(file => readFileSync(join(folder, file)))
-    )
+    const files = Object.values(folders).flatMap(folder => contentsOf(t, folder))
     return [KEY, VALUE, FIELD_VALUE, ELEMENT].filter(text => files.some(it => it.includes(text)))
   }
   const told: PurgeProgress[] = []
