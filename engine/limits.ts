@@ -421,8 +421,11 @@ const usual = Object.freeze({
    * them.
    */
   maxEras: 512,
-  /** Compacted tombstones in a page on disk, at 33 bytes each. A lookup reads one page. */
-  maxTombstonesPerPage: 128,
+  /**
+   * Compacted tombstones in a page on disk, at 33 bytes each. A lookup reads one page. SQLite
+   * leaves space unused around blobs of 2 to 4 KiB, so a compressed page has to be larger.
+   */
+  maxTombstonesPerPage: 192,
   /** Pages of compacted tombstones that a compaction reads in one step. */
   maxTombstonePagesPerStep: 32,
   /** Once compactions have loaded so many bytes of compacted tombstones, further ones wait. */

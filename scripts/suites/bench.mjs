@@ -14,4 +14,4 @@ const FROM_SOURCE = ['dashboard', 'engine', 'form', 'metrics', 'placement', 'reg
 const program = FROM_SOURCE.includes(args[0])
   ? ['--import', import.meta.resolve('tsx'), join(root, 'bench', 'main.ts')]
   : [join(compileTree('bench'), 'bench', 'main.js')]
-runNode([...program, ...args])
+runNode([...args[0] === 'storage' ? ['--expose-gc'] : [], ...program, ...args])
