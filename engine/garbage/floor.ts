@@ -151,23 +151,23 @@ export function assertTombstonesReadable (
  * is remembered.
  */
 export function graveOf (floor: Floor, key: string, field?: string): number {
-  return graveDateOf(floor, key, field).version
+  return purgedDateOf(floor, key, field).version
 }
 
-/** The date of the latest grave of a record, or of one of its fields; -1 in both for none. */
-export function graveDateOf ({ archive }: Floor, key: string, field?: string): Dated {
+/** The date of the latest compacted tombstone of a record or its field; -1 in both for none. */
+export function purgedDateOf ({ archive }: Floor, key: string, field?: string): Dated {
   if (isEmpty(archive)) return NO_DATE
-  const ofRecord = graveOfName(archive, key)
-  const ofField = field === undefined ? NO_DATE : graveOfName(archive, key, field)
+  const ofRecord = dateOfName(archive, key)
+  const ofField = field === undefined ? NO_DATE : dateOfName(archive, key, field)
   const { version, stamp } = isAfter(ofField, ofRecord) ? ofField : ofRecord
   return { version, stamp }
 }
 
-function graveOfName (archive: TombstoneArchive, key: string, field?: string): Dated {
-  const grave = findTombstone(archive, hashOf(key, field)) ?? NO_DATE
-  if (!hasShortHashes(archive)) return grave
+function dateOfName (archive: TombstoneArchive, key: string, field?: string): Dated {
+  const found = findTombstone(archive, hashOf(key, field)) ?? NO_DATE
+  if (!hasShortHashes(archive)) return found
   const migrated = findTombstone(archive, shortHashOf(key, field)) ?? NO_DATE
-  return isAfter(migrated, grave) ? migrated : grave
+  return isAfter(migrated, found) ? migrated : found
 }
 
 /** They sort before all others. */
@@ -182,7 +182,7 @@ export function isBuried (
   written: Dated & Pick<Entry, 'key'>,
   field: string
 ): boolean {
-  return isAfter(graveDateOf(floor, written.key, field), written)
+  return isAfter(purgedDateOf(floor, written.key, field), written)
 }
 
 /** A version that no forgotten tombstone of the field exceeds; -1 where it had none. */

@@ -9,7 +9,7 @@ import { isEndedBy } from '../fields/claims.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
 import { spelledOut, withoutMembers } from '../garbage/eras.js'
-import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
+import { purgedDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { mergeRuns, type MergeResult } from './merging.js'
 import { contentOf, nameOfClaim } from '../record/entry-content.js'
 import { trimCopy, unseenCopies } from './late-copies.js'
@@ -102,7 +102,7 @@ function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
   for (const [key, field] of state.recent.fields()) {
     // The operations are those of all shards.
     if (!state.belongs(key, state.shard)) continue
-    const date = graveDateOf(floor, key, field)
+    const date = purgedDateOf(floor, key, field)
     // Where older claims still show something, the grave is that of another name.
     const isSpared = claimsAbout(state.index.get(key), field).some(claim =>
       !kindOf(claim).isMute(claim) && isEndedBy(claim, date.version)

@@ -8,7 +8,7 @@ import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
 import { unsetting, type Write } from './write.js'
 import { isEndedBy } from '../fields/claims.js'
-import { graveDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { purgedDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import { isMute, removesSequenced } from '../garbage/garbage.js'
 import type { Entry, Extra } from '../record/entry.js'
 import { claimsOf, fieldsClaimed } from '../record/record.js'
@@ -65,7 +65,7 @@ export function buryAgain (
     return claimsOf(entry).some(claim => claim.field === field && isEndedBy(claim, grave))
   })
   for (const name of [...ended, ...claimed]) {
-    const { version: grave, stamp: written } = graveDateOf(floor, key, name)
+    const { version: grave, stamp: written } = purgedDateOf(floor, key, name)
     const row = unsetting([name])
     // Just above the entry: a value of the tombstone's version may have come after the tombstone.
     // With a stamp after the entry, the write would pass for a reset that had seen its operations.

@@ -109,14 +109,14 @@ export async function* exportAll (
  * be missing from the records of one and from the compacted tombstones of another.
  */
 interface Sources {
-  /** By heir. */
+  /** By child shard. */
   readonly incarnations: Map<number, number>
   hasTombstones: boolean
   /** Whether more than one replica may have answered: then unpurged tombstones are added. */
   areMixed: boolean
 }
 
-/** Of all heirs of a first shard. After a split or a failover, some come twice. */
+/** Of an original shard and its children. After a split or a failover, some come twice. */
 async function* tombstonesOf (
   { router, requests }: ReadContext,
   first: number,

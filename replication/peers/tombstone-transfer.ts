@@ -15,7 +15,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { shaped } from '../sketch/round-bytes.js'
 
-/** The last hash that the asker has; null at the start. */
+/** The last hash that the receiver has; null at the start. */
 export const TombstonesAfter = v.nullable(v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/)))
 
 export const TombstonePiece = v.object({

@@ -155,7 +155,7 @@ export class Erasure {
     if (this.#isAllDone(purge)) purge.stage = 'compacted'
   }
 
-  /** A due that is not reached is asked for again, because the replica that had it may be lost. */
+  /** Asks again while this node lacks entries, because the replica that had them may be lost. */
   async #setDue (purge: Purge, group: number, page: readonly number[]): Promise<void> {
     const open = page.filter(shard => {
       const due = this.#progressOf(purge, shard)?.due
