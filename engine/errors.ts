@@ -162,12 +162,19 @@ export class ShadowedError extends MillpondError {
 
 /** An event may be older than a delete whose tombstone was purged and is no longer remembered. */
 export class EventTooOldError extends MillpondError {
-  constructor (key: string, field: string, atMs: number) {
+  /** @param span of compacted operations, for a delete that is dated inside it */
+  constructor (key: string, field: string, atMs: number, span?: { fromMs: number, toMs: number }) {
+    const time = (ms: number): string => new Date(ms).toISOString()
     super(
       'EVENT_TOO_OLD',
-      `${JSON.stringify(key)}: field ${field} may have been deleted after this event of ` +
-        `${new Date(atMs).toISOString()}, and the tombstone is already purged. Skip the event, ` +
-        "or write it with ifForgotten: 'take' (ingest: --if-forgotten take) to apply it anyway",
+      span === undefined
+        ? `${JSON.stringify(key)}: field ${field} may have been deleted after this event of ` +
+          `${time(atMs)}, and the tombstone is already purged. Skip the event, or write it with ` +
+          "ifForgotten: 'take' (ingest: --if-forgotten take) to apply it anyway"
+        : `${JSON.stringify(key)}: the operations on field ${field} from ${time(span.fromMs)} to ` +
+          `${time(span.toMs)} are compacted, so a delete of ${time(atMs)} cannot end only the ` +
+          "earlier ones. Delete without `at` to end them all, or with ifForgotten: 'take' to " +
+          'keep them all',
       REFUSED
     )
   }
@@ -346,8 +353,8 @@ export class TimeoutError extends MillpondError {
 }
 
 /**
- * An increment was sent, but no reply came. It counted once or not at all, so repeating it could
- * count it twice.
+ * An increment without an id or a position got no reply from any replica. It counted once or not at
+ * all, so repeating the call could count it twice.
  */
 export class OutcomeUnknownError extends MillpondError {
   constructor (key: string, cause: Error) {
@@ -378,13 +385,6 @@ export class NobodyListensError extends UnavailableError {}
 export class BusyError extends MillpondError {
   constructor (message: string) {
     super('TOO_BUSY', message, { changed: 'no', retryable: true })
-  }
-}
-
-/** A counter remembers the maximum number of increment ids. They expire in about an hour. */
-export class CounterFullError extends MillpondError {
-  constructor (message: string) {
-    super('COUNTER_FULL', message, { changed: 'no', retryable: false })
   }
 }
 

@@ -15,7 +15,6 @@ import { maxOverheadBytes } from './base/entry-overhead.js'
 import { assertBounds } from './checks/bounds.js'
 import { describe, isPlainObject, shortened } from './checks/plain.js'
 import { MAX_NAME_CHARS } from './checks/names.js'
-import { intervals } from './timing.js'
 
 const KIB = 1024
 const MIB = 1024 * KIB
@@ -44,12 +43,19 @@ const usual = Object.freeze({
   /** Bytes of the `id` of an operation. Only a hash of it is stored. */
   maxIdBytes: 256,
   /**
-   * How long the id of an increment is remembered: ten minutes longer than a call may take, with
-   * all its attempts.
+   * The identity that the library gives an increment is kept so much longer than its call may take.
+   * Half of it allows for clocks that differ.
    */
-  idMemoryMs: 70 * 60_000,
+  retryMarginMs: 30_000,
   /**
-   * A replica remembers an operation for at least half of this time, in case an older delete or
+   * The operations of one incarnation on a counter, maximum or minimum are compacted once they take
+   * so many entries. Each compaction delivers the record to consumers again.
+   */
+  minClaimsToCompact: 4,
+  /** Operations in one summary. It is unpacked whole, when a delete or an expiry ends some. */
+  maxRowsPerSummary: 2048,
+  /**
+   * A replica remembers a sequenced value for at least half of this time, in case an older delete or
    * unset of its field arrives. Half of it exceeds the message delay between connected nodes. A
    * longer time preserves more operations after a partition, and costs memory.
    */
@@ -59,11 +65,6 @@ const usual = Object.freeze({
    * times that with the longest keys. One with a large value counts as several.
    */
   maxRecentOperations: 65_536,
-  /**
-   * Increment ids that one replica remembers for a counter. Each is stored separately, and compared
-   * with all others of the counter.
-   */
-  maxIdsPerCounter: 1024,
   /** Bytes of sequenced values in one write. This leaves room for its other operations. */
   maxSequencedBytes: 64 * KIB,
   /**
@@ -1032,8 +1033,7 @@ export function assertLimits (l: Limits): void {
       'membersPerEra must be from 2 to maxDeltaBytes / 32'],
     [l.maxQuarantinedBlobs > l.maxStoredDeltas,
       'maxQuarantinedBlobs must be more than maxStoredDeltas'],
-    [l.idMemoryMs > intervals.maxCallTimeoutMs,
-      'idMemoryMs must be longer than the longest timeout of a call'],
+    [l.minClaimsToCompact >= 2, 'minClaimsToCompact must be at least 2'],
     [l.maxWriteBytesAhead + l.maxReplyAheadBytes <= l.maxUnflushedBytes / 2,
       'maxUnflushedBytes must be at least twice the sum of maxWriteBytesAhead and ' +
       'maxReplyAheadBytes'],

@@ -11,6 +11,7 @@
  */
 import type { PageReader } from './archive/pages.js'
 import { ownText } from './base/own-text.js'
+import { changeClaims, nextExpiryIn } from './fields/claims.js'
 import type { Claim } from './fields/kinds.js'
 import { ShardLog } from './log/log.js'
 import type { Entry } from './record/entry.js'
@@ -172,7 +173,8 @@ export class ShardState implements AdmitSinks, PartSink {
   }
 
   became ({ extra }: Entry): void {
-    if (this.hasExpiring || extra === null || extra.expires === 0) return
+    if (this.hasExpiring || extra === null) return
+    if (extra.expires === 0 && nextExpiryIn(extra.claims) === Infinity) return
     this.hasExpiring = true
     this.#onExpiring?.(this.shard)
   }
@@ -211,14 +213,14 @@ export class ShardState implements AdmitSinks, PartSink {
   keepOnly (
     entry: Entry,
     keepsField: (name: string) => boolean,
-    keepsClaim: (claim: Claim) => boolean
+    leftOfClaim: (claim: Claim) => Claim | undefined
   ): boolean {
     const { extra, row } = entry
     const kept = keepOf(row, keepsField)
-    const claims = claimsOf(entry).filter(keepsClaim)
-    const isWhole = kept === row && claims.length === claimsOf(entry).length
+    const claims = changeClaims(claimsOf(entry), leftOfClaim)
+    const isWhole = kept === row && claims === claimsOf(entry)
     entry.row = kept
-    if (extra !== null && claims.length < extra.claims.length) extra.claims = claims
+    if (extra !== null) extra.claims = claims
     if (!isWhole) this.onRecord?.(entry.key)
     return entry.clears || kept.shape.names.length > 0 || claims.length > 0
   }

@@ -43,6 +43,7 @@ import { resetTo } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
+import { compactOperations, hasCompactable, type CompactionOptions } from './write/compacting.js'
 import { unsetExpired } from './write/ending-writes.js'
 import { standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
@@ -170,8 +171,7 @@ export class Shard {
    *   that they hold it
    * @returns false when the write changed nothing here: it was older than the record, or a retry
    * @throws KindError when the write uses a field as another kind than it is, LimitError,
-   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError,
-   *   StoreError (nothing changed)
+   *   EventTooOldError, StoreError (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
     const [{ floor }, { key, version, operations }] = [this.#state, write]
@@ -358,6 +358,17 @@ export class Shard {
   /** As collectTombstones in collection/collecting.ts. */
   collecting (options: CollectOptions, onBurial?: (bytes: Uint8Array) => void): Steps<Collected> {
     return collectTombstones(this.#state, options, onBurial)
+  }
+
+  /** As compactOperations in write/compacting.ts. */
+  compacting (options: CompactionOptions): Steps<number> {
+    return compactOperations(this.#state, options)
+  }
+
+  /** Whether operations are waiting to be compacted. */
+  hasCompactable (options: CompactionOptions): Steps<boolean> {
+    this.flush()
+    return hasCompactable(this.#state, options)
   }
 
   /** As repeatBurial in collection/burials.ts. */

@@ -18,6 +18,7 @@ import { ConfigError } from './errors.js'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
+export const DEFAULT_REPLAY_WINDOW_MS = 7 * DAY_MS
 
 const interval = (min: number, max = HOUR_MS) =>
   v.pipe(v.number(), v.minValue(min), v.maxValue(max))
@@ -153,6 +154,12 @@ export const TimingConfig = v.strictObject({
    * the record back. A limit saves about 30 bytes of disk for each delete. Default: no limit.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS)),
+  /**
+   * How long after their arrival events may be replayed or overtaken, up to 366 days. For at least
+   * so long the ids and positions of increments are remembered, operations with an event time stay
+   * separate, and an expiry hides older events. Use the same value on every node. Default: 7 days.
+   */
+  replayWindowMs: v.optional(interval(0, 366 * DAY_MS), DEFAULT_REPLAY_WINDOW_MS),
   /**
    * A consumer group expires, as if by `forgetGroup`, when none of its consumers has run for this
    * long, or up to 50% later. If it returns, it reads everything again, with the shards listed in
@@ -498,11 +505,6 @@ export function groupRenewalMs (timing: Timing): number {
   return Math.min(timing.consumerGroupIdleMs, timing.consumerGroupAbandonedMs) / 8
 }
 
-/** How long deletes and expiries are remembered at least. */
-export function retentionOf ({ deleteMemoryMs }: Timing): { deleteMs: number, expiryMs: number } {
-  return { deleteMs: deleteMemoryMs, expiryMs: Math.min(deleteMemoryMs, intervals.expiryMemoryMs) }
-}
-
 /** How often nodes look for idle consumer groups. */
 export function groupSweepMs (timing: Timing): number {
   return Math.min(groupRenewalMs(timing), intervals.maxAliveMs * 2)
@@ -525,8 +527,6 @@ export const intervals = Object.freeze({
    * resync, with the compacted tombstones.
    */
   replicaTombstoneWaitMs: 7 * DAY_MS,
-  /** How long the expiry of a field hides older events. For ever would fill the disk. */
-  expiryMemoryMs: 7 * DAY_MS,
   /** Between two requests of `purge`, each of which lets a node try its waiting shards again. */
   purgePollMs: 500,
   /**

@@ -179,6 +179,7 @@ export type ReplicationEvent =
     readonly work:
       | 'expiry'
       | 'tombstones'
+      | 'operations'
       | 'roster'
       | 'groups'
       | 'incarnations'

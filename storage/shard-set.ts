@@ -10,6 +10,7 @@
  *
  * Shards are changed here. They are asked in residency/shard-table.ts.
  */
+import type { CompactionOptions } from '../engine/write/compacting.js'
 import { isEmpty, type TombstoneArchive } from '../engine/archive/archive.js'
 import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardRemains } from '../engine/blocks/salvage.js'
@@ -170,7 +171,7 @@ export class ShardSet extends ShardTable {
   /**
    * Buffers a write.
    * @param keepLoser as in Shard.write: for a write that replicas are to confirm
-   * @throws KindError, LimitError, CounterFullError, as Shard.write (nothing changed)
+   * @throws KindError, LimitError, as Shard.write (nothing changed)
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
     this.context.clock.observe(write.stamp)
@@ -314,6 +315,12 @@ export class ShardSet extends ShardTable {
   collecting (shard: number, options: CollectOptions): Steps<number> {
     const { persister } = this.context
     return collection({ table: this, folds: this.folds, persister }, shard, options)
+  }
+
+  /** As Shard.compacting. It ends early where the shard leaves memory. @throws ColdShardError */
+  *compacting (shard: number, options: CompactionOptions): Steps {
+    const found = this.isInSplit(shard) ? undefined : this.withRecords(shard)
+    if (found !== undefined) yield* this.whileResident(found, found.compacting(options))
   }
 
   /** Reads no record. The facts of a cold shard are exact only without deltas and late blocks. */

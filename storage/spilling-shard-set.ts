@@ -9,6 +9,9 @@
  *   invariants   a cold shard buffers nothing beyond one call. Each of its deltas goes through
  *                `store`, which keeps its row and its readers up to date
  */
+import type { CompactionOptions } from '../engine/write/compacting.js'
+import { finish } from '../engine/steps.js'
+import { compactCold } from './oversize/cold-compaction.js'
 import { visitEach } from './spilling/visit-series.js'
 import { BlockWork } from './oversize/block-work.js'
 import { planExpiry } from './oversize/expiry-chore.js'
@@ -271,7 +274,7 @@ export class SpillingShardSet extends ShardSet {
     if (fresh === undefined || Array.isArray(update)) return undefined
     if (fresh === null || fresh.length === 0) return fresh === null ? GAP : { outcome: 'known' }
     const entries = entriesIn(fresh)
-    const maxStamp = entries.reduce((most, { stamp }) => Math.max(most, stamp), 0)
+    const maxStamp = entries.reduce((most, { writtenAt }) => Math.max(most, writtenAt), 0)
     this.store(shard, update)
     this.merged(shard, maxStamp)
     return { outcome: 'merged', entries: entries.length, maxStamp }
@@ -323,6 +326,18 @@ export class SpillingShardSet extends ShardSet {
 
   override tidyCold (shard: number, order: TidyOrder): Promise<boolean> {
     return this.#foldCold(shard, order)
+  }
+
+  override compactCold (
+    shard: number,
+    options: CompactionOptions,
+    isWanted: () => boolean
+  ): Promise<boolean> {
+    const compact = (): void => {
+      const found = this.isInSplit(shard) ? undefined : this.withRecords(shard)
+      if (found !== undefined) finish(found.compacting(options))
+    }
+    return BlockWork.run(this.cold, shard, isWanted, work => compactCold(work, compact))
   }
 
   #foldCold (shard: number, order?: TidyOrder): Promise<boolean> {

@@ -9,9 +9,8 @@
  * An increment that has succeeded is never sent again. Only a repeated delete or copy could undo
  * it, so it is not sent while one of its key is here.
  */
-import { ClosedError, OutcomeUnknownError } from '../../engine/errors.js'
-import type { Clock } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { besides } from '../../engine/calls/all-of.js'
+import { ClosedError, MillpondError } from '../../engine/errors.js'
 import type { IsRetried } from '../../node/cache/write-options.js'
 import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
 import type { Retries, RetryContext } from '../common/retries.js'
@@ -21,16 +20,13 @@ interface Sent {
   readonly event: CheckedEvent
   state: 'pending' | 'written' | 'to-retry' | 'failed'
   error: unknown
-  /** Of an increment: when the first attempt began that may have counted. */
-  mayCountSinceMs: number | undefined
+  /** Of an increment: whether an attempt may have counted. */
+  mayCount: boolean
   next: Sent | undefined
 }
 
 export interface SentEventsParts extends RetryContext {
-  readonly clock: Pick<Clock, 'monotonicMs'>
   readonly retries: Retries
-  /** Of one attempt. */
-  readonly timeoutMs: number
   /** Calls one of the two callbacks, after it has returned. It may throw instead. */
   readonly send: (
     event: CheckedEvent,
@@ -76,7 +72,7 @@ export class SentEvents {
       event,
       state: 'pending',
       error: undefined,
-      mayCountSinceMs: undefined,
+      mayCount: false,
       next: undefined
     }
     if (this.#last === undefined) this.#first = sent
@@ -122,30 +118,23 @@ export class SentEvents {
     }
   }
 
-  /** An increment that may have counted is repeated only while the nodes remember its id. */
+  /** An increment that may have counted is repeated only if it has an id or a position. */
   #ruleOfIncrement (sent: Sent): IsRetried {
-    const { clock, timeoutMs } = this.#parts
     const event = sent.event.other?.event
-    const hasId = event !== undefined && 'id' in event
-    const sentMs = clock.monotonicMs()
+    const isRepeatable = event !== undefined && ('id' in event || 'position' in event)
     return error => {
       if (!mayBeAnswered(error)) return false
-      if (error.changed !== 'no') sent.mayCountSinceMs ??= sentMs
-      if (sent.mayCountSinceMs === undefined) return this.#isRetried(error)
-      // Ids are kept for longer than the longest call. Other events may take one more timeout.
-      const endMs = clock.monotonicMs() + intervals.maxHandlerBackoffMs + 2 * timeoutMs
-      return hasId && endMs - sent.mayCountSinceMs < intervals.maxCallTimeoutMs &&
-        this.#isRetried(error)
+      sent.mayCount ||= error.changed !== 'no'
+      return (isRepeatable || !sent.mayCount) && this.#isRetried(error)
     }
   }
 
   #fail (sent: Sent, error: unknown): void {
-    const isInDoubt = sent.mayCountSinceMs !== undefined && mayBeAnswered(error) &&
-      error.changed === 'no'
     sent.state = 'failed'
     this.inFlight--
-    const { event } = sent
-    this.#parts.onFailed(isInDoubt ? new OutcomeUnknownError(event.key, error) : error, event)
+    const isInDoubt = sent.mayCount && error instanceof MillpondError
+    const told = isInDoubt ? besides(error, 'an earlier attempt may have counted') : error
+    this.#parts.onFailed(told, sent.event)
   }
 
   #answered (): void {

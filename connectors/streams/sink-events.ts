@@ -11,6 +11,7 @@ import { intervals } from '../../engine/timing.js'
 import { checkedRow, fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/put-parts.js'
+import type { SourcePosition } from '../../node/cache/source-position.js'
 import type { PutOptions } from '../../node/cache/write-options.js'
 import type { CopyTimes } from './copy-times.js'
 
@@ -31,12 +32,16 @@ export interface SequencedEvent {
   readonly sequence: number
 }
 
-/** A `delete`, an `increment` of a field, or an `addToSet`. None of these is coalesced. */
+/**
+ * A `delete`, an `increment` of a field, an `addToSet`, or a `put` with a source position. None of
+ * these is coalesced.
+ */
 export type OtherEvent =
-  & { readonly key: string }
+  & { readonly key: string, readonly at?: Date | number | undefined }
   & (
-    | { readonly deleted: true, readonly at?: Date | number | undefined }
-    | { readonly increment: string, readonly by?: number, readonly id?: string }
+    | { readonly deleted: true }
+    | { readonly increment: string, readonly by?: number, readonly id?: string, readonly position?: SourcePosition }
+    | { readonly fields: Fields, readonly position: SourcePosition }
     | { readonly addTo: string, readonly elements: Element | readonly Element[] }
   )
 
@@ -65,8 +70,9 @@ const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
 const OF_OTHERS = Object.entries({
   sequence: ['fields'],
   deleted: ['at'],
-  increment: ['by', 'id'],
-  addTo: ['elements']
+  increment: ['by', 'id', 'position', 'at'],
+  addTo: ['elements', 'at'],
+  position: ['fields', 'at']
 }).map(([kind, names]) => [kind, new Set(['key', kind, ...names])] as const)
 
 /** Before it may take another one's place. @throws as the call of the cache for its arguments */
@@ -149,14 +155,19 @@ export function sendOther (
   if ('changed' in event) return sendCopied(cache, event, given)
   const { ifForgotten = 'refuse', ...options } = given
   const { key } = event
-  if ('increment' in event) {
-    const { increment, by, id } = event
-    return cache.increment(key, increment, by, { ...options, ...id !== undefined && { id } })
-  }
-  if ('addTo' in event) return cache.addToSet(key, event.addTo, event.elements, options)
-  if ('deleted' in event) {
+  if (!('sequence' in event)) {
     const [{ ttlMs: _, ...rest }, { at }] = [options, event]
-    return cache.delete(key, { ...rest, ifForgotten, ...at !== undefined && { at } })
+    const dated = { ifForgotten, ...at !== undefined && { at } }
+    if ('increment' in event) {
+      const { increment, by, id, position } = event
+      const identity = { ...id !== undefined && { id }, ...position !== undefined && { position } }
+      return cache.increment(key, increment, by, { ...options, ...dated, ...identity })
+    }
+    if ('addTo' in event) {
+      return cache.addToSet(key, event.addTo, event.elements, { ...options, ...dated })
+    }
+    if ('deleted' in event) return cache.delete(key, { ...rest, ...dated })
+    return cache.put(key, event.fields, { ...options, ...dated, position: event.position })
   }
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)

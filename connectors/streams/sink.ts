@@ -95,11 +95,9 @@ export class Sink<S extends Schema = Schema> extends Writable {
     void cache.putMany([], this.#options.ofPut) // throws what each put would
     this.#retries = new Retries(this, `a Sink of cache ${cache.name}`, this.#options.attempts)
     this.#sent = new SentEvents({
-      clock: parts.ports.clock,
       timers: parts.ports.timers,
       closing: partsOfCache(cache, 'a Sink').closing,
       retries: this.#retries,
-      timeoutMs: this.#options.ofPut.timeoutMs ?? parts.defaultTimeoutMs(),
       send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
       onFailed: (error, { key, row, atMs, other }) =>
         this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs }),

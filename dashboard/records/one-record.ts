@@ -88,7 +88,7 @@ export async function detailsOf (
     unlisted: all.length - shown.length,
     ended: endedFieldsOf(entries, versions, now).slice(0, limits.maxDashboardFields),
     clearedAt: entries.find(({ clears }) => clears)?.stamp,
-    writtenAt: entries.reduce((latest, { stamp }) => Math.max(latest, stamp), 0)
+    writtenAt: entries.reduce((latest, { writtenAt }) => Math.max(latest, writtenAt), 0)
   }
 }
 
@@ -99,7 +99,7 @@ function originsOf (entries: readonly Entry[], names: readonly string[]) {
     for (const name of [...entry.shape.names.slice(0, entry.shape.set), ...fieldsClaimed(entry)]) {
       const origin = origins.get(name)
       if (origin === undefined) continue
-      origin.writtenAt = Math.max(origin.writtenAt, entry.stamp)
+      origin.writtenAt = Math.max(origin.writtenAt, entry.writtenAt)
       if (origin.writers.size < limits.maxNodesNamed) origin.writers.add(entry.lineage.of)
     }
   }

@@ -7,8 +7,8 @@
  */
 import { StoreError } from '../errors.js'
 import { findInPages, pageOf, readPage, type TombstonePages } from './pages.js'
-import { combined, EMPTY_TABLE, filterTable, findRow, isPurgedBefore, mergeTables, oldestIn,
-  ROW_BYTES, rowsUpTo, sliceOf, type CompactedTombstone, type PurgeTimes,
+import { combined, EMPTY_TABLE, filterTable, findRow, isPositionAt, isPurgedBefore, LAST_SECOND, mergeTables, oldestIn,
+  ROW_BYTES, rowAt, rowsUpTo, sliceOf, tableOf, type CompactedTombstone, type PurgeTimes,
   type TombstoneTable } from './table.js'
 
 export interface TombstoneArchive {
@@ -163,5 +163,16 @@ export function withoutRowsPurgedBefore (
   archive: TombstoneArchive,
   times: PurgeTimes
 ): TombstoneArchive {
-  return filterArchive(archive, (table, row) => !isPurgedBefore(table, row, times))
+  const highest = new Map<number, CompactedTombstone>()
+  const left = filterArchive(archive, (table, row) => {
+    if (!isPurgedBefore(table, row, times)) return true
+    if (!isPositionAt(table, row)) return false
+    const { version, stamp, route } = rowAt(table, row)
+    if (version > (highest.get(stamp)?.version ?? -1)) {
+      const offset = { hash: BigInt(stamp), version, stamp: 0, sinceS: LAST_SECOND }
+      highest.set(stamp, { ...offset, ...route !== undefined && { route } })
+    }
+    return false
+  })
+  return joinArchives(left, archiveOf(tableOf(highest.values())))
 }

@@ -18,8 +18,13 @@ export interface CompactedTombstone extends Dated {
   readonly sinceS: number
   /** The hash that routes its key. Earlier releases did not keep it. */
   readonly route?: number
-  /** Set if the name expired and was never deleted. Such rows are kept for a limited time. */
+  /**
+   * Set if the name expired and was never deleted, or is the identity of an increment. Such rows
+   * are kept for a limited time.
+   */
   readonly isExpiry?: true
+  /** Set if its version outlives it, in the row whose hash is its stamp (garbage/identities.ts). */
+  readonly isPosition?: true
 }
 
 export interface TombstoneTable {
@@ -41,6 +46,7 @@ export const BEFORE_ALL = -1n
 const [VERSION_AT, STAMP_AT, SINCE_AT, ROUTE_AT, FLAGS_AT] = [8, 16, 24, 28, 32]
 const IS_EXPIRY = 1
 const HAS_ROUTE = 2
+const IS_POSITION = 4
 
 export const EMPTY_TABLE: TombstoneTable = over(new Uint8Array(0))
 
@@ -58,7 +64,8 @@ export function combined (a: CompactedTombstone, b: CompactedTombstone): Compact
     stamp,
     sinceS: Math.max(a.sinceS, b.sinceS),
     ...route >= 0 && { route },
-    ...a.isExpiry && b.isExpiry && { isExpiry: true }
+    ...a.isExpiry && b.isExpiry && { isExpiry: true },
+    ...a.isPosition && b.isPosition && { isPosition: true }
   }
 }
 
@@ -81,14 +88,14 @@ function over (bytes: Uint8Array): TombstoneTable {
 }
 
 function setRow ({ rows }: TombstoneTable, row: number, tombstone: CompactedTombstone): void {
-  const { hash, version, stamp, sinceS, route, isExpiry } = tombstone
+  const { hash, version, stamp, sinceS, route, isExpiry, isPosition } = tombstone
   const at = row * ROW_BYTES
   rows.setBigUint64(at, hash)
   rows.setFloat64(at + VERSION_AT, version)
   rows.setFloat64(at + STAMP_AT, stamp)
   rows.setUint32(at + SINCE_AT, Math.min(sinceS, LAST_SECOND))
   rows.setUint32(at + ROUTE_AT, route ?? 0)
-  rows.setUint8(at + FLAGS_AT, (isExpiry ? IS_EXPIRY : 0) | (route === undefined ? 0 : HAS_ROUTE))
+  rows.setUint8(at + FLAGS_AT, (isExpiry ? IS_EXPIRY : 0) | (route === undefined ? 0 : HAS_ROUTE) | (isPosition ? IS_POSITION : 0))
 }
 
 export function rowAt (table: TombstoneTable, row: number): CompactedTombstone {
@@ -99,7 +106,8 @@ export function rowAt (table: TombstoneTable, row: number): CompactedTombstone {
     stamp: rows.getFloat64(at + STAMP_AT),
     sinceS: rows.getUint32(at + SINCE_AT),
     ...route !== undefined && { route },
-    ...isExpiryAt(table, row) && { isExpiry: true }
+    ...isExpiryAt(table, row) && { isExpiry: true },
+    ...isPositionAt(table, row) && { isPosition: true }
   }
 }
 
@@ -120,6 +128,10 @@ export function routeAt ({ rows }: TombstoneTable, row: number): number | undefi
 
 function isExpiryAt ({ rows }: TombstoneTable, row: number): boolean {
   return (rows.getUint8(row * ROW_BYTES + FLAGS_AT) & IS_EXPIRY) !== 0
+}
+
+export function isPositionAt ({ rows }: TombstoneTable, row: number): boolean {
+  return (rows.getUint8(row * ROW_BYTES + FLAGS_AT) & IS_POSITION) !== 0
 }
 
 export function isPurgedBefore (table: TombstoneTable, row: number, times: PurgeTimes): boolean {
@@ -225,7 +237,7 @@ function isValidRow ({ rows }: TombstoneTable, row: number): boolean {
   const at = row * ROW_BYTES
   const flags = rows.getUint8(at + FLAGS_AT)
   return isTime(rows.getFloat64(at + VERSION_AT)) && isTime(rows.getFloat64(at + STAMP_AT)) &&
-    flags <= (IS_EXPIRY | HAS_ROUTE) &&
+    flags <= (IS_EXPIRY | HAS_ROUTE | IS_POSITION) &&
     ((flags & HAS_ROUTE) !== 0 || rows.getUint32(at + ROUTE_AT) === 0)
 }
 

@@ -26,7 +26,7 @@ import type { Shape } from '../row/shape.js'
 /** The most that the numbers of an entry take, with its place and two runs; or of a section. */
 const HEAD_BYTES = 44
 /** The most that an extra without claims takes, or a lineage. */
-const EXTRA_BYTES = 24
+const EXTRA_BYTES = 32
 
 /** The most that a retired life takes. */
 export const LIFE_BYTES = 12

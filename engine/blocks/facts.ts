@@ -6,6 +6,7 @@
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
+import { nextExpiryIn } from '../fields/claims.js'
 import { changedAt, isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
@@ -54,7 +55,8 @@ export function noFacts (): FoldFacts {
 
 /** When the values of an entry expire; Infinity for never. */
 export function dueTimeOf ({ extra, shape }: Entry): number {
-  return extra !== null && extra.expires > 0 && shape.set > 0 ? extra.expires : Infinity
+  if (extra === null) return Infinity
+  return extra.expires > 0 && shape.set > 0 ? extra.expires : nextExpiryIn(extra.claims)
 }
 
 export function noteEntry (facts: FoldFacts, entry: Entry, { maxClaimedFields }: Limits): void {

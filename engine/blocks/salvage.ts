@@ -15,7 +15,10 @@ import { readTable, type TombstoneTable } from '../archive/table.js'
 import { groupedBy } from '../base/grouped.js'
 import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
+import { isAggregate, rowsOf as operationsOf } from '../fields/aggregate-claims.js'
 import { isEndedBy } from '../fields/claims.js'
+import type { Claim } from '../fields/kinds.js'
+import { kindOf } from '../fields/lookup.js'
 import type { Limits } from '../limits.js'
 import { decodeImported } from '../log/imported-tombstones.js'
 import { partsOfDelta, isDelta } from '../log/premise.js'
@@ -116,7 +119,7 @@ export class ShardRemains {
 }
 
 /**
- * A reset ends the operations that had not seen it (SPEC E18), as all since the damage. Where the
+ * A reset ends the sequenced values that had not seen it (SPEC E18), as all since the damage. Where the
  * shard has such operations, a reset first meets the other salvaged entries. Then it loses its
  * clear, and the fields of these operations.
  */
@@ -133,7 +136,7 @@ function sparingClaims (entries: readonly Entry[], index: Iterable<[string, Entr
     const twin = twinOf(entry)
     if (twin.hasClaims) return twin
     const ended = others.filter(other => other.isLaterThan(twin)).flatMap(claimsOf)
-      .filter(claim => isEndedBy(claim, twin.version))
+      .filter(claim => !kindOf(claim).isDated && isEndedBy(claim, twin.version))
     if (ended.length > 0) twin.clears = false
     twin.row = keepOf(twin.row, name => ended.every(({ field }) => field !== name))
     return twin.clears || twin.shape.names.length > 0 ? twin : []
@@ -150,7 +153,10 @@ function tombstonesIn (block: Uint8Array): TombstoneTable | undefined {
 
 /** An entry only ever loses these. */
 function partsOf (entry: Entry): number {
-  return entry.shape.names.length + claimsOf(entry).length + Number(entry.clears)
+  const partsIn = (claim: Claim): number =>
+    isAggregate(claim) ? claim.count + operationsOf(claim).filter(row => !row.isEnded).length : 1
+  return entry.shape.names.length + Number(entry.clears) +
+    claimsOf(entry).reduce((sum, claim) => sum + partsIn(claim), 0)
 }
 
 function liveIn ({ entries, superseded }: LifeRemains): Entry[] {

@@ -10,7 +10,7 @@ import { SKETCH_CELL_BYTES } from '../garbage/grave-sketch.js'
 import type { Shard } from '../shard.js'
 import type { ShardRow, Snapshot } from '../blocks/snapshot.js'
 import type { Steps } from '../steps.js'
-import { bytesOfClaims } from '../record/entry-size.js'
+import { bytesOfClaims, bytesOfOperations } from '../record/entry-size.js'
 import { crowdOf } from '../record/crowds.js'
 import { membersOf } from '../garbage/eras.js'
 import { claimsOf } from '../record/record.js'
@@ -48,7 +48,7 @@ export function heapOfEntry ({ bytes, extra, copied }: Entry): number {
   const plain = ENTRY_BYTES + bytes.length + (copied === null ? 0 : EXTRA_BYTES)
   if (extra === null) return plain
   return plain + EXTRA_BYTES +
-    extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims)
+    extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims) + bytesOfOperations(extra.claims)
 }
 
 export function heapOfKey (key: string): number {
@@ -116,7 +116,8 @@ export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<n
     if (entry.first !== null) return true
     shapes.add(entry.shape)
     bytes += heapOfEntry(entry) + (entry.next === null ? heapOfKey(entry.key) : 0)
-    if (!entry.isPlain) bytes += (crowdOf(entry)?.size ?? 0) * CROWDED_BYTES
+    const crowd = entry.isPlain ? undefined : crowdOf(entry)
+    if (crowd !== undefined) bytes += crowd.indexed * CROWDED_BYTES + crowd.identityBytes
     return true
   }, indexed.length > 0 ? 'all' : 'objects')
   for (const shape of shapes) {

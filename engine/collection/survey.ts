@@ -1,7 +1,7 @@
 /** Finds the tombstones that a shard may drop, in steps. The shard may change between them. */
 import { eachLogged } from '../log/walking.js'
 import { claimsOf } from '../record/crowds.js'
-import { bytesOfClaims } from '../record/entry-size.js'
+import { bytesOfClaims, bytesOfOperations } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 import type { Steps } from '../steps.js'
@@ -35,7 +35,7 @@ export function* survey (state: ShardState, options: CollectOptions): Steps<Surv
 
 function storedBytesOf (entry: Entry): number {
   const claims = claimsOf(entry)
-  return entry.key.length + entry.bytes.length + bytesOfClaims(claims) +
+  return entry.key.length + entry.bytes.length + bytesOfClaims(claims) + bytesOfOperations(claims) +
     (1 + claims.length) * ITEM_BYTES
 }
 

@@ -1,4 +1,5 @@
 /** Checks of arguments that several kinds of fields take. */
+import { isCount } from '../checks/decoded-values.js'
 import { ValueError } from '../errors.js'
 import { describe } from '../checks/plain.js'
 
@@ -11,4 +12,23 @@ export function numberOf (value: unknown, field: string): number {
     throw new ValueError(`field ${field} cannot take ${value}; only finite numbers can be stored`)
   }
   return value === 0 ? 0 : value // -0 would read back as 0
+}
+
+/**
+ * Those of these members that an operation has.
+ * @throws TypeError for one that is no safe integer from 0 up
+ */
+export function countsIn<Name extends string> (
+  raw: { readonly [name: string]: unknown },
+  names: readonly Name[]
+): { [name in Name]?: number } {
+  const found: { [name in Name]?: number } = {}
+  for (const name of names) {
+    const given = raw[name]
+    if (isCount(given)) found[name] = given
+    else if (given !== undefined) {
+      throw new TypeError(`${name} of an operation is invalid: ${describe(given)}`)
+    }
+  }
+  return found
 }

@@ -11,11 +11,6 @@ export function contestBest (better: number, epoch: number, aIsLater: boolean): 
   return better > 0 === epoch >= 0 || epoch === 0 ? Math.sign(better) : 0
 }
 
-/** The difference of two clocks, also where both are still Infinity. */
-export function difference (a: number, b: number): number {
-  return a === b ? 0 : a - b
-}
-
 /**
  * Of the claims that have one name, the last one.
  * @param order above 0 where its first claim comes after its second

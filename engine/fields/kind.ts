@@ -1,20 +1,22 @@
 /**
  * The cells of a field kind: everything the engine has to know about a field that is more than a
- * register. Each kind is one file that fills every cell (counter.ts, set.ts, extreme.ts,
+ * register. Each kind is one file that fills every cell (aggregates.ts, set.ts,
  * sequenced.ts), and one line in the registry (kinds.ts). A kind with an empty cell does not
  * compile, so a kind cannot be forgotten in one of the places that work on claims.
  *
  * The rules that claims of all kinds have in common are in claims.ts.
  */
 import type { Limits } from '../limits.js'
+import type { OperationRow } from './operation-rows.js'
 import type { Value } from '../base/values.js'
 
 export interface ClaimBase {
   readonly kind: string
   readonly field: string
   /**
-   * A reset of a greater version ends the claim. Of most kinds it is the version of the last reset
-   * that was known where the claim was made, 0 for none; where `isDated`, the claim's own date.
+   * A reset of a greater version ends the claim, or a part of it. Where `isDated`, it is the date
+   * of its earliest operation. Otherwise it is the version of the last reset that was known where
+   * the claim was made, 0 for none.
    */
   readonly epoch: number
 }
@@ -79,38 +81,38 @@ export interface ClaimOrigin {
    * the field.
    */
   readonly lastDropped: (field: string) => number
-}
-
-export interface OperationFacts {
+  /** Whether the write has to be logged even if it changes nothing, for replicas to confirm it. */
+  readonly needsConfirming: boolean
   /**
-   * Whether an operation that is taken twice, at any holders, comes to the same as once; of others
-   * those do to which their program gave an id (`once`).
+   * Whether a purged tombstone ends the operation, or has its identity.
+   * @throws EventTooOldError if a migrated store cannot tell
    */
-  readonly repeatable: boolean
+  readonly isPurged: (field: string, row: OperationRow) => boolean
+  /** Whether adding this would take a counter out of the safe integers. */
+  readonly isOutOfRange: (field: string, by: number) => boolean
 }
 
 /** The cells. */
 export interface FieldKindCells<T extends KindTypes> {
   /**
-   * Whether each claim stands for one operation and has its date as epoch. Then a reset ends it by
-   * that date alone, on every replica. Claims of other kinds sum operations up, or stand for the
-   * best of them, and the operations behind them are taken again where a reset comes late
+   * Whether its claims have the dates of their operations. Then a reset ends these by their dates
+   * alone, on every replica. Otherwise the operations are taken again where a reset comes late
    * (write/recent-operations.ts).
    */
   readonly isDated: boolean
   /**
    * The code number of each kind of claim in encoded entries. Numbers are part of the format: one
    * that was released never changes, and is never used for anything else. A claim whose shape
-   * changes is another kind of claim, with a number of its own.
+   * changes gets a new number. The first number is written, and the others are only read.
    */
-  readonly codes: { readonly [kind in T['claim']['kind']]: number }
-  readonly operations: { readonly [kind in T['operation']['kind']]: OperationFacts }
+  readonly codes: { readonly [kind in T['claim']['kind']]: readonly [number, ...number[]] }
+  readonly operations: ReadonlyArray<T['operation']['kind']>
   /**
-   * How two claims about one field, of different entries, stand: 1 when `a` takes the place of `b`,
-   * -1 the other way round, 0 when both live. The outcome depends on the claims alone.
-   * @param aIsLater whether the entry of `a` is later than that of `b`
+   * What is left of a claim once it has met another one about its field: the same object, a smaller
+   * claim, or nothing. The outcome depends on the claims alone.
+   * @param isLater whether the entry of `claim` is later than that of `other`
    */
-  decide(a: T['claim'], b: T['claim'], aIsLater: boolean): number
+  meet(claim: T['claim'], other: T['claim'], isLater: boolean): T['claim'] | undefined
   /** The rest of its tuple, behind the head: at least one part. */
   encode(claim: T['claim']): ClaimRest
   /**
@@ -135,7 +137,7 @@ export interface FieldKindCells<T extends KindTypes> {
   ): T['operation']
   /**
    * The claims an operation turns into where it enters.
-   * @param before the live claims of this kind about the part of the field, pending ones included
+   * @param before the live claims that it has to do with (claimsMetBy in record/record.ts)
    * @param epoch the epoch of a claim that has seen every reset this replica knows of
    * @throws LimitError when the outcome cannot be stored
    */
@@ -145,13 +147,16 @@ export interface FieldKindCells<T extends KindTypes> {
     epoch: number,
     origin: ClaimOrigin
   ): T['claim'][]
-  /** The value of the field, from its claims (at least one); undefined when none is left. */
-  read(claims: readonly T['claim'][]): T['value'] | undefined
+  /**
+   * The value of the field, from its claims (at least one); undefined when none is left.
+   * @param now the version-time by which operations expire. With 0 none does
+   */
+  read(claims: readonly T['claim'][], now: number): T['value'] | undefined
   /**
    * Whether `read` finds a value in these claims (at least one). Each write to the field asks for
    * it: a large set must not be read for that.
    */
-  isThere(claims: readonly T['claim'][]): boolean
+  isThere(claims: readonly T['claim'][], now: number): boolean
   /** Whether the claim shows nothing and only hides: then it may be dropped like a tombstone. */
   isMute(claim: T['claim']): boolean
   /** The version-time until which a claim that is mute has to stay, whoever has seen it; or 0. */
@@ -162,12 +167,6 @@ export interface FieldKindCells<T extends KindTypes> {
    * place of each other, and an operation is given those about its part.
    */
   partOf(of: T['claim'] | T['operation']): string | number | boolean | undefined
-  /** Null unless each claim is of one incarnation, and takes the place only of its claims. */
-  readonly byLife: {
-    lifeOf(claim: T['claim']): number,
-    /** Whether `make` has to be given more than these claims of its own incarnation. */
-    needsOthers(operation: T['operation'], own: readonly T['claim'][]): boolean
-  } | null
   /** Tells claims of one kind, about one field and in one entry, apart. */
   nameOf(claim: T['claim']): string
   /**

@@ -9,8 +9,7 @@
  *
  * A new kind raises the envelope version, so that it never reaches a node that cannot read it.
  */
-import { counter, type CounterKind } from './counter.js'
-import { max, min, type ExtremeKind } from './extreme.js'
+import { counter, max, min, type CounterKind, type ExtremeKind } from './aggregates.js'
 import type { FieldKindCells } from './kind.js'
 import { sequenced, type SequencedKind } from './sequenced.js'
 import { set, type SetKind } from './set.js'

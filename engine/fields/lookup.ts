@@ -24,34 +24,28 @@ export interface CodedClaim {
   readonly kind: Kind
 }
 
-interface KnownOperation {
-  readonly kind: Kind
-  readonly repeatable: boolean
-}
-
 const LIST: readonly Kind[] = Object.freeze(
   (Object.keys(KINDS) as ClaimedKind[]).map((name, rank) =>
     Object.freeze({ ...KINDS[name], name, rank })
   )
 )
 
-const CLAIMS = tableOf<CodedClaim>(
-  LIST.flatMap(kind =>
-    Object.entries(KINDS[kind.name].codes).map(([claim, code]) =>
-      [claim, { claim: claim as Claim['kind'], code, kind }] as const
-    )
+const CODED: readonly CodedClaim[] = LIST.flatMap(kind =>
+  Object.entries<readonly number[]>(KINDS[kind.name].codes).flatMap(([claim, codes]) =>
+    codes.map(code => ({ claim: claim as Claim['kind'], code, kind }))
   )
 )
 
-const OPERATIONS = tableOf<KnownOperation>(
-  LIST.flatMap(kind =>
-    Object.entries(KINDS[kind.name].operations).map(([operation, { repeatable }]) =>
-      [operation, { kind, repeatable }] as const
-    )
-  )
+/** Each with the code that is written. */
+const CLAIMS = tableOf(
+  CODED.filter((coded, i) => coded.claim !== CODED[i - 1]?.claim).map(it => [it.claim, it] as const)
 )
 
-const BY_CODE: ReadonlyArray<CodedClaim | undefined> = byCode(Object.values(CLAIMS))
+const OPERATIONS = tableOf(
+  LIST.flatMap(kind => KINDS[kind.name].operations.map(operation => [operation, kind] as const))
+)
+
+const BY_CODE: ReadonlyArray<CodedClaim | undefined> = byCode(CODED)
 
 /** The kinds a schema may declare, in the order in which they came into being (their codes). */
 export const FIELD_KINDS: readonly FieldKind[] = Object.freeze(
@@ -86,11 +80,6 @@ export function kindOf (claim: ClaimBase): Kind {
   return (CLAIMS[claim.kind] as CodedClaim).kind
 }
 
-/** Claims of one kind meet only where they have the same: a part of their field, or a life. */
-export function placeOfClaim (kind: Kind, claim: Claim): unknown {
-  return kind.byLife === null ? kind.partOf(claim) : kind.byLife.lifeOf(claim)
-}
-
 export function codeOf (claim: ClaimBase): number {
   return (CLAIMS[claim.kind] as CodedClaim).code
 }
@@ -102,16 +91,10 @@ export function claimOfCode (code: number): CodedClaim | undefined {
 
 /** The kind of field that an operation is done to. */
 export function kindOfOperation (operation: Operation['kind']): Kind {
-  return (OPERATIONS[operation] as KnownOperation).kind
+  return OPERATIONS[operation] as Kind
 }
 
 /** Undefined when it names no operation that this release knows. */
 export function findKindOfOperation (operation: unknown): Kind | undefined {
-  return typeof operation === 'string' ? OPERATIONS[operation]?.kind : undefined
-}
-
-/** Whether the operation, taken twice, comes to the same as once. */
-export function isRepeatable (operation: Operation): boolean {
-  return (OPERATIONS[operation.kind] as KnownOperation).repeatable ||
-    ('once' in operation && operation.once)
+  return typeof operation === 'string' ? OPERATIONS[operation] : undefined
 }

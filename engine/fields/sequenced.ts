@@ -33,10 +33,10 @@ export interface SequencedKind {
 
 export const sequenced: FieldKindCells<SequencedKind> = {
   isDated: false,
-  codes: { sequenced: 5 },
-  operations: { sequenced: { repeatable: true } },
+  codes: { sequenced: [5] },
+  operations: ['sequenced'],
 
-  decide: (a, b, aIsLater) => contestBest(a.sequence - b.sequence, a.epoch - b.epoch, aIsLater),
+  meet: (claim, other, isLater) => decide(claim, other, isLater) < 0 ? undefined : claim,
 
   encode: ({ sequence, value }) => value === undefined ? [sequence] : [sequence, value],
 
@@ -69,7 +69,6 @@ export const sequenced: FieldKindCells<SequencedKind> = {
   isMute: ({ value }) => value === undefined,
   staysUntil: () => 0,
   isThere: claims => read(claims) !== undefined,
-  byLife: null,
   partOf: () => undefined,
   nameOf: () => '',
   sizeOf: ({ value }) => measuredBytes(value ?? null)
@@ -81,7 +80,11 @@ export const sequenced: FieldKindCells<SequencedKind> = {
  */
 export function hides (removal: SequencedClaim, other: SequencedClaim, isLater: boolean): boolean {
   return removal.field === other.field && removal.value === undefined &&
-    (removal.sequence > other.sequence || sequenced.decide(removal, other, isLater) > 0)
+    (removal.sequence > other.sequence || decide(removal, other, isLater) > 0)
+}
+
+function decide (a: SequencedClaim, b: SequencedClaim, aIsLater: boolean): number {
+  return contestBest(a.sequence - b.sequence, a.epoch - b.epoch, aIsLater)
 }
 
 function read (claims: readonly SequencedClaim[]): Value | undefined {

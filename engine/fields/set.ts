@@ -23,6 +23,9 @@
  * MEMORY after it, and stays longer than that: whether an element is there must not depend on
  * whether a replica has dropped the removal.
  *
+ * Operations with an event time all count as those of one writer, numbered by that time. So the
+ * latest of them decides about an element, in any order of arrival.
+ *
  * Source: Bieniusa et al., "An Optimized Conflict-free Replicated Set" (2012).
  */
 import { ownText } from '../base/own-text.js'
@@ -33,7 +36,9 @@ import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { describe } from '../checks/plain.js'
 import { intervals } from '../timing.js'
 import { contestBest, latestOf } from './deciding.js'
-import type { ClaimBase, FieldKindCells } from './kind.js'
+import { countsIn } from './arguments.js'
+import type { ClaimBase, ClaimOrigin, FieldKindCells } from './kind.js'
+import { plainRow } from './operation-rows.js'
 
 /** An element of a set. */
 export type Element = string | number | boolean
@@ -52,6 +57,8 @@ export interface SetKind {
     readonly kind: 'add' | 'remove',
     readonly field: string,
     readonly element: Element,
+    /** Its event time, as a version-time. */
+    readonly at?: number,
     /** Of a removal: its process may have added the element where its holder has not seen it. */
     readonly follows?: boolean
   }
@@ -59,6 +66,8 @@ export interface SetKind {
   readonly value: readonly Element[]
 }
 
+/** The writer of all operations that have an event time. */
+const EVENTS = 1
 const MEMORY = intervals.removalMemoryMs * VERSION_UNITS_PER_MS
 /** The numbers of a process life are smaller, and those of nearly all ids are not. */
 const LEAST_OF_ID = 2 ** 40
@@ -67,13 +76,14 @@ const AGE_ANEW = intervals.maxAgeAnewMs * VERSION_UNITS_PER_MS
 
 export const set: FieldKindCells<SetKind> = {
   isDated: true,
-  codes: { add: 6, remove: 7 }, // 1 and 2 told an add by the log of its owner
-  operations: { add: { repeatable: true }, remove: { repeatable: true } },
+  codes: { add: [6], remove: [7] }, // 1 and 2 told an add by the log of its owner
+  operations: ['add', 'remove'],
 
-  decide: (a, b, aIsLater) =>
-    a.writer === b.writer && a.element === b.element
-      ? contestBest(lastWord(a, b), a.epoch - b.epoch, aIsLater)
-      : 0,
+  meet: (claim, other, isLater) =>
+    claim.writer === other.writer && claim.element === other.element &&
+      contestBest(lastWord(claim, other), claim.epoch - other.epoch, isLater) < 0
+      ? undefined
+      : claim,
 
   encode: ({ element, writer, sequence }) => [element, writer, sequence],
 
@@ -85,8 +95,9 @@ export const set: FieldKindCells<SetKind> = {
       : null
   },
 
-  check: (kind, field, { element, follows }, limits) => {
-    const mark = kind === 'remove' && follows === true ? { follows } : {}
+  check: (kind, field, raw, limits) => {
+    const { element, follows } = raw
+    const mark = { ...countsIn(raw, ['at']), ...kind === 'remove' && follows === true && { follows } }
     if (Object.is(element, -0)) return { kind, field, element: 0, ...mark }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(
@@ -102,7 +113,8 @@ export const set: FieldKindCells<SetKind> = {
     }
   },
 
-  make: ({ kind, field, element, follows }, before, _, origin) => {
+  make: ({ kind, field, element, follows, at }, before, _, origin) => {
+    if (at !== undefined) return claimsOfEvent({ kind, field, element, at }, before, origin)
     const { writer, sequence, version, now } = origin
     if (kind === 'remove') {
       const isTaken = before.some(claim =>
@@ -141,10 +153,23 @@ export const set: FieldKindCells<SetKind> = {
     kind === 'remove' && sequence >= LEAST_OF_ID ? epoch + MEMORY + MARGIN : 0,
   // A removal may hide a copy of its add that is dated later, and lives.
   isThere: claims => claims.every(({ kind }) => kind === 'add') || elementsOf(claims).size > 0,
-  byLife: null,
   partOf: ({ element }) => element,
   nameOf,
   sizeOf: () => 0
+}
+
+/** At equal times the add wins. A removal also takes back the earlier adds that it has seen. */
+function claimsOfEvent (
+  { kind, field, element, at }: SetKind['operation'] & { readonly at: number },
+  before: readonly SetClaim[],
+  origin: ClaimOrigin
+): SetClaim[] {
+  if (origin.isPurged(field, { ...plainRow(at, 0), isEvent: true })) return []
+  if (kind === 'add') return [{ kind, field, epoch: at, element, writer: EVENTS, sequence: at }]
+  const seen = before.filter(it => it.kind === 'add' && it.writer !== EVENTS && it.epoch < at)
+    .map((claim): SetClaim => ({ ...claim, kind, epoch: at }))
+  const own = { kind, field, epoch: at, element, writer: EVENTS, sequence: at - 1 }
+  return at === 0 ? seen : [...seen, own]
 }
 
 /** Few elements have both an add and a removal: only their claims are held against each other. */

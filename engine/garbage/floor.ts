@@ -19,6 +19,8 @@ import { covers, decodeStateVector, encodeStateVector, join,
   type StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
+import { isAggregate, rowsOf } from '../fields/aggregate-claims.js'
+import { kindOf } from '../fields/lookup.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import { claimsOf } from '../record/record.js'
@@ -27,6 +29,7 @@ import { endInEras, joinEras, NO_ERAS, readEras, withoutMembers, writeEras,
   type Eras } from './eras.js'
 import { isShortHash, joinSketches, newestSketched, NO_SKETCH, readSketch, sketchedVersion,
   sketchOf, writeSketch, type GraveSketch } from './grave-sketch.js'
+import { rowOfIdentity } from './identities.js'
 import { hashOfSequenced, rowOfRemoval } from './removals.js'
 
 export interface Floor {
@@ -118,7 +121,7 @@ export function floorOf (
     const origin = {
       sinceS: Math.ceil(buriedAt(entry) / SECOND),
       route: routeOf(key),
-      ...extra !== null && extra.expires > 0 && { isExpiry: true as const }
+      ...isExpiry(entry) && { isExpiry: true as const }
     }
     const rowFor = (field?: string) => ({ hash: hashOf(key, field), version, stamp, ...origin })
     rows.push(clears ? rowFor() : rowFor(SHOWN))
@@ -127,10 +130,20 @@ export function floorOf (
     for (const claim of claimsOf(entry)) {
       const removal = rowOfRemoval(key, claim)
       if (removal !== undefined) rows.push({ ...removal, ...origin })
+      for (const row of isAggregate(claim) ? rowsOf(claim) : []) {
+        rows.push({ ...rowOfIdentity(key, claim.field, row), ...origin })
+      }
     }
   }
   const [archive, sketch] = [archiveOf(tableOf(rows)), sketchOf(raised)]
   return { below, eras: NO_ERAS, archive, sketch, forgotten: newestSketched(sketch), newest }
+}
+
+/** Whether a tombstone deletes nothing: it ends what has expired, or only has identities. */
+function isExpiry ({ extra }: Entry): boolean {
+  if (extra === null) return false
+  const { expires, claims } = extra
+  return claims.length === 0 ? expires > 0 : claims.every(it => kindOf(it).name === 'counter')
 }
 
 /** @throws StoreError if a tombstone that a write to these fields may need cannot be read now */

@@ -74,6 +74,7 @@ export function idleCheck (
   const shownAt = new Map<string, ReadonlySet<string>>()
   const hides = (key: string, claim: Claim): boolean => {
     const kind = kindOf(claim)
+    if (kind.name === 'counter') return false // the rows that it hid are gone
     const place = JSON.stringify([key, claim.field, kind.name, kind.partOf(claim)])
     let shown = shownAt.get(place)
     if (shown === undefined) {
@@ -98,9 +99,9 @@ export function writtenAt ({ stamp, extra }: Entry, now: number): number {
 }
 
 /** When an entry changed its record: the unset of what has expired has the stamp of its write. */
-export function changedAt ({ stamp, shape, extra }: Entry): number {
+export function changedAt ({ writtenAt: time, shape, extra }: Entry): number {
   const isUnset = extra !== null && shape.set === 0 && shape.names.length > 0
-  return isUnset ? Math.max(stamp, extra.expires) : stamp
+  return isUnset ? Math.max(time, extra.expires) : time
 }
 
 export function isStable (entry: Entry, { stable }: CollectOptions): boolean {
@@ -115,6 +116,6 @@ export function mayBePurged (entry: Entry, options: CollectOptions, now: number)
     overdue.positions.every(position => isBelow(entry, position))
 }
 
-function isBelow ({ incarnation, clock }: Entry, vector: StateVector): boolean {
+export function isBelow ({ incarnation, clock }: Entry, vector: StateVector): boolean {
   return clock < (vector.get(incarnation) ?? 0)
 }

@@ -9,6 +9,7 @@
  */
 import { Handles } from '../base/handles.js'
 import type { StateVector } from '../base/state-vector.js'
+import { nextExpiryIn } from '../fields/claims.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import type { RecordTable } from '../table/record-table.js'
@@ -205,5 +206,8 @@ export class ShardLog {
 
 /** 0 unless the entry has values that expire. */
 function expiryOf ({ extra, shape }: Entry): number {
-  return extra === null || shape.set === 0 ? 0 : extra.expires
+  if (extra === null) return 0
+  if (shape.set > 0) return extra.expires
+  const next = nextExpiryIn(extra.claims)
+  return next === Infinity ? 0 : next
 }

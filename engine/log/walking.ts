@@ -1,12 +1,14 @@
 /** A walk over the entries of a log, in steps between which the log may change. */
 import type { Limits } from '../limits.js'
+import { weightOfClaim } from '../record/claim-places.js'
 import type { Entry } from '../record/entry.js'
 import type { Steps } from '../steps.js'
 import type { ShardLog, VisitEntry } from './log.js'
 
 /** For how many items of a step an entry counts: a tombstone leaves a grave for each name. */
 export function weightOfEntry ({ extra, shape }: Entry): number {
-  return 1 + (extra?.claims.length ?? 0) + shape.names.length - shape.set
+  const claims = extra?.claims.reduce((sum, claim) => sum + weightOfClaim(claim), 0) ?? 0
+  return 1 + claims + shape.names.length - shape.set
 }
 
 /**

@@ -82,8 +82,8 @@ export class Admission {
 function greatestStamp (entries: readonly Entry[], from: number, to: number): number {
   let greatest = 0
   for (let place = from; place < to && place < entries.length; place++) {
-    const { stamp } = entries[place] as Entry
-    if (stamp > greatest) greatest = stamp
+    const { writtenAt } = entries[place] as Entry
+    if (writtenAt > greatest) greatest = writtenAt
   }
   return greatest
 }

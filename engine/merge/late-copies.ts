@@ -6,6 +6,7 @@
  * the original or in a copy. So a copy shows no more than that. Every other replica that has the
  * copy either gets the tombstone, or is reset.
  */
+import { leftWithin } from '../fields/claims.js'
 import type { StateVector } from '../base/state-vector.js'
 import { kindOf } from '../fields/lookup.js'
 import { spelledOut } from '../garbage/eras.js'
@@ -72,7 +73,7 @@ function trim (state: ShardState, copy: Entry, { fields, claims }: EntryContent)
   return state.keepOnly(
     copy,
     name => fields.has(name) || !shape.sets(name),
-    claim => claims.has(nameOfClaim(claim)) || kindOf(claim).isMute(claim)
+    claim => kindOf(claim).isMute(claim) ? claim : leftWithin(claim, claims.get(nameOfClaim(claim)))
   )
 }
 

@@ -6,13 +6,17 @@
  * dropped it would keep the other copy for ever, under the same state vector. So the replica at
  * which an add meets an old removal, or the grave of one, writes that removal once more. The
  * removal of a sequenced field stands to a late value in the same way (SPEC E31). So does any other
- * tombstone to an entry from a replica that has purged it, and whose retention of it has ended.
+ * tombstone to an entry from a replica that has purged it, and whose retention of it has ended. And
+ * an increment whose identity is in the archive is a copy: that identity is written again.
  *
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
  *
  *   invariants   a replica writes for an add when it comes, and when it is first taken back. A
  *                removal that is old on arrival therefore gets no answer that gets an answer
  */
+import { isEmpty } from '../archive/archive.js'
+import { idsOf, rowsOf, type AggregateClaim } from '../fields/aggregate-claims.js'
+import { isRemembered } from '../fields/operation-rows.js'
 import { groupedBy } from '../base/grouped.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isEndedBy } from '../fields/claims.js'
@@ -22,6 +26,7 @@ import { hides, type SequencedKind } from '../fields/sequenced.js'
 import { takesBack } from '../fields/set.js'
 import { graveOf, lastDropped, type Floor } from '../garbage/floor.js'
 import { isMute, writtenAt } from '../garbage/garbage.js'
+import { hasIdentity } from '../garbage/identities.js'
 import { purgedRemovalAbove, purgedRemovalOf } from '../garbage/removals.js'
 import { tupleOf } from '../record/claim-tuples.js'
 import type { Entry } from '../record/entry.js'
@@ -114,8 +119,8 @@ export class OldRemovals {
 
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
   arrives (entry: Entry): void {
-    if (!claimsOf(entry).some(({ kind }) => KINDS.includes(kind))) return
-    const others = entriesMeeting(this.#state.index, entry)
+    const hasRemovals = claimsOf(entry).some(({ kind }) => KINDS.includes(kind))
+    const others = hasRemovals ? entriesMeeting(this.#state.index, entry) : []
     for (const other of others) {
       this.#note(entry, other, others)
       this.#note(other, entry, [])
@@ -131,7 +136,20 @@ export class OldRemovals {
       }
       const removal = claim.kind === 'add' && purgedRemovalOf(floor.archive, entry.key, claim)
       if (removal) this.#keep(entry, removal)
+      if (claim.kind === 'counter') this.#keepIdentities(entry, claim, floor)
     }
+  }
+
+  #keepIdentities ({ key }: Entry, batch: AggregateClaim, { archive }: Floor): void {
+    if (batch.identities === 0 || batch.value === undefined || isEmpty(archive)) return
+    const { now, incarnation } = this.#state
+    // While a call may be retried, no copy of it can have been compacted.
+    const isRecent = batch.keepUntil > now()
+    const copies = rowsOf(batch).filter(row =>
+      !row.isEnded && (isRemembered(row) || (row.identity === 'retry' && !isRecent)) &&
+      hasIdentity(archive, key, batch.field, row)
+    ).map(row => isRemembered(row) ? row : { ...row, identity: 'id' as const })
+    for (const copy of copies) this.#keep({ key }, idsOf(batch.field, incarnation, [copy]))
   }
 
   /** Notes the purged removal that hides a sequenced value, unless a purged reset has ended it. */

@@ -5,7 +5,7 @@
  * that the peer no longer has, and the entry when nothing is left.
  */
 import { isEmpty } from '../archive/archive.js'
-import { isEndedBy } from '../fields/claims.js'
+import { isEndedBy, leftWithin } from '../fields/claims.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
 import { spelledOut, withoutMembers } from '../garbage/eras.js'
@@ -95,7 +95,7 @@ export function* resetTo (
 
 /**
  * Takes operations again that are dated after a delete of which only the grave came (SPEC E18).
- * Their claims went with the peer's state, or they had left none, as a maximum below the best.
+ * Their claims went with the peer's state, or they had left none, as a lower sequence number.
  */
 function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
   if (isEmpty(floor.archive)) return
@@ -133,6 +133,6 @@ function keepAs (state: ShardState, entry: Entry, theirs: Entry): boolean {
   return state.keepOnly(
     state.index.objectOf(entry),
     name => fields.has(name),
-    claim => claims.has(nameOfClaim(claim))
+    claim => leftWithin(claim, claims.get(nameOfClaim(claim)))
   )
 }

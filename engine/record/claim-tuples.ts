@@ -1,4 +1,5 @@
 /** Claims in encoded entries: [code, field, epoch, ...what its kind adds] each (fields/kind.ts). */
+import { addTo } from '../fields/claims.js'
 import { isCount, isName } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
 import type { ClaimTuple, Dot } from '../fields/kind.js'
@@ -32,7 +33,7 @@ export function readClaims (
     }
     const claim = known.kind.decode(known.claim, tuple, original, limits)
     if (claim === null) return null
-    claims.push(claim)
+    addTo(claims, claim)
   }
   return claims
 }

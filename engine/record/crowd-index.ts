@@ -2,7 +2,7 @@
  * Finds the entries of a large record (crowds.ts) that a write has to do with:
  *
  *   field --> the entry that has its register
- *   field --> kind of claim --> part of the field, such as an element; or life --> entries
+ *   field --> kind of claim --> place, such as an element (claim-places.ts) --> entries
  *
  * An entry loses names and claims without telling the index. Its slot is given up when the next
  * entry is noted there. So a record that is only overwritten never needs a new index.
@@ -11,7 +11,8 @@
  *                an entry is noted once it has met the others, so no other has a name of its row
  */
 import type { Claim } from '../fields/kinds.js'
-import { kindOf, placeOfClaim, type Kind } from '../fields/lookup.js'
+import { kindOf, type Kind } from '../fields/lookup.js'
+import { placeOf } from './claim-places.js'
 import type { Entry } from './entry.js'
 import { LazyMap } from '../lazy-collections.js'
 
@@ -44,7 +45,7 @@ export class CrowdIndex {
     for (const claim of claims) {
       const kind = kindOf(claim)
       const parts = childOf(childOf(this.#claims, claim.field), kind)
-      const part = placeOfClaim(kind, claim)
+      const part = placeOf(claim)
       if (
         !kind.isDated && claim.epoch >= (this.#latest.get(claim.field)?.claim.epoch ?? Infinity)
       ) {
@@ -52,10 +53,10 @@ export class CrowdIndex {
       }
       const known = listOf(parts.get(part))
       if (known.at(-1) === entry) continue
-      // There may be a thousand, as of ids: they are looked at only at powers of two.
+      // There may be thousands, as of batches: they are looked at only at powers of two.
       const isDue = (known.length & (known.length - 1)) === 0
       this.#claimSlots -= known.length
-      const kept = isDue ? known.filter(other => hasPart(other, kind, part)) : known
+      const kept = isDue ? known.filter(other => hasPart(other, part)) : known
       this.#claimSlots += kept.push(entry)
       parts.set(part, kept.length === 1 ? entry : kept)
     }
@@ -119,8 +120,8 @@ function addLive (found: Entry[], some: Some | undefined): void {
 }
 
 /** It may say so for a claim about another field. */
-function hasPart ({ live, extra }: Entry, kind: Kind, part: unknown): boolean {
-  return live && extra?.claims.some(claim => placeOfClaim(kind, claim) === part) === true
+function hasPart ({ live, extra }: Entry, part: unknown): boolean {
+  return live && extra?.claims.some(claim => placeOf(claim) === part) === true
 }
 
 function childOf<K, L, V> (parent: Map<K, Map<L, V>>, key: K): Map<L, V> {

@@ -8,11 +8,14 @@
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
-import { kindOf, placeOfClaim, type Kind } from '../fields/lookup.js'
+import { isAggregate } from '../fields/aggregate-claims.js'
+import { kindOf, type Kind } from '../fields/lookup.js'
+import { identityHashesOf, placesMetBy, weightOfClaim } from './claim-places.js'
 import { CrowdIndex } from './crowd-index.js'
 import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
 import { EntryList } from './entry-list.js'
+import { IdentityIndex } from './identity-index.js'
 
 /** Claims, or entries. To look at fewer costs no more than an index. */
 export const LEAST_OF_CROWD = 64
@@ -43,6 +46,12 @@ export class Crowd {
   #head: Entry
   #isKept = false
   #index: CrowdIndex | undefined
+  /** It outlives `#index`, because millions of rows would have to be unpacked for a new one. */
+  #identities: IdentityIndex | undefined
+  /** The incarnations of which it may have copied entries. */
+  #copied: Set<number> | undefined
+  /** No counter of the record is further from 0. */
+  magnitude = 0
   /** Entries that came, and their claims, those that have ended since included. */
   #came = 0
   #claims = 0
@@ -62,13 +71,31 @@ export class Crowd {
     return this.#list.length + this.#claims
   }
 
+  /** About how many entries and claims its index refers to. */
+  get indexed (): number {
+    return this.#list.length + (this.#index?.slots ?? 0)
+  }
+
+  get identityBytes (): number {
+    return this.#identities?.bytes ?? 0
+  }
+
   get last (): Entry | undefined {
     return this.#list.last
   }
 
   #count (): void {
     this.#came = this.#list.length
-    this.#claims = this.#list.all().reduce((sum, entry) => sum + claimsOf(entry).length, 0)
+    this.#claims = this.magnitude = 0
+    for (const entry of this.#list.all()) this.#countIn(entry, claimsOf(entry))
+  }
+
+  #countIn ({ copied }: Entry, claims: readonly Claim[]): void {
+    if (copied !== null) (this.#copied ??= new Set()).add(copied.of)
+    for (const claim of claims) {
+      this.#claims += weightOfClaim(claim)
+      if (isAggregate(claim)) this.magnitude += Math.abs(claim.value ?? 0)
+    }
   }
 
   /** Its entries have no more: as last counted, and all that came since. */
@@ -125,10 +152,22 @@ export class Crowd {
     for (const { field } of claimsOf(entry)) index.findPlain(met, field)
     for (const claim of claimsOf(entry)) {
       const own = kindOf(claim)
-      index.findClaiming(met, claim.field, kind => kind === own, placeOfClaim(own, claim))
+      const hasCopies = entry.copied !== null || this.#copied?.has(entry.incarnation) === true
+      for (const place of placesMetBy(claim, hasCopies)) {
+        index.findClaiming(met, claim.field, kind => kind === own, place)
+      }
+      for (const hash of identityHashesOf(claim)) this.#identities?.find(met, hash)
       index.findClaiming(met, claim.field, kind => kind !== own)
     }
     return eachOnce(met)
+  }
+
+  /** The entries that may have an increment whose identity has this hash. */
+  withIdentity (hash: number): readonly Entry[] {
+    if (this.#indexed() === undefined) return this.#list.all()
+    const found: Entry[] = []
+    this.#identities?.find(found, hash)
+    return found
   }
 
   /** As CrowdIndex.latestEpoch; undefined where it has no index. */
@@ -145,12 +184,19 @@ export class Crowd {
   add (entry: Entry, claims = claimsOf(entry)): void {
     this.#list.add(entry)
     this.#came++
-    this.#claims += claims.length
+    this.#countIn(entry, claims)
     this.#isCounted = false
     if (this.#mostBytes !== undefined) {
       this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
     }
     this.#index?.note(entry, claims)
+    this.#noteIdentities(entry, claims)
+  }
+
+  #noteIdentities (entry: Entry, claims: readonly Claim[]): void {
+    const index = this.#identities
+    if (index === undefined) return
+    for (const claim of claims) for (const hash of identityHashesOf(claim)) index.add(hash, entry)
   }
 
   delete (gone: readonly Entry[]): void {
@@ -193,7 +239,9 @@ export class Crowd {
   /** Gives up an index that would keep many entries in memory which are gone. */
   #review (): void {
     this.#count()
-    const used = this.#list.all().reduce((sum, { shape }) => sum + shape.names.length, this.#claims)
+    if ((this.#identities?.size ?? 0) > this.#claims * 2 + LEAST_OF_CROWD) this.#identities?.prune()
+    const used = this.#list.all()
+      .reduce((sum, entry) => sum + entry.shape.names.length + claimsOf(entry).length, 0)
     if ((this.#index?.slots ?? 0) > used * 2 + LEAST_OF_CROWD) this.#index = undefined
     this.#mostSlots = used * 3 + LEAST_OF_CROWD
   }
@@ -202,6 +250,10 @@ export class Crowd {
     if (this.#index !== undefined || !this.#isLarge) return this.#index
     this.#index = new CrowdIndex()
     for (const entry of this.#list.all()) this.#index.note(entry, claimsOf(entry))
+    if (this.#identities === undefined) {
+      this.#identities = new IdentityIndex()
+      for (const entry of this.#list.all()) this.#noteIdentities(entry, claimsOf(entry))
+    }
     return this.#index
   }
 }

@@ -1,7 +1,8 @@
 /**
  * Entries as bytes of an update (log/update.ts):
  *
- *   marks, key, lineage?, version - base, stamp - version?, shape?, row?, extra?
+ *   marks, key, lineage?, version - base, stamp - version?, written - version?, shape?, row?,
+ *   extra?
  *
  *   marks   what follows, and whether the entry clears
  *   lineage of a copy: incarnation, clock, copies. It counts for no bound of an entry
@@ -30,7 +31,8 @@ const HAS_STAMP = 2
 const HAS_ROW = 4
 const HAS_EXTRA = 8
 const IS_COPY = 16
-const ALL_MARKS = 31
+const HAS_WRITTEN = 32
+const ALL_MARKS = 63
 const PARTS_OF_EXTRA = 3
 
 export function writeEntry (
@@ -44,12 +46,14 @@ export function writeEntry (
   const hasExtra = extra !== null && saysSomething(extra)
   writer.byte(
     (clears ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) | (hasRow ? HAS_ROW : 0) |
-      (hasExtra ? HAS_EXTRA : 0) | (copied === null ? 0 : IS_COPY)
+      (hasExtra ? HAS_EXTRA : 0) | (copied === null ? 0 : IS_COPY) |
+      (extra?.written === undefined ? 0 : HAS_WRITTEN)
   )
   writer.text(key)
   if (copied !== null) writeLineage(writer, copied)
   writer.difference(version - base)
   if (stamp !== version) writer.difference(stamp - version)
+  if (extra?.written !== undefined) writer.difference(extra.written - version)
   if (hasRow) shapes.writeRow(writer, entry)
   if (hasExtra) {
     const { expires, late, claims } = extra
@@ -97,7 +101,8 @@ export function readEntry (
   const rest = reader.left
   const version = base + reader.difference()
   const stamp = (marks & HAS_STAMP) === 0 ? version : version + reader.difference()
-  if (!isCount(version) || !isCount(stamp)) return null
+  const written = (marks & HAS_WRITTEN) === 0 ? undefined : version + reader.difference()
+  if (!isCount(version) || !isCount(stamp) || !isCount(written ?? 0)) return null
   const clears = (marks & CLEARS) !== 0
   const entry = new Entry(key, version, stamp, NO_ROW, clears, dot.of, dot.clock)
   const row = (marks & HAS_ROW) === 0 ? entry : readRow(reader, shapes, limits, entry)
@@ -109,7 +114,8 @@ export function readEntry (
     : null
   if (extra === undefined || !isWhole(row, clears, extra)) return null
   if (keyBytes + rest - reader.left > limits.maxEntryBytes) return null
-  if (extra !== null) entry.extra = extra
+  if (written !== undefined) entry.extra = { expires: 0, late: 0, claims: NO_CLAIMS, ...extra, written }
+  else if (extra !== null) entry.extra = extra
   if (copied !== null) entry.copied = copied
   return entry
 }
@@ -142,6 +148,7 @@ export function skipEntry (reader: ByteReader): void {
   if ((marks & IS_COPY) !== 0) readLineage(reader)
   reader.difference()
   if ((marks & HAS_STAMP) !== 0) reader.difference()
+  if ((marks & HAS_WRITTEN) !== 0) reader.difference()
   if ((marks & HAS_ROW) !== 0) {
     reader.count()
     reader.piece()

@@ -7,13 +7,13 @@ import type { Entry } from './entry.js'
 export interface EntryContent {
   readonly fields: ReadonlySet<string>
   /** By nameOfClaim. */
-  readonly claims: ReadonlySet<string>
+  readonly claims: ReadonlyMap<string, Claim>
 }
 
 export function contentOf (entries: readonly Entry[]): EntryContent {
   return {
     fields: new Set(entries.flatMap(({ shape }) => shape.names)),
-    claims: new Set(entries.flatMap(claimsOf).map(nameOfClaim))
+    claims: new Map(entries.flatMap(claimsOf).map(claim => [nameOfClaim(claim), claim]))
   }
 }
 

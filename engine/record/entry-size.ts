@@ -21,6 +21,12 @@ export function bytesOfClaims (claims: readonly Claim[]): number {
 
 export function bytesOfUse (use: Claim | Operation): number {
   const name = measuredBytes(use.field) * 2 + 8 // no less than in the row that unsets it
+  if ('rows' in use) return name
   if ('element' in use) return use.kind === 'add' ? name + measuredBytes(use.element) : name
   return name + ('value' in use && use.value !== undefined ? measuredBytes(use.value) : 0)
+}
+
+/** The operations that a record keeps of its aggregates. Readers get none of them. */
+export function bytesOfOperations (claims: readonly Claim[]): number {
+  return claims.reduce((sum, claim) => sum + ('rows' in claim ? claim.rows.length : 0), 0)
 }

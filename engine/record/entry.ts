@@ -27,6 +27,8 @@ export interface Extra {
    * dropped (late-writes.ts); otherwise 0.
    */
   readonly late: number
+  /** Of a put whose stamp stands for its source position (write.ts): when it was written. */
+  readonly written?: number
   /**
    * Claims about fields that are more than registers. An entry with claims has no fields and does
    * not clear.
@@ -139,6 +141,11 @@ export class Entry {
   }
   get stamp (): number {
     return this.stampHigh * HALF + (this.stampLow >>> 0)
+  }
+
+  /** When the write entered. */
+  get writtenAt (): number {
+    return (this.highs & HAS_EXTRA) === 0 ? this.stamp : (this.extra as Extra).written ?? this.stamp
   }
 
   private get versionHigh (): number {

@@ -1,5 +1,5 @@
 /** Two entries of one record meet: each loses the names and claims that the other wins. */
-import { isEndedBy } from '../fields/claims.js'
+import { changeClaims, leftByReset } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import { keepOf, NO_ROW } from '../row/row.js'
@@ -28,40 +28,53 @@ export function meetEntries (entry: Entry, other: Entry, sinks: ConflictSink): v
 
 function meetClaims (a: Entry, b: Entry, sinks: ConflictSink): void {
   const aIsLater = a.isLaterThan(b)
-  const lostByA: Claim[] = []
-  const lostByB: Claim[] = []
+  let ofA: Losses | undefined
+  let ofB: Losses | undefined
   for (const theirs of claimsOf(b)) {
     const kind = kindOf(theirs)
     for (const mine of rivalsOf(theirs, claimsOf(a))) {
       if (mine.field !== theirs.field) continue
       if (mine.kind !== theirs.kind && kindOf(mine) !== kind) {
-        sinks.onKindConflict(a.key, mine.field)
+        if (shows(mine) && shows(theirs)) sinks.onKindConflict(a.key, mine.field)
         continue
       }
-      const outcome = kind.decide(mine, theirs, aIsLater)
-      if (outcome > 0) lostByB.push(theirs)
-      else if (outcome < 0) lostByA.push(mine)
+      ofA = lose(ofA, mine, theirs, aIsLater)
+      ofB = lose(ofB, theirs, mine, !aIsLater)
     }
   }
-  if (lostByA.length > 0) keepClaims(a, claim => !lostByA.includes(claim))
-  if (lostByB.length > 0) keepClaims(b, claim => !lostByB.includes(claim))
+  if (ofA !== undefined) change(a, claim => ofA.has(claim) ? ofA.get(claim) : claim)
+  if (ofB !== undefined) change(b, claim => ofB.has(claim) ? ofB.get(claim) : claim)
+}
+
+/** What is left of the claims that have lost something. */
+type Losses = Map<Claim, Claim | undefined>
+
+function lose (
+  losses: Losses | undefined,
+  claim: Claim,
+  other: Claim,
+  isLater: boolean
+): Losses | undefined {
+  const before = losses?.has(claim) === true ? losses.get(claim) : claim
+  const rest = before && kindOf(claim).meet(before, other, isLater)
+  return rest === before ? losses : (losses ?? new Map<Claim, Claim | undefined>()).set(claim, rest)
+}
+
+function shows (claim: Claim): boolean {
+  return !kindOf(claim).isMute(claim)
 }
 
 /** Takes the claims that a clear, or a register of the same field, ends. */
 function endClaims (withClaims: Entry, register: Entry, sinks: ConflictSink): void {
   const { version, clears, shape } = register
-  keepClaims(withClaims, claim => {
-    const meets = shape.has(claim.field)
-    if (shape.sets(claim.field)) sinks.onKindConflict(withClaims.key, claim.field)
-    return !((clears || meets) && isEndedBy(claim, version))
+  change(withClaims, claim => {
+    if (shape.sets(claim.field) && shows(claim)) sinks.onKindConflict(withClaims.key, claim.field)
+    return clears || shape.has(claim.field) ? leftByReset(claim, version) : claim
   })
 }
 
-function keepClaims (entry: Entry, keep: (claim: Claim) => boolean): void {
-  const { extra } = entry
-  if (extra === null) return
-  const kept = extra.claims.filter(keep)
-  if (kept.length < extra.claims.length) extra.claims = kept
+function change ({ extra }: Entry, leftOf: (claim: Claim) => Claim | undefined): void {
+  if (extra !== null) extra.claims = changeClaims(extra.claims, leftOf)
 }
 
 /** Takes the names that another entry has won. */

@@ -5,6 +5,7 @@
  * has a register and claims of one name, the claims count. Nearly every record is one plain entry,
  * whose fields are the fields of the record.
  */
+import { isAggregate } from '../fields/aggregate-claims.js'
 import { kindThere, valuesOf } from '../fields/claims.js'
 import type { Claim, FieldKind } from '../fields/kinds.js'
 import { eachValue, fieldsIn, NO_ROW, rowOf, someFieldsIn, type Row } from '../row/row.js'
@@ -40,7 +41,7 @@ export function fieldsOf (head: Entry, now = 0): Fields | undefined {
     })
   }
   if (claims.length > 0) {
-    for (const [field, { value }] of valuesOf(claims)) {
+    for (const [field, { value }] of valuesOf(claims, now)) {
       if (value === undefined) continue
       merged[field] = value
       any = true
@@ -94,7 +95,7 @@ function onlyElement (head: Entry, field: string, element: Element): Fields | un
   const kind = kindOfOperation('add')
   const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
     !plainEntriesOf(head, [field]).some(({ shape }) => shape.sets(field))
-  return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element)) ?? [] } : undefined
+  return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element), 0) ?? [] } : undefined
 }
 
 /** A row with these fields of the record at least, as currentRow has them at the time 0. */
@@ -128,7 +129,7 @@ export function joinedRow (head: Entry): Row | undefined {
 
 /** The kind of a field of a record, or undefined when the record has no such field. */
 export function kindIn (head: Entry, field: string, now: number): FieldKind | undefined {
-  const claimed = kindThere(claimsAbout(head, field))
+  const claimed = kindThere(claimsAbout(head, field), now)
   if (claimed !== undefined) return claimed
   for (const entry of plainEntriesOf(head, [field])) {
     if (entry.shape.sets(field) && !hasExpired(entry, now)) return 'register'
@@ -158,7 +159,10 @@ export function isDeleted (head: Entry, now = 0): boolean {
     for (const claim of claimsOf(entry)) {
       const kind = kindOf(claim)
       if (kind.isMute(claim)) continue
-      if (kind.isThere(claimsBeside(head, claim.field, kind, kind.partOf(claim)))) return false
+      const all = isAggregate(claim)
+        ? [claim]
+        : claimsBeside(head, claim.field, kind, kind.partOf(claim))
+      if (kind.isThere(all, now)) return false
     }
   }
   return true

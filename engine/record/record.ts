@@ -14,7 +14,8 @@
  */
 import { ownText } from '../base/own-text.js'
 import type { Claim, Operation } from '../fields/kinds.js'
-import { kindOf, kindOfOperation, placeOfClaim, type Kind } from '../fields/lookup.js'
+import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
+import { hashOfIdentity, type Identity } from '../fields/operation-rows.js'
 import { NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { claimsOf, Crowd, crowdOf, lastOf, LEAST_OF_CROWD } from './crowds.js'
@@ -244,24 +245,25 @@ export function claimsAbout (
 }
 
 /**
- * The live claims of the kind of an operation, about the same part of its field.
- * @param incarnation that takes it. Those of others may be left out where it needs none of them
+ * The live claims that decide what an operation does. For an increment these are the ones that may
+ * have its identity, and for a maximum or minimum none.
  */
 export function claimsMetBy (
   head: Entry | undefined,
   operation: Operation,
-  incarnation?: number
+  identity?: Identity
 ): Claim[] {
   const { field } = operation
   const kind = kindOfOperation(operation.kind)
-  if (kind.byLife !== null && incarnation !== undefined) {
-    const own = claimsBeside(head, field, kind, incarnation)
-    if (!kind.byLife.needsOthers(operation, own)) return own
+  if (kind.name === 'set' || kind.name === 'sequenced') {
+    return claimsBeside(head, field, kind, kind.partOf(operation))
   }
-  return claimsBeside(head, field, kind, kind.partOf(operation))
+  if (identity === undefined) return []
+  return (crowdOf(head)?.withIdentity(hashOfIdentity(identity)) ?? entriesOf(head))
+    .flatMap(claimsOf).filter(claim => claim.field === field && kindOf(claim) === kind)
 }
 
-/** The live claims of a kind about a field. @param where as placeOfClaim; undefined for all */
+/** The live claims of a kind about a field. @param where a part of it; undefined for all */
 export function claimsBeside (
   head: Entry | undefined,
   field: string,
@@ -272,7 +274,7 @@ export function claimsBeside (
   const entries = crowdOf(head)?.claiming(field, each => each === kind, where) ?? entriesOf(head)
   for (const entry of entries) {
     for (const claim of claimsOf(entry)) {
-      if (where !== undefined && placeOfClaim(kind, claim) !== where) continue
+      if (where !== undefined && kind.partOf(claim) !== where) continue
       if (claim.field === field && kindOf(claim) === kind) found.push(claim)
     }
   }

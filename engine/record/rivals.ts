@@ -5,7 +5,7 @@
 import { groupedBy } from '../base/grouped.js'
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
-import { kindOf, placeOfClaim, type Kind } from '../fields/lookup.js'
+import { kindOf, type Kind } from '../fields/lookup.js'
 
 /** So many are compared one by one. */
 const FEW = 8
@@ -14,26 +14,26 @@ interface FieldClaims {
   readonly all: readonly Claim[]
   /** Undefined where they are of several. */
   readonly kind: Kind | undefined
-  readonly byPlace: ReadonlyMap<unknown, readonly Claim[]>
+  readonly byPart: ReadonlyMap<unknown, readonly Claim[]>
 }
 
 /** A new entry meets one other after the other. A list of claims is replaced, and never changed. */
 let last = { claims: NO_CLAIMS, byField: new Map<string, FieldClaims>() }
 
-/** Those of `among` that are about the same place as the claim, or of another kind; at least. */
+/** Those of `among` that are about the same part as the claim, or of another kind; at least. */
 export function rivalsOf (claim: Claim, among: readonly Claim[]): readonly Claim[] {
   if (among.length <= FEW) return among
   if (last.claims !== among) last = { claims: among, byField: byFieldOf(among) }
   const ofField = last.byField.get(claim.field)
   const kind = kindOf(claim)
   if (ofField?.kind !== kind) return ofField?.all ?? NO_CLAIMS
-  return ofField.byPlace.get(placeOfClaim(kind, claim)) ?? NO_CLAIMS
+  return ofField.byPart.get(kind.partOf(claim)) ?? NO_CLAIMS
 }
 
 function byFieldOf (claims: readonly Claim[]): Map<string, FieldClaims> {
   return new Map([...groupedBy(claims, ({ field }) => field)].map(([field, all]) => {
     const first = kindOf(all[0] as Claim)
     const kind = all.every(claim => kindOf(claim) === first) ? first : undefined
-    return [field, { all, kind, byPlace: groupedBy(all, it => placeOfClaim(kindOf(it), it)) }]
+    return [field, { all, kind, byPart: groupedBy(all, it => kindOf(it).partOf(it)) }]
   }))
 }

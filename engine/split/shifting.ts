@@ -7,6 +7,8 @@
  * from it when it is decoded.
  */
 import { FIRST_ERA, type StateVector } from '../base/state-vector.js'
+import { isAggregate, isImported } from '../fields/aggregate-claims.js'
+import type { Claim } from '../fields/kinds.js'
 import { eraOf, joinEras, membersOf } from '../garbage/eras.js'
 import type { FloorMarks } from '../garbage/floor.js'
 import { twinOf, type Entry } from '../record/entry.js'
@@ -19,12 +21,20 @@ export function shiftedVector (vector: StateVector, shift: number): StateVector 
   return shift === 0 ? vector : new Map([...vector].map(([id, end]) => [shiftedId(id, shift), end]))
 }
 
-/** To be encoded in a shifted run. A copy has to name its original as that is named now. */
+/** To be encoded in a shifted run. Copies and summaries name incarnations as they are named now. */
 export function shiftedEntry (entry: Entry, shift: number): Entry {
-  if (shift === 0 || entry.copied === null) return entry
+  if (shift === 0 || (entry.copied === null && !entry.hasClaims)) return entry
   const twin = twinOf(entry)
-  twin.copied = { ...entry.copied, of: shiftedId(entry.copied.of, shift) }
+  const { copied, extra } = twin
+  if (copied !== null) twin.copied = { ...copied, of: shiftedId(copied.of, shift) }
+  if (extra !== null) extra.claims = extra.claims.map(claim => shiftedClaim(claim, shift))
   return twin
+}
+
+/** An imported summary names no incarnation of this shard. */
+function shiftedClaim (claim: Claim, shift: number): Claim {
+  if (!isAggregate(claim) || claim.covers === undefined || isImported(claim)) return claim
+  return { ...claim, covers: { ...claim.covers, of: shiftedId(claim.covers.of, shift) } }
 }
 
 /**

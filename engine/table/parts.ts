@@ -4,8 +4,9 @@
  *   part   head (4) | incarnation (4) | clock (6) | version (8) | more numbers (8 each) | values
  *   head   length of the values (14 bits) | flags (5 bits) | number of the shape (13 bits)
  *
- * The further numbers are the stamp where it differs from the version, the expiry, and the three
- * numbers of a copy's lineage. These bytes never leave memory, so their layout may change freely.
+ * The further numbers are the stamp where it differs from the version, the expiry, the write time
+ * of a put with a position, and the three numbers of a copy's lineage. These bytes never leave
+ * memory, so their layout may change freely.
  */
 import { latin1Of } from '../bytes/byte-reader.js'
 import type { WrittenBuffer } from '../bytes/byte-writer.js'
@@ -20,7 +21,8 @@ const CLEARS = 1 << 14
 const HAS_STAMP = 1 << 15
 const EXPIRES = 1 << 16
 const IS_COPY = 1 << 17
-const FLAGS = CLEARS | HAS_STAMP | EXPIRES | IS_COPY
+const HAS_WRITTEN = 1 << 18
+const FLAGS = CLEARS | HAS_STAMP | EXPIRES | IS_COPY | HAS_WRITTEN
 const SHAPE_SHIFT = 19
 const INCARNATION_AT = 4
 const CLOCK_AT = 8
@@ -36,12 +38,13 @@ export function isPackable ({ shape, extra }: Entry): boolean {
 
 function flagsOf (entry: Entry): number {
   return (entry.clears ? CLEARS : 0) | (entry.stamp === entry.version ? 0 : HAS_STAMP) |
-    ((entry.extra?.expires ?? 0) > 0 ? EXPIRES : 0) | (entry.copied === null ? 0 : IS_COPY)
+    ((entry.extra?.expires ?? 0) > 0 ? EXPIRES : 0) | (entry.copied === null ? 0 : IS_COPY) |
+    (entry.extra?.written === undefined ? 0 : HAS_WRITTEN)
 }
 
 function valuesOffset (head: number): number {
   return PART_HEADER_BYTES +
-    NUMBER_BYTES * ((head >> 15 & 1) + (head >> 16 & 1) + (head >> 17 & 1) * 3)
+    NUMBER_BYTES * ((head >> 15 & 1) + (head >> 16 & 1) + (head >> 17 & 1) * 3 + (head >> 18 & 1))
 }
 
 export function sizeOfPart (entry: Entry): number {
@@ -98,6 +101,7 @@ export function writePart (page: Page, at: number, entry: Entry, shapeNumber: nu
   let end = at + PART_HEADER_BYTES
   if ((flags & HAS_STAMP) !== 0) end = writeNumber(view, end, entry.stamp)
   if ((flags & EXPIRES) !== 0) end = writeNumber(view, end, entry.extra?.expires ?? 0)
+  if ((flags & HAS_WRITTEN) !== 0) end = writeNumber(view, end, entry.writtenAt)
   if (copied !== null) {
     for (const number of [copied.of, copied.clock, copied.copies]) {
       end = writeNumber(view, end, number)
@@ -135,9 +139,12 @@ export function readPart (
   const to = from + (head & LENGTH_MASK)
   entry.bytes = text?.text.slice(from - text.from, to - text.from) ??
     latin1Of({ bytes: page.bytes, from, to })
-  if ((head & EXPIRES) !== 0) {
-    const expires = view.getFloat64(at + valuesOffset(head & HAS_STAMP), true)
-    entry.extra = { expires, late: 0, claims: NO_CLAIMS }
+  if ((head & (EXPIRES | HAS_WRITTEN)) !== 0) {
+    const after = (flags: number): number => view.getFloat64(at + valuesOffset(head & flags), true)
+    const expires = (head & EXPIRES) === 0 ? 0 : after(HAS_STAMP)
+    entry.extra = (head & HAS_WRITTEN) === 0
+      ? { expires, late: 0, claims: NO_CLAIMS }
+      : { expires, late: 0, written: after(HAS_STAMP | EXPIRES), claims: NO_CLAIMS }
   }
   if ((head & IS_COPY) !== 0) {
     const before = (numbers: number): number => view.getFloat64(from - numbers * NUMBER_BYTES, true)

@@ -67,7 +67,7 @@ export function countLag (
         page.keys++
         if (isDeleted(head)) page.deletes++
       }
-      if (first !== null) page.oldestStamp = Math.min(page.oldestStamp, entry.stamp)
+      if (first !== null) page.oldestStamp = Math.min(page.oldestStamp, entry.writtenAt)
       page.entries++
       return true
     })

@@ -136,8 +136,9 @@ export function entryOfWrite (write: Omit<Write, 'row'>, row: Row, clears: boole
 }
 
 function extraOf (
-  { expires = 0, late = 0 }: Pick<Write, 'expires' | 'late'>,
+  { expires = 0, late = 0, written }: Pick<Write, 'expires' | 'late' | 'written'>,
   { names, set }: Shape
 ): Extra | null {
+  if (written !== undefined) return { expires, late, written, claims: NO_CLAIMS }
   return expires > 0 || late > 0 || set < names.length ? { expires, late, claims: NO_CLAIMS } : null
 }

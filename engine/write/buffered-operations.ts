@@ -11,10 +11,17 @@ import { piecesOf } from '../base/pieces.js'
 import type { Claim } from '../fields/kinds.js'
 import { Entry } from '../record/entry.js'
 import { NO_ROW } from '../row/row.js'
-import { lastDropped } from '../garbage/floor.js'
+import { forgottenOf, graveOf, lastDropped, type Floor } from '../garbage/floor.js'
+import { isReplay } from '../garbage/identities.js'
+import { purgedRemovalOf } from '../garbage/removals.js'
+import { isEmpty } from '../archive/archive.js'
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import { EventTooOldError } from '../errors.js'
+import { isAggregate } from '../fields/aggregate-claims.js'
+import { isRemembered, type OperationRow } from '../fields/operation-rows.js'
 import type { Operation } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { claimsFor, fitTogether, mergeClaims } from './operations.js'
+import { claimsFor, fitTogether, hasEventTime, isOutOfRange, mergeClaims } from './operations.js'
 import { versionOf } from '../record/reading.js'
 import { addClaims, claimsOf } from '../record/record.js'
 import { flush } from './flushing.js'
@@ -26,7 +33,7 @@ type DatedKey = Pick<Write, 'key' | 'version' | 'stamp'>
 /**
  * @param keepLoser log also what an earlier write beats
  * @returns whether it changed anything
- * @throws KindError, LimitError, CounterFullError (nothing changed)
+ * @throws KindError, LimitError, EventTooOldError (nothing changed)
  */
 export function bufferOperations (
   state: ShardState,
@@ -40,7 +47,7 @@ export function bufferOperations (
   // Claims decide by what they say, not by the version of their entry. So the version can be raised
   // to that of the record, which then never goes back because of one writer's clock.
   const version = head === undefined ? asked.version : Math.max(asked.version, versionOf(head))
-  const now = state.now()
+  const [now, isEvent] = [state.now(), operations.some(hasEventTime)]
   const claims = claimsFor(head, operations, {
     incarnation,
     writer: asked.entered?.writer ?? incarnation,
@@ -48,8 +55,11 @@ export function bufferOperations (
     version: asked.version,
     now,
     limits,
-    lastDropped: field => lastDropped(floor, key, field)
-  })
+    lastDropped: field => lastDropped(floor, key, field),
+    needsConfirming: keepLoser,
+    isPurged: (field, row) => isPurged(floor, asked, field, row),
+    isOutOfRange: (field, by) => isOutOfRange(head, field, by)
+  }).filter(claim => !isEvent || claim.kind !== 'add' || !purgedRemovalOf(floor.archive, key, claim))
   if (claims.length === 0) return false
   const shared = state.pending.withClaims(key)
   if (shared !== undefined && !fitTogether(claimsOf(shared), claims, limits)) {
@@ -60,6 +70,18 @@ export function bufferOperations (
   const changed = bufferInPieces(state, { key, version, stamp }, claims, keepLoser)
   remember(state, asked, operations, claims, now)
   return changed
+}
+
+/** As ClaimOrigin.isPurged. */
+function isPurged (floor: Floor, write: Write, field: string, row: OperationRow): boolean {
+  const { key } = write
+  if (row.last <= floor.newest) {
+    if (row.last < graveOf(floor, key, field)) return true
+    if (row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(floor, key, field)) {
+      throw new EventTooOldError(key, field, row.last / VERSION_UNITS_PER_MS)
+    }
+  }
+  return isRemembered(row) && !isEmpty(floor.archive) && isReplay(floor.archive, key, field, row)
 }
 
 /**
@@ -111,31 +133,25 @@ function bufferClaims (
 ): boolean {
   const { pending } = state
   const shared = pending.withClaims(write.key)
-  const copies = keepLoser ? claims.map(claim => ({ ...claim })) : []
-  const entry = shared ?? entryOf(write, claims)
-  if (shared === undefined) {
-    pending.add(entry)
-    state.admit(entry)
-  } else addTo(state, shared, write, claims)
-  const survived = claims.filter(claim => claimsOf(entry).includes(claim)).length
-  if (keepLoser && survived < claims.length) {
-    pending.keep(entryOf(write, copies))
-  }
-  return survived > 0
-}
-
-function addTo (
-  state: ShardState,
-  shared: Entry,
-  write: DatedKey,
-  claims: readonly Claim[]
-): void {
   const added = entryOf({
     key: write.key,
-    version: Math.max(shared.version, write.version),
-    stamp: Math.max(shared.stamp, write.stamp)
-  }, claims)
-  addClaims(state.index, shared, added, mergeClaims, state)
+    version: Math.max(shared?.version ?? 0, write.version),
+    stamp: Math.max(shared?.stamp ?? 0, write.stamp)
+  }, claims.length > 1 && claims.some(isAggregate) ? mergeClaims([], claims) : claims)
+  const made = claimsOf(added)
+  if (shared === undefined) {
+    pending.add(added)
+    state.admit(added)
+  } else {
+    state.became(added)
+    addClaims(state.index, shared, added, mergeClaims, state)
+  }
+  // A batch that has survived is joined with the pending one.
+  const survived = made.filter(claim =>
+    claimsOf(isAggregate(claim) ? added : shared ?? added).includes(claim)
+  ).length
+  if (keepLoser && survived < made.length) pending.keep(entryOf(write, made.map(claim => ({ ...claim }))))
+  return survived > 0
 }
 
 function entryOf (write: DatedKey, claims: readonly Claim[]): Entry {

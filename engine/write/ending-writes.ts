@@ -3,11 +3,13 @@
  * that a dropped tombstone would have hidden. They are writes like any other, so every replica and
  * every consumer hears of the end.
  */
+import { bufferInPieces } from './buffered-operations.js'
+import { versionOf } from '../record/reading.js'
 import { flush } from './flushing.js'
 import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
 import { unsetting, type Write } from './write.js'
-import { isEndedBy } from '../fields/claims.js'
+import { isEndedBy, nextExpiryIn } from '../fields/claims.js'
 import { purgedDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import { isMute, removesSequenced } from '../garbage/garbage.js'
 import type { Entry, Extra } from '../record/entry.js'
@@ -23,16 +25,31 @@ function rightAfter (stamp: number): number {
  * Unsets fields that have expired, so that consumers hear of it; readers leave them out on time
  * without that. Every replica that does so makes the same write: right after the entry, and before
  * anything later, an event of equal time included: each event has two stamps (write-dispatcher.ts).
- * Only its expiry tells how old the tombstone is.
+ * Only its expiry tells how old the tombstone is. A counter gets a claim that ends its increments.
  * @returns how many entries it unset, at most limits.maxExpiredPerSweep
  */
 export function unsetExpired (state: ShardState): number {
   if (!state.hasExpiring) return 0
   flush(state)
   // All are made before the first is buffered: that may flush, and a flush changes entries.
-  const unsets = state.log.expired(state.now(), state.limits.maxExpiredPerSweep).map(unsetOf)
+  const now = state.now()
+  const due = state.log.expired(now, state.limits.maxExpiredPerSweep)
+  const unsets = due.filter(({ hasClaims }) => !hasClaims).map(unsetOf)
+  const counters = [...Map.groupBy(due.filter(({ hasClaims }) => hasClaims), ({ key }) => key)]
+    .map(([key, entries]) => {
+      const expired = entries.flatMap(claimsOf).filter(claim => nextExpiryIn([claim]) <= now)
+      return { key, fields: new Set(expired.map(({ field }) => field)) }
+    })
   for (const unset of unsets) bufferWrite(state, unset)
-  return unsets.length
+  for (const { key, fields } of counters) {
+    const head = state.index.get(key)
+    if (head === undefined) continue
+    const claims = Array.from(fields, field => ({ kind: 'expiry', field, epoch: now } as const))
+    bufferInPieces(state, { key, version: versionOf(head), stamp: now }, claims, false)
+    if (state.pending.needsFlush()) flush(state)
+    state.onRecord?.(key)
+  }
+  return due.length
 }
 
 function unsetOf ({ key, version, stamp, shape, extra }: Entry): Write {

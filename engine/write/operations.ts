@@ -1,7 +1,7 @@
 /**
  * Operations on fields that are more than registers, and the claims they turn into where they
- * enter: the meaning of an operation depends on what this replica has seen (the total so far, the
- * adds a removal takes back, the epoch).
+ * enter: the meaning of an operation depends on what this replica has seen (the copies of an
+ * increment, the adds a removal takes back, the epoch).
  *
  * Operations on one record between two flushes share one pending entry, so a hammered counter
  * costs one entry.
@@ -11,8 +11,10 @@ import type { Limits } from '../limits.js'
 import { crowdOf } from '../record/crowds.js'
 import type { Entry } from '../record/entry.js'
 import { kindIn } from '../record/reading.js'
-import { claimsAbout, claimsMetBy, plainEntriesOf } from '../record/record.js'
-import { contest } from '../fields/claims.js'
+import { claimsAbout, claimsBeside, claimsMetBy, plainEntriesOf } from '../record/record.js'
+import { isAggregate } from '../fields/aggregate-claims.js'
+import { identityOf } from '../fields/aggregates.js'
+import { addTo, changeClaims, leftBy } from '../fields/claims.js'
 import type { ClaimOrigin } from '../fields/kind.js'
 import type { Claim, FieldKind, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
@@ -20,7 +22,7 @@ import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
 /**
  * The claims of operations on the record at `head`, held against each other already.
  * @throws KindError when a field is of another kind, LimitError when a counter leaves the safe
- *   integers, CounterFullError when it remembers too many ids; nothing changed
+ *   integers, EventTooOldError; nothing changed
  */
 export function claimsFor (
   head: Entry | undefined,
@@ -54,16 +56,34 @@ function withClaimsOf (
   const { field } = operation
   const kind = kindOfOperation(operation.kind)
   assertKind(known.kind, field, kind)
-  if (endsOperation(known.reset.writtenAt, origin.version)) return made
-  const before = claimsMetBy(head, operation, origin.incarnation)
+  // An aggregate keeps the identity of an increment that is ended, and an event is never restamped.
+  const isDropped = (kind.name === 'set' || kind.name === 'sequenced') && !hasEventTime(operation)
+  if (isDropped && endsOperation(endOf(known.reset, kind), origin.version)) return made
+  const identity = operation.kind === 'increment' ? identityOf(operation, origin) : undefined
+  const before = claimsMetBy(head, operation, identity)
   for (const claim of made) if (claim.field === field && kindOf(claim) === kind) before.push(claim)
-  let all = made
-  for (const next of kind.make(operation, before, known.reset.epoch, origin)) {
-    if (all.some(other => contest(next, other, true) < 0)) continue
-    all = all.filter(other => contest(next, other, true) <= 0)
-    all.push(next)
-  }
-  return all
+  const next = kind.make(operation, before, known.reset.epoch, origin)
+  return made.length === 0 && next.length < 2
+    ? next
+    : next.reduce((all, claim) => mergeClaims(all, [claim]), made)
+}
+
+export function hasEventTime (operation: Operation): boolean {
+  return 'at' in operation
+}
+
+/** The time before which a reset ends the operations of a kind. */
+export function endOf ({ epoch, writtenAt }: LatestReset, { isDated }: Kind): number {
+  return isDated ? epoch : writtenAt
+}
+
+/** Whether adding this would take a counter out of the safe integers. */
+export function isOutOfRange (head: Entry | undefined, field: string, by: number): boolean {
+  const isSafe = (sum: number): boolean => Math.abs(sum) <= Number.MAX_SAFE_INTEGER
+  const most = crowdOf(head)?.magnitude
+  if (most !== undefined && isSafe(most + Math.abs(by))) return false
+  const kind = kindOfOperation('increment')
+  return !isSafe(Number(kind.read(claimsBeside(head, field, kind, undefined), 0) ?? 0) + by)
 }
 
 /** A field as it is before the call: several operations of one call may be about it. */
@@ -100,7 +120,7 @@ export interface LatestReset {
   /** Its version. Claims are made in this epoch, unless they are dated. */
   readonly epoch: number
   /**
-   * An operation that was dated before this is ended (SPEC E18). The reset of an event was written
+   * A sequenced value that was dated before this is ended (SPEC E18). The reset of an event was written
    * later than its version says, and had seen what was taken until then.
    */
   readonly writtenAt: number
@@ -137,7 +157,9 @@ function assertKind (known: FieldKind | undefined, field: string, { name }: Kind
 
 /** Whether the entry that holds the claims `a` can hold `b` too. */
 export function fitTogether (a: readonly Claim[], b: readonly Claim[], limits: Limits): boolean {
-  if (a.length + b.length > limits.maxClaimsPerEntry) return false
+  const countOf = (claims: readonly Claim[]): number =>
+    claims.reduce((sum, claim) => sum + (isAggregate(claim) ? claim.count : 1), 0)
+  if (countOf(a) + countOf(b) > limits.maxClaimsPerEntry) return false
   let bytes = 0
   for (const claim of b) bytes += kindOf(claim).sizeOf(claim)
   if (bytes === 0) return true
@@ -147,18 +169,20 @@ export function fitTogether (a: readonly Claim[], b: readonly Claim[], limits: L
 
 /** The claims of a pending entry once `made` is added to it. */
 export function mergeClaims (pending: readonly Claim[], made: readonly Claim[]): Claim[] {
-  const lost: Claim[] = []
-  for (const claim of made) {
+  const leftOf = (claim: Claim, others: readonly Claim[], isLater: boolean): Claim | undefined => {
     const kind = kindOf(claim)
     const part = kind.partOf(claim)
-    for (const old of pending) {
-      if (kind.partOf(old) !== part) continue
-      if (contest(claim, old, true) > 0) lost.push(old)
-      if (contest(old, claim, false) > 0) lost.push(claim)
+    let rest: Claim | undefined = claim
+    for (const other of others) {
+      // `make` has compared a new increment with the pending ones.
+      const areBatches = isAggregate(claim) && isAggregate(other) && claim.form === other.form
+      if (rest !== undefined && !areBatches && kind.partOf(other) === part) {
+        rest = leftBy(rest, other, isLater)
+      }
     }
+    return rest
   }
-  const all: Claim[] = []
-  for (const claim of pending) if (!lost.includes(claim)) all.push(claim)
-  for (const claim of made) if (!lost.includes(claim)) all.push(claim)
+  const all = [...changeClaims(pending, claim => leftOf(claim, made, false))]
+  for (const claim of changeClaims(made, each => leftOf(each, pending, true))) addTo(all, claim)
   return all
 }

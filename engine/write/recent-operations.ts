@@ -1,10 +1,8 @@
 /**
- * Operations of a short while ago, on fields whose claims sum them up or stand for the best of them
- * (`isDated` in fields/kind.ts). A reset ends every such claim that was made without having seen
- * it, and with the claim also operations that are dated after the reset: a writer who was told of a
- * delete, and then counts at a holder that has not heard of it, would count in vain. Only the
- * holder that took an operation knows when it was dated. So it takes the operation again, in the
- * new epoch (SPEC E18).
+ * Operations of a short while ago on sequenced fields, whose claims have no dates (`isDated` in
+ * fields/kind.ts). A reset ends every such claim that was made without having seen it, also one of
+ * an operation that is dated after the reset. Only the holder that took an operation knows when it
+ * was dated. So it takes the operation again, in the new epoch (SPEC E18).
  *
  *   taken --> remembered --a reset arrives that is dated before it--> taken again
  *                 |

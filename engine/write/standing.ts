@@ -5,10 +5,11 @@
  * copy may arrive after the writer has given up: nobody dates that one anew, so it is never taken
  * (SPEC E9).
  */
-import { isEndedBy } from '../fields/claims.js'
+import { isAggregate } from '../fields/aggregate-claims.js'
+import { kindOfOperation } from '../fields/lookup.js'
 import type { Operation } from '../fields/kinds.js'
 import { isLaterCall, tooOldToTake } from '../fields/set.js'
-import { endsOperation, latestReset } from './operations.js'
+import { endOf, endsOperation, hasEventTime, latestReset } from './operations.js'
 import { graveOf, lastBuried, lastDropped, type Floor } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
 import { crowdOf } from '../record/crowds.js'
@@ -29,6 +30,7 @@ export function standingAbove (state: ShardState, write: Write): number {
   if (isUsual && state.table.isLatest(key, version, stamp)) return 0
   const head = index.get(key)
   if (operations !== undefined) {
+    if (operations.some(hasEventTime)) return 0
     const hidden = hiddenElsewhere(state, write)
     if (hidden > 0) return hidden
     const isAfterAll = version > floor.newest && !isAnyAfter(head, version)
@@ -92,9 +94,10 @@ function resetAbove (
   operations: readonly Operation[]
 ): number {
   let latest = 0
-  for (const { field } of operations) {
-    const { writtenAt } = latestReset(head, field, lastDropped(floor, key, field))
-    if (endsOperation(writtenAt, version)) latest = Math.max(latest, writtenAt)
+  for (const { field, kind } of operations) {
+    const reset = latestReset(head, field, lastDropped(floor, key, field))
+    const end = endOf(reset, kindOfOperation(kind))
+    if (endsOperation(end, version)) latest = Math.max(latest, end)
   }
   return latest
 }
@@ -160,7 +163,8 @@ function claimsAbove (
   touches: (name: string) => boolean
 ): number {
   const touched = claimsOf(entry).filter(claim => touches(claim.field))
-  const kept = touched.filter(claim => !isEndedBy(claim, version)).map(({ epoch }) => epoch)
+  const kept = touched.map(claim => isAggregate(claim) ? claim.last : claim.epoch)
+    .filter(date => date >= version)
   return Math.max(
     0,
     ...kept,

@@ -26,7 +26,7 @@ import type { Write } from './write.js'
  * @param keepLoser log the write even where an earlier one beats it, so that replicas can confirm
  *   that they hold it
  * @returns false when the write changed nothing here: it was older than the record, or a retry
- * @throws KindError, LimitError, CounterFullError (nothing changed)
+ * @throws KindError, LimitError, EventTooOldError (nothing changed)
  */
 export function bufferWrite (state: ShardState, write: Write, keepLoser = false): boolean {
   const { pending } = state

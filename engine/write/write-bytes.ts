@@ -3,7 +3,7 @@
  *
  *   batch   shapes, count, base, writes           as in an update (log/update.ts)
  *   write   marks, key, version - base, stamp - version?, shape and row?, expires - version?,
- *           operations?
+ *           written - version?, operations?
  *
  *   operations   sequence, writer?, [...]          the writer where it is not that of the batch
  *
@@ -30,11 +30,11 @@ const EXPIRES = 8
 const HAS_OPERATIONS = 16
 const HAS_WRITER = 32
 const TAKES_FORGOTTEN = 64
-const ALL_MARKS = 127
+const HAS_WRITTEN = 128
 
 /** A write as it arrived: its key and its operations are not checked yet. */
 export interface ArrivedWrite
-  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey'>
+  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'>
 {
   readonly key: string
   /** Null where it is larger or nested deeper than it may be here, or is no row. */
@@ -58,7 +58,7 @@ export function encodeWrites (writes: readonly Write[], sender: number): Uint8Ar
 
 function put (
   writer: ByteWriter,
-  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten }: Write,
+  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten, written }: Write,
   base: number,
   shapes: ShapeTable,
   sender: number
@@ -69,13 +69,14 @@ function put (
     (clears === true ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) |
       (hasRow ? HAS_ROW : 0) | (expires === undefined ? 0 : EXPIRES) |
       (operations === undefined ? 0 : HAS_OPERATIONS) | (hasWriter ? HAS_WRITER : 0) |
-      (takesForgotten === true ? TAKES_FORGOTTEN : 0)
+      (takesForgotten === true ? TAKES_FORGOTTEN : 0) | (written === undefined ? 0 : HAS_WRITTEN)
   )
   writer.text(key)
   writer.difference(version - base)
   if (stamp !== version) writer.difference(stamp - version)
   if (hasRow) shapes.writeRow(writer, row)
   if (expires !== undefined) writer.difference(expires - version)
+  if (written !== undefined) writer.difference(written - version)
   if (operations === undefined) return
   if (entered === undefined) throw new TypeError('operations must say where they entered')
   writer.count(entered.sequence)
@@ -107,7 +108,6 @@ function take (
   limits: Limits
 ): ArrivedWrite {
   const marks = reader.byte()
-  if (marks > ALL_MARKS) throw new RangeError(`a write has invalid flags: ${marks}`)
   const key = reader.text()
   const version = countOf(base + reader.difference())
   const stamp = (marks & HAS_STAMP) !== 0 ? countOf(version + reader.difference()) : version
@@ -126,7 +126,8 @@ function take (
     row,
     ...has(CLEARS) ? { clears: true } : {},
     ...has(TAKES_FORGOTTEN) ? { takesForgotten: true } : {},
-    ...has(EXPIRES) ? { expires: countOf(version + reader.difference()) } : {}
+    ...has(EXPIRES) ? { expires: countOf(version + reader.difference()) } : {},
+    ...has(HAS_WRITTEN) ? { written: countOf(version + reader.difference()) } : {}
   }
   if (!has(HAS_OPERATIONS)) return write
   const sequence = reader.count()

@@ -9,7 +9,7 @@ import { LimitError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import type { RawOperation } from '../fields/kind.js'
 import type { Claim, Operation } from '../fields/kinds.js'
-import { findKindOfOperation, isRepeatable, kindOfOperation } from '../fields/lookup.js'
+import { findKindOfOperation, kindOfOperation } from '../fields/lookup.js'
 import { describe } from '../checks/plain.js'
 import { checkFields, checkName, checkUnset } from '../base/values.js'
 
@@ -27,6 +27,17 @@ export function enteredAs (id: string): Entered {
   return { writer: Math.max(1, hash32(id)), sequence: hash53(id) }
 }
 
+/** Its stamp is below every time since 1987, so a write without a position wins a tie. */
+export const MAX_OFFSET_OF_PUT = 2 ** 48 - 1
+
+/**
+ * The stamp of a put with a source position. It orders puts of equal time as their source did,
+ * whenever they were written. The stamp after it is for its expiry (ending-writes.ts).
+ */
+export function stampOfOffset (offset: number): number {
+  return offset * 2 + 1
+}
+
 /** One write, checked and stamped. */
 export interface Write extends WriteBody {
   readonly key: string
@@ -37,6 +48,8 @@ export interface Write extends WriteBody {
    * shard: its process life, and the stamp.
    */
   readonly entered?: Entered
+  /** Of a put with a source position, whose stamp stands for its offset: when it was written. */
+  readonly written?: number
   /** In its writer only: its version before it was raised or restamped, if it was. */
   readonly firstVersion?: number
   /** Whether it is taken although a forgotten delete may be newer (forgotten-deletes.ts). */
@@ -59,8 +72,8 @@ export interface Taken {
 
 /**
  * Whether the write is dated by its writer's clock and not by an event: then its version is its
- * stamp. It may be dated anew, until somebody has taken it. Operations have no event time either;
- * the version of a removal may be below its stamp.
+ * stamp. It may be dated anew, until somebody has taken it. The event time of an operation
+ * is no version of its write; the version of a removal may be below its stamp.
  */
 export function hasNoEventTime ({ version, stamp, operations }: Write): boolean {
   return version === stamp || operations !== undefined
@@ -79,18 +92,27 @@ export function isPut (write: Write): boolean {
   return operations === undefined && !isClearing(write) && shape.set === shape.names.length
 }
 
-export function isFutureEvent (write: Write): boolean {
-  return !hasNoEventTime(write) && write.version > write.stamp
-}
-
 /** The fields that a write sets, unsets or operates on; not those that it ends by clearing. */
 export function namesIn ({ row, operations }: WriteBody): readonly string[] {
   return operations?.map(({ field }) => field) ?? row.shape.names
 }
 
-/** Whether the write would count twice if it was taken twice: one of its operations increments. */
+/** Whether a second call would count again: it increments, without an id or a position. */
 export function countsTwice ({ operations }: Pick<WriteBody, 'operations'>): boolean {
-  return operations?.every(isRepeatable) === false
+  return operations?.some(it => it.kind === 'increment' && it.retryUntil !== undefined) === true
+}
+
+/** Whether its effect depends on what its replica has seen: it changes a set or a sequenced field. */
+export function dependsOnReplica ({ operations }: Pick<WriteBody, 'operations'>): boolean {
+  return operations?.some(({ kind }) => kind === 'add' || kind === 'remove' || kind === 'sequenced')
+    === true
+}
+
+/** The write for the attempts after one that may have been taken. */
+export function asRetry (write: Write): Write {
+  if (write.operations === undefined || !countsTwice(write)) return write
+  const operations = write.operations.map(it => ({ ...it, isRetry: true as const }))
+  return { ...write, operations }
 }
 
 export interface WriteBody {

@@ -14,16 +14,17 @@ import type { Limits } from '../../engine/limits.js'
 import { NONE } from '../../engine/calls/call.js'
 import { checkId, checkKey } from '../../engine/base/values.js'
 import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
-import { checkBody, type Write } from '../../engine/write/write.js'
+import { LimitError } from '../../engine/errors.js'
+import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
 import { assertIfForgotten, eventVersion } from './dating.js'
 import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
+import { checkPosition, hashOfPartition } from './source-position.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-import { ACK, type AckOptions, assertOptions, PUT, readPutOptions, refuse, REPEATABLE, WRITE,
-  type PutOptions, type RepeatableOptions, type WriteOptions } from './write-options.js'
+import { assertOptions, INCREMENT, POSITIONED_PUT, PUT, readPutOptions, refuse, REPEATABLE, WRITE, type IncrementOptions, type OperationOptions, type PositionedPutOptions, type PutOptions, type RepeatableOptions, type WriteOptions } from './write-options.js'
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
@@ -52,7 +53,6 @@ export class CacheWrites<S extends Schema = Schema> {
         return this.#registers(fields)
       },
       send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
-      defaultTimeoutMs: options.defaultTimeoutMs,
       isWindowFull: () => this.dispatcher.isWindowFull,
       sendBackdated: (key, row, version, how) =>
         this.dispatcher.send(this.dispatcher.backdated(key, row, version, how.ttlMs), how),
@@ -74,9 +74,24 @@ export class CacheWrites<S extends Schema = Schema> {
    *   ShadowedError if the record has a timestamp from a clock that was far ahead, and rarely
    *   OvertakenError. With `at`: the code EVENT_TOO_OLD (see `ifForgotten`)
    */
-  put (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
-    assertOptions(options, PUT, 'put')
-    return this.dispatcher.send(this.#putOf(key, fields, options), options)
+  put (key: string, fields: RegistersOf<S>, options: PositionedPutOptions = NONE): Promise<void> {
+    assertOptions(options, POSITIONED_PUT, 'put')
+    const write = this.#putOf(key, fields, options)
+    return this.dispatcher.send(
+      options.position === undefined ? write : this.#positioned(write, options),
+      options
+    )
+  }
+
+  #positioned (write: Write, { at, position }: PositionedPutOptions): Write {
+    const { offset } = checkPosition(position, this.#limits)
+    if (at === undefined) {
+      throw new TypeError('the position of a put orders events of equal time, so it needs `at`')
+    }
+    if (offset > MAX_OFFSET_OF_PUT) {
+      throw new LimitError(`position.offset of a put must be below 2^48, got ${offset}`)
+    }
+    return { ...write, stamp: stampOfOffset(offset), written: write.stamp }
   }
 
   /**
@@ -149,8 +164,8 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 
   /**
-   * Removes a record. Writes with an older time do not bring it back, however late they come.
-   * Fails as put does.
+   * Removes a record. Writes with an older time do not bring it back, however late they come. With
+   * `at`, it leaves the fields and operations that are dated later. Fails as put does.
    */
   delete (key: string, options: WriteOptions = NONE): Promise<void> {
     assertOptions(options, WRITE, 'delete')
@@ -165,22 +180,37 @@ export class CacheWrites<S extends Schema = Schema> {
   /**
    * Adds to a counter. The increments of all writers add up, and each counts once.
    *
-   * Other writes are retried on another node if they get no reply. An increment is retried there
-   * only if it has an `id`, because it could count twice. Without an `id` the call rejects with
-   * OutcomeUnknownError, and the increment counted once or not at all. After a WriteConcernError it
-   * has counted, and will still replicate.
+   * If a node does not answer, the increment is retried on another replica. Give it an `id` or a
+   * `position` if your program may repeat the call. Otherwise the call rejects with
+   * OutcomeUnknownError if no replica answers in time: the increment then counted once or not at
+   * all. After a WriteConcernError it has counted, and will still replicate.
    * @param by any finite number, including negative ones
    * @throws the errors of `put`; LimitError (or a RemoteError with the code LIMIT_EXCEEDED) if the
-   *   total that one node has added would leave the safe integers; CounterFullError (or the code
-   *   COUNTER_FULL) if the counter already remembers `limits.maxIdsPerCounter` ids
+   *   counter would leave the safe integers
    */
   increment (
     key: string,
     field: NameOf<S, 'counter'>,
     by = 1,
-    options: RepeatableOptions = NONE
+    options: IncrementOptions = NONE
   ): Promise<void> {
-    return this.#operate(key, [{ kind: 'increment', field, by }], options, REPEATABLE)
+    assertOptions(options, INCREMENT, 'increment')
+    const { id, position } = options
+    const increment = { kind: 'increment', field, by } as const
+    if (position === undefined) {
+      const identity = id === undefined
+        ? { retryUntil: this.dispatcher.endOfCall(options) }
+        : { once: true as const }
+      return this.#operate(key, [{ ...increment, ...identity }], options)
+    }
+    if (id !== undefined) throw new TypeError('an increment takes an id or a position, not both')
+    const checked = checkPosition(position, this.#limits)
+    return this.#operate(
+      key,
+      [{ ...increment, partition: hashOfPartition(checked) }],
+      options,
+      { writer: 1, sequence: checked.offset }
+    )
   }
 
   /**
@@ -195,27 +225,29 @@ export class CacheWrites<S extends Schema = Schema> {
     elements: Element | readonly Element[],
     options: RepeatableOptions = NONE
   ): Promise<void> {
-    return this.#operate(
-      key,
-      listOf(elements).map(element => ({ kind: 'add', field, element })),
-      options,
-      REPEATABLE
-    )
+    assertOptions(options, REPEATABLE, 'addToSet')
+    const adds = listOf(elements).map(element => ({ kind: 'add', field, element } as const))
+    const done = this.#operate(key, adds, options)
+    this.#recentAdds.note(key)
+    done.then(() => this.#recentAdds.note(key), () => {})
+    return done
   }
 
   /**
    * Removes one or more elements from a set. It cancels the adds that the replica has seen, so a
-   * concurrent add survives. Fails as `addToSet` does.
+   * concurrent add survives. With `at`, it cancels the adds that are dated before it. Fails as `addToSet` does.
    */
   removeFromSet (
     key: string,
     field: NameOf<S, 'set'>,
     elements: Element | readonly Element[],
-    options: AckOptions = NONE
+    options: OperationOptions = NONE
   ): Promise<void> {
+    assertOptions(options, WRITE, 'removeFromSet')
+    const follows = this.#recentAdds.has(key)
     return this.#operate(
       key,
-      listOf(elements).map(element => ({ kind: 'remove', field, element })),
+      listOf(elements).map(element => ({ kind: 'remove', field, element, follows })),
       options
     )
   }
@@ -227,8 +259,9 @@ export class CacheWrites<S extends Schema = Schema> {
     key: string,
     field: NameOf<S, 'max'>,
     value: number,
-    options: AckOptions = NONE
+    options: OperationOptions = NONE
   ): Promise<void> {
+    assertOptions(options, WRITE, 'raiseTo')
     return this.#operate(key, [{ kind: 'max', field, value }], options)
   }
 
@@ -239,54 +272,31 @@ export class CacheWrites<S extends Schema = Schema> {
     key: string,
     field: NameOf<S, 'min'>,
     value: number,
-    options: AckOptions = NONE
+    options: OperationOptions = NONE
   ): Promise<void> {
+    assertOptions(options, WRITE, 'lowerTo')
     return this.#operate(key, [{ kind: 'min', field, value }], options)
   }
 
   #operate (
     key: string,
-    operations: readonly Operation[],
-    options: RepeatableOptions,
-    known = ACK
+    given: readonly Operation[],
+    options: IncrementOptions,
+    entered = options.id === undefined ? undefined : enteredAs(checkId(options.id, this.#limits))
   ): Promise<void> {
     const checked = checkKey(key, this.#limits)
-    for (const { field, kind } of operations) this.#kinds.assert(field, kindOfOperation(kind).name)
-    refuse(
-      options,
-      'at',
-      'operations on counters, sets, maxima and minima, because their value does not depend ' +
-        'on time'
-    )
-    refuse(
-      options,
-      'ttlMs',
-      'operations on counters, sets, maxima and minima. Unset the field when it should expire'
-    )
-    assertOptions(
-      options,
-      known,
-      known === REPEATABLE
-        ? 'operations on counters, sets, maxima and minima'
-        : 'operations that are already idempotent'
-    )
-    const { id } = options
-    const follows = this.#recentAdds.has(checked)
-    const body = checkBody(
-      { operations: operations.map(operation => marked(operation, id !== undefined, follows)) },
-      this.#limits
-    )
-    const entered = this.dispatcher.mark(
-      checked,
-      id === undefined ? id : checkId(id, this.#limits),
-      operations.every(({ kind }) => kind === 'remove')
-    )
-    const done = this.dispatcher.send({ key: checked, ...body, ...entered }, options)
-    if (operations.some(({ kind }) => kind === 'add')) {
-      this.#recentAdds.note(checked)
-      done.then(() => this.#recentAdds.note(checked), () => {})
-    }
-    return done
+    for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
+    assertIfForgotten(options.ifForgotten)
+    const operations = checkOperations(given, this.#limits)
+    const dates = this.dispatcher.mark(checked, entered, given[0]?.kind === 'remove')
+    const times = this.dispatcher.timesOf(checked, dates.version, options)
+    return this.dispatcher.send({
+      key: checked,
+      row: NO_ROW,
+      operations: operations.map(operation => ({ ...operation, ...times })),
+      ...dates,
+      ...options.ifForgotten === 'take' && { takesForgotten: true }
+    }, options)
   }
 
   #putOf (key: string, fields: unknown, options: PutOptions): Write {
@@ -298,16 +308,6 @@ export class CacheWrites<S extends Schema = Schema> {
     this.#kinds.assertRegisters(row.shape.names)
     return row
   }
-}
-
-/**
- * The operation with all that its holder has to know. Copies of an add are one add in any case.
- * @param hasId whether its program may repeat it
- * @param follows whether this process has just added to the record
- */
-function marked (operation: Operation, hasId: boolean, follows: boolean): Operation {
-  if (operation.kind === 'increment' && hasId) return { ...operation, once: true }
-  return operation.kind === 'remove' && follows ? { ...operation, follows } : operation
 }
 
 /** A hole becomes undefined, which is then refused by name. */

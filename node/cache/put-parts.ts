@@ -9,8 +9,6 @@ export interface PutParts {
   /** The halves of a put. Each throws as put does. */
   readonly check: (key: string, fields: unknown) => Row
   readonly send: (key: string, row: Row, options: PutOptions) => Pick<WriteCall, 'listen'>
-  /** The time limit of a write whose caller gives none. */
-  readonly defaultTimeoutMs: () => number
   /** Whether a write to another process would wait for room. */
   readonly isWindowFull: () => boolean
   /** As send, with exactly this version. `ttlMs` counts from now, and `at` is not used. */

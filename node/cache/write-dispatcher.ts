@@ -9,13 +9,13 @@
  *             first time
  */
 import { ClosedError, StoreError } from '../../engine/errors.js'
-import type { HybridClock } from '../../engine/base/hlc.js'
+import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import { asError } from '../../engine/base/thrown.js'
 import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../engine/calls/call.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
-import { BareWrite, enteredAs, hasNoEventTime, type Entered,
+import { BareWrite, dependsOnReplica, hasNoEventTime, type Entered,
   type Write } from '../../engine/write/write.js'
 import type { TurnPorts } from '../../engine/turns.js'
 import { checkConcern, DEFAULT_CONCERN, involvesPeers,
@@ -143,14 +143,13 @@ export class WriteDispatcher {
   }
 
   /**
-   * For operations, whose value does not depend on time: a clock that is ahead does no harm. A late
-   * copy of a removal would, though, to an add that came after it and seems older. So a removal is
-   * dated ahead only where it has to follow an operation that was.
-   * @param id tells the operation from others, if its program may call it again
+   * Dates a write of operations. A late copy of a removal would harm an add that came after it and
+   * seems older. So a removal is dated ahead only where it has to follow an operation that was.
+   * @param entered tells the operation from others, if its program may call it again
    */
   mark (
     key: string,
-    id?: string,
+    entered?: Entered,
     isRemoval = false
   ): { version: number, stamp: number, entered: Entered } {
     const { clock, writer, nextOperation } = this.#options
@@ -161,8 +160,26 @@ export class WriteDispatcher {
     if (version > this.#lastOperation || clock.isStale(this.#lastOperation)) {
       this.#lastOperation = version
     }
-    const entered = id === undefined ? { writer, sequence: nextOperation() } : enteredAs(id)
-    return { version, stamp, entered }
+    return { version, stamp, entered: entered ?? { writer, sequence: nextOperation() } }
+  }
+
+  /**
+   * The times of an operation whose write has this version.
+   * @throws as stamped
+   */
+  timesOf (key: string, version: number, { at, ttlMs }: Dating): { at?: number, expires?: number } {
+    const { clock } = this.#options
+    const time = at === undefined ? undefined : eventVersion(clock, at)
+    const expiry = ttlMs !== undefined && { expires: expiryOf(time ?? clock.now(), ttlMs) }
+    if (time !== undefined) return { at: this.#records.ofEvent(key, time), ...expiry }
+    this.#records.noteOperation(key, version)
+    return { ...expiry }
+  }
+
+  /** The version-time at which a call that begins now has ended. */
+  endOfCall ({ timeoutMs = this.defaultTimeoutMs }: AckOptions): number {
+    assertTimeout(timeoutMs)
+    return this.#options.clock.now() + Math.ceil(timeoutMs * VERSION_UNITS_PER_MS)
   }
 
   /**
@@ -389,7 +406,7 @@ export class WriteDispatcher {
       const leftMs = deadlineMs - monotonic.monotonicMs()
       const others = router.holders(router.topology.groupOf(shard)).length - 1
       const helps = error instanceof StoreError && others > 0 && leftMs > 0 &&
-        write.operations === undefined && signal?.aborted !== true
+        !dependsOnReplica(write) && signal?.aborted !== true
       if (!helps) throw error
       return await forwarder.submit(shard, write, concern, leftMs, { triedHere: error, signal })
     }

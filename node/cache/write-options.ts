@@ -3,6 +3,7 @@ import { NONE } from '../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { IfForgotten } from './dating.js'
+import type { SourcePosition } from './source-position.js'
 
 /** The options of every write: when it is acknowledged, and how long it may take. */
 export interface AckOptions {
@@ -55,10 +56,11 @@ export interface WriteOptions extends AckOptions {
    */
   readonly at?: Date | number
   /**
-   * What to do with an event that may be older than a delete which an earlier release had
-   * forgotten. It matters only in a cache that was upgraded or imported from one. 'refuse'
-   * (default) rejects with the code EVENT_TOO_OLD and changes nothing. 'take' is for backfills: it
-   * applies the event, which may bring deleted data back.
+   * What to do with an event whose effect the cache can no longer tell: a delete that is dated
+   * among compacted operations on a counter, maximum or minimum, or an event that may be older than
+   * a delete which an earlier release had forgotten. 'refuse' (default) rejects with the code
+   * EVENT_TOO_OLD and changes nothing. 'take' applies the event: the delete then leaves those
+   * operations, and the other event may bring deleted data back.
    */
   readonly ifForgotten?: IfForgotten
 }
@@ -73,22 +75,55 @@ export interface PutOptions extends WriteOptions {
   readonly ttlMs?: number
 }
 
-export interface RepeatableOptions extends AckOptions {
+export interface PositionedPutOptions extends PutOptions {
   /**
-   * An idempotency key, so that you can repeat a call whose outcome is unknown. Of all calls with
-   * the same id on the same field or set element, from any process, only one counts. It is a string
-   * of 1 to `limits.maxIdBytes` bytes, such as an order number. It is remembered for
-   * `limits.idMemoryMs` (70 minutes), or until the field is cleared. Repeating an add more than 10
-   * minutes after the element was removed brings the element back. Default: every call counts.
+   * Where the event stands in its source. Of two puts to a field with equal `at`, the one with the
+   * greater offset wins, in any order of arrival. A write without a position wins over both. It
+   * needs `at`, and an offset below 2^48.
+   */
+  readonly position?: SourcePosition
+}
+
+export interface OperationOptions extends AckOptions, Pick<WriteOptions, 'ifForgotten'> {
+  /**
+   * The event time, as in `put`. A delete ends only the operations that are dated before it. Of the
+   * adds and removals of an element that have an event time, the latest decides. Default: the
+   * current time, raised above a delete of the field if needed.
+   */
+  readonly at?: Date | number
+}
+
+export interface RepeatableOptions extends OperationOptions {
+  /**
+   * An idempotency key, so that you can repeat a call. Of all calls with the same id on the same
+   * counter or set element, from any process, only one counts. It is a string of 1 to
+   * `limits.maxIdBytes` bytes, such as an order number. A counter remembers any number of ids, for
+   * `timing.replayWindowMs` (7 days) at least, also across a delete. Repeating an add without `at`
+   * more than 10 minutes after the element was removed brings the element back. Default: every call
+   * counts.
    */
   readonly id?: string
 }
 
-export const REPEATABLE: ReadonlySet<string> = new Set<keyof RepeatableOptions>([...ACK_OPTIONS,
-  'id'])
+export interface IncrementOptions extends RepeatableOptions {
+  /**
+   * Where the event stands in its source. It serves as an `id`. After the replay window the counter
+   * keeps the highest offset of the partition, and ignores that one and all below it for ever.
+   */
+  readonly position?: SourcePosition
+  /**
+   * The increment counts for so many milliseconds from `at`, and then drops out of the sum. Each
+   * increment has its own expiry. Default: it never expires.
+   */
+  readonly ttlMs?: number
+}
+
 const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
 export const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
 export const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])
+export const POSITIONED_PUT: ReadonlySet<string> = new Set([...PUT, 'position'])
+export const REPEATABLE: ReadonlySet<string> = new Set([...WRITE, 'id'])
+export const INCREMENT: ReadonlySet<string> = new Set([...POSITIONED_PUT, 'id'])
 
 /** The options of a call that puts later. @throws TypeError naming one that is none of put */
 export function readPutOptions (options: PutOptions, where: string): PutOptions {

@@ -5,12 +5,13 @@
  * can take it. The entries of one record follow each other, the oldest first.
  */
 import { readTable, type TombstoneTable } from '../../engine/archive/table.js'
-import { groupedBy } from '../../engine/base/grouped.js'
 import { checkFields, checkKey, checkUnset, type Fields,
   type Value } from '../../engine/base/values.js'
 import * as v from '../../engine/checks/schema.js'
 import { ValueError } from '../../engine/errors.js'
-import { counter, type CounterClaim } from '../../engine/fields/counter.js'
+import { isAggregate } from '../../engine/fields/aggregate-claims.js'
+import { valuesOf } from '../../engine/fields/claims.js'
+import { AggregateShape, exportedAggregates, importedAggregate, type ExportedAggregate } from './exported-aggregates.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
@@ -19,7 +20,7 @@ import { Entry } from '../../engine/record/entry.js'
 import { claimsOf } from '../../engine/record/record.js'
 import { rowOf } from '../../engine/row/row.js'
 
-/** Raised with every change of the form. Form 1 has no compacted tombstones. */
+/** Raised with every change of the form. Form 1 has no compacted tombstones, and no operations. */
 export const EXPORT_FORM = 2
 
 export interface ExportHead {
@@ -38,7 +39,7 @@ export interface ExportHead {
 export type ExportedClaim =
   & { readonly field: string, readonly epoch: number }
   & (
-    | { readonly kind: 'counter' | 'max' | 'min', readonly value: number }
+    | ExportedAggregate
     | { readonly kind: 'sequenced', readonly sequence: number, readonly value?: Value }
     | {
       readonly kind: 'add' | 'remove',
@@ -55,6 +56,8 @@ export interface ExportedEntry {
   readonly version: number
   /** The time at which the write was made. Default: `version`. */
   readonly stamp?: number
+  /** Set for a put with a source position: then it is that time, and `stamp` has the offset. */
+  readonly written?: number
   /** Set if the write hides all older ones: a delete, or a replace if it has fields. */
   readonly clears?: true
   readonly fields?: Fields
@@ -88,35 +91,32 @@ export interface ExportEnd {
 
 export type Exported = ExportHead | ExportedEntry | ExportedTombstones | ExportEnd
 
-/** The increments of a counter become one sum, in the last entry that had a part of it. */
+/** The identities of increments become an entry of their own, so that it can be purged. */
 export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
-  const parts = groupedBy(entries.flatMap(claimsOf).filter(isOfCounter), ({ field }) => field)
+  const values = valuesOf(entries.flatMap(claimsOf).filter(isAggregate))
   return entries.flatMap(entry => {
     const { key, version, stamp, clears, shape: { names, set }, extra } = entry
     const claims = claimsOf(entry).flatMap((claim): ExportedClaim[] => {
-      if (!isOfCounter(claim)) return [withoutUndefined(claim) as ExportedClaim]
-      const all = parts.get(claim.field) ?? []
-      if (claim !== all.at(-1)) return []
-      const epoch = all.reduce((latest, each) => Math.max(latest, each.epoch), 0)
-      return [{ kind: 'counter', field: claim.field, epoch, value: counter.read(all) ?? 0 }]
+      if (claim.kind === 'expiry') return []
+      if (!isAggregate(claim)) return [withoutUndefined(claim) as ExportedClaim]
+      return exportedAggregates(claim, Number(values.get(claim.field)?.value ?? 0))
     })
-    if (entry.hasClaims && claims.length === 0) return []
-    return [withoutUndefined({
+    const parts = entry.hasClaims
+      ? [...Map.groupBy(claims, ({ kind }) => kind === 'ids').values()]
+      : [undefined]
+    return parts.map(some => withoutUndefined({
       key,
       version,
       stamp: stamp === version ? undefined : stamp,
+      written: extra?.written,
       clears: clears || undefined,
       fields: set === 0 ? undefined : withoutUndefined(entry.fields),
       unset: set === names.length ? undefined : names.slice(set),
       expires: extra?.expires || undefined,
       late: extra?.late || undefined,
-      claims: claims.length === 0 ? undefined : claims
-    }) as ExportedEntry]
+      claims: some
+    }) as ExportedEntry)
   })
-}
-
-function isOfCounter (claim: Claim): claim is CounterClaim {
-  return claim.kind === 'counter' || claim.kind === 'once'
 }
 
 function withoutUndefined (object: object): object {
@@ -130,7 +130,7 @@ function withoutUndefined (object: object): object {
 
 const about = { field: v.string(), epoch: v.count }
 const ClaimShape = v.variant('kind', [
-  v.strictObject({ kind: v.picklist(['counter', 'max', 'min']), ...about, value: v.number() }),
+  AggregateShape,
   v.strictObject({
     kind: v.literal('sequenced'),
     ...about,
@@ -149,6 +149,7 @@ const EntryShape = v.strictObject({
   key: v.string(),
   version: v.count,
   stamp: v.optional(v.count),
+  written: v.optional(v.count),
   clears: v.optional(v.literal(true)),
   fields: v.optional(v.unknown()),
   unset: v.optional(v.array(v.string())),
@@ -158,39 +159,45 @@ const EntryShape = v.strictObject({
   seenBy: v.optional(v.array(v.string()))
 })
 
-/**
- * A sum is imported as one increment with an id (engine/fields/counter.ts). The id is always the
- * same, so that the copies of several imports count once.
- */
-const IMPORTED_SUM = { kind: 'once', writer: 1, sequence: 0, at: 0, of: 1, clock: 0 } as const
-
 /** In an update, the version of an entry and the epoch of a claim may take so many bytes more. */
 const NUMBER_BYTES = 10
 
+export interface EntryToImport {
+  /** It has no dot. */
+  readonly entry: Entry
+  /** It takes no more in an update. */
+  readonly bytes: number
+  /** The values of the whole counters that it has a part of. */
+  readonly counters: ReadonlyMap<string, number> | undefined
+}
+
 /**
- * The entry without a dot, checked by the rule of every decoder, and its bytes at most.
+ * Checks the entry by the rule of every decoder.
  * @throws TypeError, ValueError, LimitError naming what is wrong
  */
-export function entryOf (given: ExportedEntry, limits: Limits): { entry: Entry, bytes: number } {
+export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
   const parsed = v.safeParse(EntryShape, given)
   if (!parsed.success) {
     const [{ path = [], message }] = parsed.issues
     throw new ValueError(`${path.map(({ key }) => String(key)).join('.')}: ${message}`)
   }
   const { version, stamp = version, clears = false, unset, expires = 0, late = 0 } = given
+  const { written } = given
   const key = checkKey(given.key, limits)
   const set = given.fields === undefined ? {} : checkFields(given.fields, limits)
   const names = unset === undefined ? [] : checkUnset(unset, set, limits)
   const row = rowOf({ ...set, ...Object.fromEntries(names.map(name => [name, undefined])) })
   const claims = (given.claims ?? []).map(claim =>
-    claim.kind === 'counter' ? { ...claim, ...IMPORTED_SUM, by: claim.value } : claim
-  ) as Claim[]
-  const bytes = encodeEntry(
-    new Entry(key, version, stamp, row, clears, 0, 0, { expires, late, claims })
+    'sequence' in claim ? claim as Claim : importedAggregate(claim, version)
   )
+  const extra = { expires, late, claims, ...written !== undefined && { written } }
+  const bytes = encodeEntry(new Entry(key, version, stamp, row, clears, 0, 0, extra))
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
   if (entry === null) throw new ValueError('the entry is invalid or too large')
-  return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES }
+  const counters = given.claims && new Map(
+    given.claims.flatMap(it => it.kind === 'counter' || it.kind === 'ids' ? [[it.field, it.value]] : [])
+  )
+  return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES, counters }
 }
 
 const TombstonesShape = v.strictObject({

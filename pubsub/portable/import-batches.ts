@@ -8,7 +8,6 @@ import { groupedBy } from '../../engine/base/grouped.js'
 import { packed, piecesOf } from '../../engine/base/pieces.js'
 import { allOf } from '../../engine/calls/all-of.js'
 import type { CallOptions } from '../../engine/calls/call.js'
-import type { Entry } from '../../engine/record/entry.js'
 import { encodeCursor, type Cursor } from '../../engine/cursor.js'
 import { turnsOf } from '../../engine/turns.js'
 import { questionsOf } from '../../replication/messages/shard-lists.js'
@@ -16,7 +15,7 @@ import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
 import type { Asked } from '../requests/request-protocol.js'
 import { entriesSent } from '../requests/sent-entries.js'
-import type { TombstonesToImport } from './exported.js'
+import type { EntryToImport, TombstonesToImport } from './exported.js'
 import type { ImportLog } from './import-log.js'
 import { StandingRecord, type OnLeftOut } from './standing-record.js'
 import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
@@ -35,8 +34,7 @@ export interface BatchesParts {
   readonly onLeftOut: OnLeftOut
 }
 
-interface ImportedItem {
-  readonly entry: Entry
+export interface ImportedItem extends EntryToImport {
   readonly incarnation: number
 }
 
@@ -62,9 +60,9 @@ export class ImportBatches {
     return this.#items.length < most && this.#bytes + bytes <= limits.maxDeltaBytes
   }
 
-  add (entry: Entry, bytes: number, incarnation: number): void {
-    this.#items.push({ entry, incarnation })
-    this.#bytes += bytes
+  add (item: ImportedItem): void {
+    this.#items.push(item)
+    this.#bytes += item.bytes
   }
 
   /** Resolves when all that was added is stored. @throws as RequestClient.askHolder */
@@ -81,7 +79,7 @@ export class ImportBatches {
       const { key } = item.entry
       const record = records.get(key) as StandingRecord
       this.#last = [key, record]
-      if (record.fit(item.entry, this.#parts.onLeftOut)) left.push(item)
+      if (record.fit(item, this.#parts.onLeftOut)) left.push(item)
     }
     this.#parts.log.follow(topology)
     const updates = [...groupedBy(left, ({ entry }) => topology.shardOf(entry.key))].map(

@@ -136,7 +136,7 @@ export class Import {
         if ('table' in taken) await this.#batches.sendTombstones(taken)
         isSending = false
         if ('table' in taken) continue
-        this.#batches.add(taken.entry, taken.bytes, taken.incarnation)
+        this.#batches.add(taken)
         this.#added++
       }
     } finally {
@@ -200,12 +200,13 @@ export class Import {
     if (item.key === this.#options.after && this.#passing !== undefined) this.#passing = 'within'
     else if (this.#passing === 'within') this.#passing = undefined
     if (this.#passing !== undefined) return undefined
-    const { entry, bytes } = entryOf(item, this.#context.limits)
+    const checked = entryOf(item, this.#context.limits)
+    const { entry } = checked
     const epochs = (item.claims ?? []).map(({ epoch }) => epoch)
-    this.#parts.dateOf(Math.max(entry.version, entry.stamp, ...epochs) / VERSION_UNITS_PER_MS)
+    this.#parts.dateOf(Math.max(entry.version, entry.writtenAt, ...epochs) / VERSION_UNITS_PER_MS)
     if (entry.key !== this.#key) [this.#wholeKey, this.#key] = [this.#key, entry.key]
     const seenBy = groups.filter(group => item.seenBy?.includes(group))
-    return { entry, bytes, incarnation: this.#log.lifeOf(seenBy) }
+    return { ...checked, incarnation: this.#log.lifeOf(seenBy) }
   }
 
   async #finish (): Promise<ImportResult> {

@@ -1,15 +1,19 @@
 /**
  * A record of the cache that an import goes into, and how an imported entry fits to it.
  *
- * Registers and sets merge by their dates. Other claims are ended by any reset that they had not
+ * All merges by its dates, except that a sequenced value is ended by any reset that it had not
  * seen (SPEC E18), and no claim has seen the resets of another cache. So dates decide here:
  *
  *   an imported claim, after a reset here     gets that reset as its epoch
  *   an imported reset, before a claim here    is left out: the claim cannot be given another epoch
- *   an imported counter, beside one here      is left out: the two may be the same increments
+ *   an imported counter, beside one here      is left out, unless that was imported too: the two may
+ *                                             be the same increments
  *   an entry that a forgotten delete may hide is left out, as such an event is refused (SPEC E28)
  */
-import { counter, type CounterClaim } from '../../engine/fields/counter.js'
+import { counter } from '../../engine/fields/aggregates.js'
+import type { AggregateClaim } from '../../engine/fields/aggregate-claims.js'
+import type { EntryToImport } from './exported.js'
+import { isMergeable } from './exported-aggregates.js'
 import { isEndedBy } from '../../engine/fields/claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import { kindOf } from '../../engine/fields/lookup.js'
@@ -33,6 +37,8 @@ export interface DroppedVersions {
 export class StandingRecord {
   readonly #index: Index = new Map()
   readonly #dropped: DroppedVersions
+  /** By field, whether the counter of the export is left out. */
+  readonly #keptCounters = new Map<string, boolean>()
 
   constructor (entries: readonly Entry[], dropped: DroppedVersions) {
     this.#dropped = dropped
@@ -40,7 +46,7 @@ export class StandingRecord {
   }
 
   /** Changes the claims of an entry so that they fit. @returns whether anything is left of it */
-  fit (entry: Entry, onLeftOut: OnLeftOut): boolean {
+  fit ({ entry, counters }: EntryToImport, onLeftOut: OnLeftOut): boolean {
     const { key, version, extra } = entry
     const head = this.#index.get(key)
     const problem = this.#mayRevive(head, entry) ?? endsLaterClaim(head, entry)
@@ -50,7 +56,8 @@ export class StandingRecord {
     }
     if (extra !== null && entry.hasClaims) {
       extra.claims = extra.claims.filter(claim => {
-        if (hasCounter(head, claim, onLeftOut)) return false
+        const value = counters?.get(claim.field) ?? 0
+        if (claim.kind === 'counter' && this.#keepsCounter(key, claim, value, onLeftOut)) return false
         if (!this.#isInDoubt(claim, version)) return true
         if (!stands(head, claim)) onLeftOut(key, inDoubt(claim.field))
         return false
@@ -59,6 +66,25 @@ export class StandingRecord {
     }
     admit(this.#index, twinOf(entry), UNHEARD)
     return true
+  }
+
+  /** Decides at the first claim of a counter, for all of them. */
+  #keepsCounter (key: string, claim: AggregateClaim, exported: number, onLeftOut: OnLeftOut): boolean {
+    const { field } = claim
+    const known = this.#keptCounters.get(field)
+    if (known !== undefined) return known
+    const standing = claimsAbout(this.#index.get(key), field)
+      .filter(other => other.kind === 'counter').filter(({ value }) => value !== undefined)
+    const keeps = standing.length > 0 && ![claim, ...standing].every(isMergeable)
+    this.#keptCounters.set(field, keeps)
+    const sum = counter.read(standing, 0)
+    if (keeps && sum !== exported) {
+      onLeftOut(
+        key,
+        `counter ${JSON.stringify(field)} keeps its value ${sum}; the export has ${exported}`
+      )
+    }
+    return keeps
   }
 
   /** A register that has a value is later than every delete of it, and wins or loses by itself. */
@@ -116,19 +142,4 @@ function endsLaterClaim (head: Entry | undefined, reset: Entry): string | undefi
   return ended &&
     `an earlier ${clears ? 'delete or replacement' : 'write'} in the export would clear the ` +
       `newer field ${JSON.stringify(ended.field)}, which is kept`
-}
-
-function hasCounter (head: Entry | undefined, claim: Claim, onLeftOut: OnLeftOut): boolean {
-  if (head === undefined || claim.kind !== 'once') return false
-  const standing = claimsAbout(head, claim.field, ({ name }) => name === 'counter')
-  if (standing.length === 0) return false
-  const sum = counter.read(standing as CounterClaim[])
-  if (sum !== claim.by) {
-    onLeftOut(
-      head.key,
-      `counter ${JSON.stringify(claim.field)} keeps its value ${sum}; the export has ` +
-        `${claim.by}`
-    )
-  }
-  return true
 }

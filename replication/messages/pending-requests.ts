@@ -27,11 +27,6 @@ export interface RequestKind {
    */
   readonly messageAgain?: (isMissing: boolean) => unknown
   /**
-   * Whether it keeps waiting when nobody listens to a reminder, because its answer may be on its
-   * way: for a request that cannot be tried elsewhere. Default false: then it fails at once.
-   */
-  readonly keepsWaiting?: boolean
-  /**
    * Whether its time begins anew with each part of the answer: for one that may be large, on a link
    * that may be slow. Default false: the answer has to be whole in time.
    */
@@ -189,9 +184,9 @@ export class PendingRequests {
   /** The network found no listener, for the request itself or for the last reminder. */
   nobodyListens (token: string): void {
     const why = 'the node is not listening'
-    const { isRepeated = false, kind } = this.#pending.get(token) ?? {}
+    const { isRepeated = false } = this.#pending.get(token) ?? {}
     if (!isRepeated) this.reject(token, ({ what }) => new NobodyListensError(`${what}: ${why}`))
-    else if (kind?.keepsWaiting !== true) this.#lost(token, `${why} any more`)
+    else this.#lost(token, `${why} any more`)
   }
 
   /** The node left: what it was asked is not answered any more. */

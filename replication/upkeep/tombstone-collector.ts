@@ -23,7 +23,7 @@ import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
-import { intervals, retentionOf } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import { fetchTombstones } from '../peers/tombstone-transfer.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
 import type { TidyOrder } from '../../storage/residency/shard-access.js'
@@ -115,7 +115,7 @@ export class TombstoneCollector {
   }
 
   #retention (nowMs: number): Retention {
-    const { deleteMs, expiryMs } = retentionOf(this.#context.timing)
+    const { deleteMemoryMs: deleteMs, replayWindowMs: expiryMs } = this.#context.timing
     const ago = (times: number) => ({
       deleteS: (nowMs - deleteMs * times) / 1000,
       expiryS: (nowMs - expiryMs * times) / 1000

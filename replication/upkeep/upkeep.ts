@@ -7,6 +7,7 @@ import { EndedLives, type EndedLivesParts } from './ended-lives.js'
 import { Erasure, type ErasureParts } from './erasure.js'
 import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
 import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
+import { OperationCompactor } from './operation-compactor.js'
 import { TombstoneCollector } from './tombstone-collector.js'
 
 export class Upkeep {
@@ -27,6 +28,7 @@ export class Upkeep {
     this.#all = [
       new ExpirySweep(context, parts),
       new TombstoneCollector(context, parts),
+      new OperationCompactor(context, parts),
       this.erasure = new Erasure(context, parts),
       new EndedLives(context, parts, shard => this.scrub.mayCopy(shard)),
       this.scrub = new Scrub(context, parts),

@@ -17,7 +17,6 @@ import { isPlainObject } from '../../engine/checks/plain.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import { answerReserveMs } from '../../engine/timing.js'
 import { encodeWrites } from '../../engine/write/write-bytes.js'
-import { countsTwice } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { forwarding, tracesIn, type WriteTraces } from '../tracing/write-traces.js'
@@ -37,8 +36,6 @@ interface SentNumbers {
 export interface Parcel extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
   readonly bytes: Uint8Array
   readonly count: number
-  /** Whether any of them does. */
-  readonly countsTwice: boolean
   readonly traces?: WriteTraces | undefined
   /** Whether a caller still waits for one of them. */
   readonly isWanted: () => boolean
@@ -54,7 +51,6 @@ export function parcelOf (writes: readonly OutgoingWrite[], writer: number): Par
     count: writes.length,
     concern,
     restamps,
-    countsTwice: writes.some(({ write }) => countsTwice(write)),
     traces: tracesIn(writes),
     isWanted: () => !writes.every(({ isSettled }) => isSettled)
   }
@@ -125,7 +121,6 @@ export class HolderRequests {
         what: `write to node ${holder.id}`,
         changes: true,
         node: holder.id,
-        keepsWaiting: parcel.countsTwice,
         traceparent,
         messageAgain: isMissing =>
           this.#isNeeded(batch) ? this.#messageOf(batch, isMissing) : undefined

@@ -9,23 +9,21 @@
  *
  * A write keeps its version through every attempt, so trying again after a lost answer changes
  * nothing; one that was refused because something newer stands there is restamped (restamping.ts).
- * Only an increment without an id would count twice: its writer is told at once that the outcome is
- * unknown.
+ * An increment has an identity, by which its copies count once.
  *
  * A holder that refuses a write as one of the future may hear other clocks than the next one does,
  * so each holder is asked. A holder whose store failed, or is slow, may have the write in memory
- * alone. The write is then sent to the next holder, if it merges by its version. An operation is
- * not: each holder that took it would have an entry of its own for it.
+ * alone. The write is then sent to the next holder, unless its effect depends on where it is taken.
  */
 import { approximateBytes } from '../../engine/base/values.js'
 import { besides } from '../../engine/calls/all-of.js'
 import { abortedBy } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
-import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, TimeoutError,
+import { EnvelopeError, MillpondError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals, writeRetryMs } from '../../engine/timing.js'
-import { countsTwice, type Write } from '../../engine/write/write.js'
+import { asRetry, dependsOnReplica, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import { MAY_SUCCEED_ELSEWHERE, type WriteOutcome } from './write-protocol.js'
 
@@ -159,8 +157,8 @@ export class OutgoingWrite {
    * other holder when no answer comes, or when the store is slow.
    */
   get needsAllTime (): boolean {
-    if (this.concern === 'buffered') return countsTwice(this.#write)
-    return !mayTryElsewhere(this.concern) || this.#write.operations !== undefined
+    if (this.concern === 'buffered') return false
+    return !mayTryElsewhere(this.concern) || dependsOnReplica(this.#write)
   }
 
   /** No holder has taken it: it goes on with a later date, or with less. */
@@ -252,6 +250,7 @@ export class OutgoingWrite {
     this.#storesFailed++
     this.#mayStand = true
     this.#wasTaken = true
+    this.#write = asRetry(this.#write)
     this.#last = error
   }
 
@@ -281,7 +280,7 @@ export class OutgoingWrite {
       (code === 'WRITE_CONCERN' && this.concern === 'in-sync' &&
         this.deadlineMs - nowMs > intervals.storeSlowMs)
     this.#wasTaken ||= isStoreAtFault && changed !== 'no'
-    const isElsewhere = isStoreAtFault && this.write.operations === undefined &&
+    const isElsewhere = isStoreAtFault && !dependsOnReplica(this.write) &&
       ++this.#storesFailed < others.holders
     const isOfHolder = MAY_SUCCEED_ELSEWHERE.includes(code)
     if (isElsewhere || (isOfHolder && ++this.#refusals < others.holders)) {
@@ -307,10 +306,7 @@ export class OutgoingWrite {
     this.#mayStand ||= mayHaveChanged(error)
     this.#last = error
     if (this.progress !== undefined) this.progress.error = error
-    if (this.#mayStand && countsTwice(this.write)) {
-      this.#fail(new OutcomeUnknownError(this.write.key, error))
-      return null
-    }
+    if (this.#mayStand) this.#write = asRetry(this.#write)
     if (isLast || !(error instanceof MillpondError) || !(error.retryable || isRefusedHere)) {
       this.#giveUp(error)
       return null
@@ -337,11 +333,7 @@ export class OutgoingWrite {
         cause
       }
     )
-    this.#fail(
-      this.#mayStand && countsTwice(this.write)
-        ? new OutcomeUnknownError(this.write.key, late)
-        : late
-    )
+    this.#fail(late)
   }
 
   /** @throws what a signal of the program's own making throws */

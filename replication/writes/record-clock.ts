@@ -58,6 +58,11 @@ export class RecordClock {
     return stamp === version ? this.stamp(key) : stamp
   }
 
+  /** Lets an event of "now" come after an operation that has this date. */
+  noteOperation (key: string, version: number): void {
+    this.#recent.note(key, version)
+  }
+
   /** As RecentWrites.versionOf. Call it after taking the stamp of the event. */
   ofEvent (key: string, event: number): number {
     return this.#recent.versionOf(key, event)

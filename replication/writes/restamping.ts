@@ -10,7 +10,7 @@
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
+import { dependsOnReplica, hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Restamp } from './recent-writes.js'
 import type { RecordClock } from './record-clock.js'
@@ -61,9 +61,11 @@ export class Restamping {
       }
       return
     }
-    // A put may lose to a write that came after its call. The lead counts twice, since a part of
-    // it has passed on the way to the replica.
-    const cameLater = isPut(outgoing.write) && above - lead * 2 >= outgoing.calledAt
+    // A put or an increment may lose to a write that came after its call. The lead counts twice,
+    // since a part of it has passed on the way to the replica.
+    const { write } = outgoing
+    const mayLose = isPut(write) || (write.operations !== undefined && !dependsOnReplica(write))
+    const cameLater = mayLose && above - lead * 2 >= outgoing.calledAt
     if (above <= clock.now() && (outgoing.wasTaken || cameLater)) return outgoing.restampsNoMore()
     const ahead = clock.secondsAhead(above)
     const date = `${Math.abs(ahead)} s ${ahead < 0 ? 'behind' : 'ahead of'} ${clock.timeName}`
@@ -125,7 +127,9 @@ export class Restamps {
     if (version > write.version) this.#above = Math.max(this.#above, version)
     this.#follow(key)
     const stamp = this.#above = records.eventStamp(key, version)
-    return { ...write, version, stamp, firstVersion }
+    return write.written === undefined
+      ? { ...write, version, stamp, firstVersion }
+      : { ...write, version, firstVersion }
   }
 
   #follow (key: string): void {

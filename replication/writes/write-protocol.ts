@@ -103,4 +103,4 @@ export function outcomesIn (answer: unknown, count: number): WriteOutcomes | und
 }
 
 /** Refusals that another replica may not give: it goes by another time, or has more room. */
-export const MAY_SUCCEED_ELSEWHERE: readonly string[] = ['VERSION_IN_FUTURE', 'COUNTER_FULL']
+export const MAY_SUCCEED_ELSEWHERE: readonly string[] = ['VERSION_IN_FUTURE']

@@ -214,13 +214,17 @@ class BatchIntake {
           'for this node. Check that clients and nodes use the same limits'
       )
     }
-    return operations === undefined
-      ? arrived as Write
-      : { ...arrived, row, operations: checkOperations(operations, limits) }
+    if (operations === undefined) return arrived as Write
+    const checked = checkOperations(operations, limits)
+    for (const each of checked) {
+      if ('at' in each) this.#assertNotAhead({ ...arrived, version: each.at }, this.#horizon)
+    }
+    return { ...arrived, row, operations: checked }
   }
 
   /** @throws FutureVersionError that says whose clock is off, and by how much */
-  #assertNotAhead ({ key, version, stamp }: ArrivedWrite, horizon: number): void {
+  #assertNotAhead (write: ArrivedWrite, horizon: number): void {
+    const { key, version, written: stamp = write.stamp } = write
     const { clock } = this.#options
     if (version <= horizon && stamp <= horizon) return
     const whose = stamp > horizon ? 'the clock of its writer' : 'its event time'

@@ -6,6 +6,7 @@
  *     +--> the shard is hydrated or dropped, or the node closes: nothing is left to do
  *     +--> damage, or too many records are touched or busy: the caller takes the shard as a guest
  */
+import { eachStored, gatherKeys } from '../../engine/cold/passes.js'
 import { DamageError, type BlockSource } from '../../engine/cold/block-reads.js'
 import type { ColdShards } from '../spilling/cold-shards.js'
 import type { Entry } from '../../engine/record/entry.js'
@@ -119,6 +120,28 @@ export class BlockWork {
 
   eachOfTail (visit: (entry: Entry) => void): Promise<void> {
     return this.eachDelta(runs => entriesIn(runs).forEach(visit))
+  }
+
+  /** Visits all entries of the blocks and the tail, also those that later ones supersede. */
+  async eachEntry (visit: (entry: Entry) => void): Promise<void> {
+    await eachStored(this.source, 'indexed', visit)
+    await eachStored(this.source, 'late', visit)
+    await this.eachOfTail(visit)
+  }
+
+  /** Gathers the touched records, and calls `change` in visits, each of some of them. */
+  async changeTouched (change: () => void): Promise<void> {
+    const { table, limits } = this.cold.context
+    const gathered = await gatherKeys(this.source, this)
+    const visit = async (keys: string[]): Promise<void> => {
+      const need = { kind: 'gathered', keys, gathered, isChange: true } as const
+      await table.visit(this.shard, need, () => this.now(change))
+    }
+    const keys: string[] = []
+    for (const key of this.keys) {
+      if (keys.push(key) >= limits.maxExpiredPerSweep) await visit(keys.splice(0))
+    }
+    if (keys.length > 0) await visit(keys)
   }
 
   get hasLater (): boolean {

@@ -8,6 +8,7 @@ import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Need, Visitor } from './residency.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Steps } from '../../engine/steps.js'
+import type { CompactionOptions } from '../../engine/write/compacting.js'
 import type { Write } from '../../engine/write/write.js'
 
 /** A split or a merge is `asked` while it can be refused. Then its heirs are `due`, or `begun`. */
@@ -143,6 +144,18 @@ export abstract class ShardAccess {
    * @returns false where that takes the whole shard. @throws StoreError
    */
   async tidyCold (_shard: number, _order: TidyOrder): Promise<boolean> {
+    return false
+  }
+
+  /**
+   * Compacts the operations of an oversize shard, from its blocks.
+   * @returns false where that takes the whole shard. @throws StoreError
+   */
+  async compactCold (
+    _shard: number,
+    _options: CompactionOptions,
+    _isWanted: () => boolean
+  ): Promise<boolean> {
     return false
   }
 

@@ -51,14 +51,8 @@ export function openShardWithClock (
   return Object.assign(shard, { deltas, events })
 }
 
-/**
- * Logs have chunks of a few entries, and as many chunks as the log of a large shard. Ids are soon
- * forgotten.
- */
-export const smallChunks = {
-  ...limitsWith({ maxSlotsPerChunk: 4, minHolesToPack: 1 }),
-  idMemoryMs: 1
-}
+/** Logs have chunks of a few entries, and as many chunks as the log of a large shard. */
+export const smallChunks = limitsWith({ maxSlotsPerChunk: 4, minHolesToPack: 1 })
 
 export function put (key: string, version: number, fields: Fields, stamp = version): Write {
   return { key, version, stamp, row: rowOf(fields) }

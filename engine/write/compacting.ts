@@ -1,0 +1,119 @@
+/** How a shard compacts the operations on its counters, maxima and minima (fields/summaries.ts). */
+import type { StateVector } from '../base/state-vector.js'
+import { isAggregate, type AggregateClaim } from '../fields/aggregate-claims.js'
+import { coveredBy, groupsToCompact, isWorthIt, summarize, type CompactionTimes,
+  type Group } from '../fields/summaries.js'
+import { isBelow } from '../garbage/garbage.js'
+import type { Limits } from '../limits.js'
+import { eachLogged } from '../log/walking.js'
+import { Entry } from '../record/entry.js'
+import { claimsOf, entriesOf } from '../record/record.js'
+import { NO_ROW } from '../row/row.js'
+import type { ShardState } from '../shard-state.js'
+import type { Steps } from '../steps.js'
+import { flush } from './flushing.js'
+
+export interface CompactionOptions extends CompactionTimes {
+  /**
+   * The entries that every replica and region has. Others wait for the replay window, after which
+   * no copy of them would be recognized anyway. Default: all.
+   */
+  readonly stable?: StateVector
+}
+
+interface Planned {
+  readonly group: Group
+  /** Of its claims, in their order. */
+  readonly entries: readonly Entry[]
+}
+
+/** Whether `compactOperations` would do anything. */
+export function* hasCompactable (state: ShardState, options: CompactionOptions): Steps<boolean> {
+  let isFound = false
+  yield* eachRecord(state, head => !(isFound = planFor(state, head, options).length > 0))
+  return isFound
+}
+
+/**
+ * The shard may change between two steps, and the rest may be left out.
+ * @returns how many summaries it wrote
+ */
+export function* compactOperations (state: ShardState, options: CompactionOptions): Steps<number> {
+  flush(state)
+  const planned: Planned[] = []
+  yield* eachRecord(state, head => {
+    for (const each of planFor(state, head, options)) planned.push(each)
+    return true
+  })
+  let [written, left] = [0, 0]
+  for (const { group, entries } of planned) {
+    if ((left -= group.rows + group.claims.length) < 0) {
+      flush(state)
+      yield
+      flush(state)
+      left = state.limits.maxItemsPerStep
+    }
+    // A claim that has lost rows since would bring them back. The next round takes it.
+    const isCurrent = group.claims.every((claim, i) =>
+      entries[i]?.live === true && claimsOf(entries[i]).includes(claim)
+    )
+    if (!isCurrent) continue
+    const { key } = entries[0] as Entry
+    const version = entries.reduce((latest, entry) => Math.max(latest, entry.version), 0)
+    // Both entries get into one delta, since a flush never separates those of a record.
+    for (const claim of summarize(group, state.incarnation, options)) {
+      const extra = { expires: 0, late: 0, claims: [claim] }
+      const entry = new Entry(key, version, state.now(), NO_ROW, false, 0, 0, extra)
+      state.pending.add(entry)
+      state.admit(entry)
+    }
+    state.onRecord?.(key)
+    written++
+  }
+  flush(state)
+  return written
+}
+
+/** Visits the records with claims, each by its first entry. */
+function eachRecord (state: ShardState, visit: (head: Entry) => boolean): Steps {
+  const { log, limits, table } = state
+  const seen = new Set<string>()
+  return eachLogged(log, limits, ({ key, hasClaims }) => {
+    if (!hasClaims || seen.has(key)) return true
+    const head = table.get(key) as Entry
+    if (head.next !== null) seen.add(key)
+    return visit(head)
+  }, 'objects')
+}
+
+function planFor ({ limits }: ShardState, head: Entry, options: CompactionOptions): Planned[] {
+  const { stable, now, replayWindow } = options
+  if (!mayBeWorthIt(head, limits)) return []
+  const entryOf = new Map<AggregateClaim, Entry>()
+  for (const entry of entriesOf(head)) {
+    for (const claim of claimsOf(entry)) {
+      if (isAggregate(claim) && claim.form !== 'ids') entryOf.set(claim, entry)
+    }
+  }
+  const isReady = (batch: AggregateClaim): boolean =>
+    batch.clock !== Infinity && batch.keepUntil <= now &&
+    (stable === undefined || isBelow(entryOf.get(batch) as Entry, stable) ||
+      batch.keepUntil + replayWindow <= now)
+  const series = Map.groupBy(entryOf.keys(), it => `${it.kind} ${coveredBy(it).of} ${it.field}`)
+  return [...series.values()].flatMap(claims => groupsToCompact(claims, isReady, options, limits))
+    .filter(({ claims }) => claims.some(({ value }) => value !== undefined))
+    .map(group => ({ group, entries: group.claims.map(claim => entryOf.get(claim) as Entry) }))
+}
+
+/** Most records have too few operations, and are passed without any allocation. */
+function mayBeWorthIt (head: Entry, limits: Limits): boolean {
+  let [claims, rows] = [0, 0]
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    for (const claim of claimsOf(entry)) {
+      if (!isAggregate(claim) || claim.form === 'ids') continue
+      claims++
+      rows += claim.count
+    }
+  }
+  return isWorthIt(claims, rows, limits)
+}

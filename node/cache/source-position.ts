@@ -1,0 +1,45 @@
+/** The place of an event in the log that it came from, and the checks on it. */
+import { hash53 } from '../../engine/base/hash.js'
+import { checkText } from '../../engine/base/values.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import type { Limits } from '../../engine/limits.js'
+
+export interface SourcePosition {
+  /** The name of the log, such as a topic. Use a new name if its offsets ever start over. */
+  readonly source: string
+  /** Default: 0. */
+  readonly partition?: number
+  /** An integer from 0 up that grows within the partition. */
+  readonly offset: number
+}
+
+const MEMBERS: ReadonlySet<string> = new Set<keyof SourcePosition>(['source', 'partition', 'offset'])
+
+/** @throws TypeError, ValueError, LimitError naming the member that is wrong */
+export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required<SourcePosition> {
+  if (!isPlainObject(given)) {
+    throw new TypeError(`position must be { source, partition?, offset }, got ${describe(given)}`)
+  }
+  assertKnown(given, MEMBERS, 'position')
+  const { source, partition = 0, offset } = given
+  if (typeof source !== 'string') {
+    throw new TypeError(`position.source must be a string, got ${describe(source)}`)
+  }
+  checkText(source, 'position.source', maxIdBytes)
+  return {
+    source,
+    partition: countOf(partition, 'partition'),
+    offset: countOf(offset, 'offset')
+  }
+}
+
+function countOf (given: unknown, name: string): number {
+  if (isCount(given)) return given
+  throw new TypeError(`position.${name} must be an integer from 0 up, got ${describe(given)}`)
+}
+
+export function hashOfPartition ({ source, partition }: Required<SourcePosition>): number {
+  return hash53(`${partition} ${source}`)
+}

@@ -1,0 +1,126 @@
+/**
+ * Has the operations on counters, maxima and minima compacted (SPEC E32). The first owner of a
+ * placement group does it, in the leading region. Two nodes at once would only waste work.
+ *
+ * A summary forgets which increments it has, so every copy of them must have been seen before. It
+ * therefore waits until all replicas have them, and no store is away that may have a copy.
+ */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { piecesOf } from '../../engine/base/pieces.js'
+import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
+import type { CompactionTimes } from '../../engine/fields/summaries.js'
+import type { Timer } from '../../engine/ports.js'
+import { inTurns, type Steps } from '../../engine/steps.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { CacheContext } from '../contexts.js'
+import { isOutOfReach } from '../peers/peer-client.js'
+import { ColdLooks } from './cold-looks.js'
+import { isFirstOwner } from './first-owner.js'
+import { Stability, type StabilityParts } from './stability.js'
+
+/** A cold shard is loaded once its entries have grown by this factor. */
+const COLD_GROWTH = 1.25
+
+export class OperationCompactor {
+  readonly #context: CacheContext
+  readonly #parts: StabilityParts
+  readonly #stability: Stability
+  readonly #looks = new ColdLooks()
+  /** By shard with operations, how many entries it had when nothing was left to compact. */
+  readonly #compactEntries = new Map<number, number>()
+  #timer: Timer | undefined
+  #closed = false
+
+  constructor (context: CacheContext, parts: StabilityParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#stability = new Stability(context, parts)
+    this.#plan()
+  }
+
+  #plan (): void {
+    if (this.#closed) return
+    const { ports, timing } = this.#context
+    this.#timer = ports.timers.after(timing.collectIntervalMs, () => void this.#run())
+  }
+
+  /** Never rejects: what fails is reported, and the next round tries again. */
+  async #run (): Promise<void> {
+    const { cache, onEvent } = this.#context
+    for (const group of this.#parts.held.all) {
+      await this.#compact(group).catch((error: unknown) => {
+        if (this.#closed || isOutOfReach(error)) return
+        onEvent({ type: 'upkeep-failed', cache, work: 'operations', error })
+      })
+    }
+    this.#plan()
+  }
+
+  async #compact (group: number): Promise<void> {
+    const { topology, limits } = this.#context
+    const { shards, roster, regions } = this.#parts
+    const isWanted = (): boolean =>
+      !this.#closed && regions?.leads !== false && isFirstOwner(this.#context, this.#parts, group)
+    if (!isWanted()) return
+    const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
+    for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
+      await turnsOf(this.#context.ports).next() // other work goes first
+      const page: number[] = []
+      for (const shard of some) {
+        if (await run(this.#isWorthIt(shard)) === true) page.push(shard)
+      }
+      if (page.length === 0 || !isWanted()) continue
+      const seen = roster.absent.length === 0
+        ? await this.#stability.seenByReplicas(group, page)
+        : new Map<number, StateVector>()
+      for (const shard of page) {
+        if (!isWanted() || shards.isPutOff(shard)) continue
+        const options = { ...this.#times(), stable: seen.get(shard) ?? EMPTY_VECTOR }
+        if (!shards.isOversize(shard) || !await shards.compactCold(shard, options, isWanted)) {
+          await shards.during(shard, () => run(shards.compacting(shard, options)))
+        }
+        if (seen.has(shard)) this.#noteCompact(shard)
+      }
+    }
+  }
+
+  #times (): CompactionTimes {
+    const { timing, membership } = this.#context
+    return {
+      now: Math.floor(membership.time.nowMs() * VERSION_UNITS_PER_MS),
+      replayWindow: timing.replayWindowMs * VERSION_UNITS_PER_MS,
+      minAge: timing.tombstoneMinAgeMs * VERSION_UNITS_PER_MS
+    }
+  }
+
+  *#isWorthIt (shard: number): Steps<boolean> {
+    const { shards } = this.#parts
+    const residency = shards.at(shard)
+    if (residency.state === 'resident') {
+      const look = residency.shard.hasCompactable(this.#times())
+      return (yield* shards.whileResident(residency.shard, look)) === true
+    }
+    if (residency.state === 'absent' || shards.isPutOff(shard)) return false
+    const { liveEntries, keys, claimedFields } = shards.rows.get(shard).facts
+    if (claimedFields?.length === 0) return false
+    const least = Math.min(this.#compactEntries.get(shard) ?? keys, liveEntries)
+    this.#compactEntries.set(shard, least)
+    const most = least * COLD_GROWTH + this.#context.limits.minClaimsToCompact
+    return this.#looks.isDue(shard, liveEntries > most)
+  }
+
+  #noteCompact (shard: number): void {
+    const { shards } = this.#parts
+    const residency = shards.at(shard)
+    if (residency.state === 'absent') return
+    const { liveEntries } = residency.state === 'resident'
+      ? residency.shard
+      : shards.rows.get(shard).facts
+    this.#compactEntries.set(shard, liveEntries)
+  }
+
+  close (): void {
+    this.#closed = true
+    this.#timer?.cancel()
+  }
+}
