@@ -35,8 +35,8 @@ export type { CallOptions } from './engine/calls/call.js'
 export type { Cache, QueryOptions, ReadOptions } from './node/cache/cache.js'
 export type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema,
   WhereOf } from './node/cache/cache-schema.js'
-export type { AckOptions, IncrementOptions, OperationOptions, PositionedPutOptions, PutOptions, RepeatableOptions,
-  WriteOptions } from './node/cache/write-options.js'
+export type { AckOptions, IncrementOptions, OperationOptions, PositionedPutOptions, PutOptions,
+  RepeatableOptions, WriteOptions } from './node/cache/write-options.js'
 export type { StatusOptions } from './node/caches.js'
 export type { SourcePosition } from './node/cache/source-position.js'
 export type { IfForgotten } from './node/cache/dating.js'
@@ -74,12 +74,12 @@ export type { IndexDeclaration, IndexKind, Operators, Scalar, Where } from './en
 
 // Errors. Each says whether anything changed and whether to retry; docs/errors.md lists the codes.
 export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError, ConnectionError,
-  CursorError, EnvelopeError, EventTooOldError, FutureVersionError, KindError,
-  LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
-  QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
-  UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
-  DeletesMissedError, ShardLostError, GroupInUseError, GroupPausedError, PermissionError,
-  type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
+  CursorError, EnvelopeError, EventTooOldError, FutureVersionError, KindError, LimitError, LogError,
+  MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError, QueryError, RemoteError,
+  ShadowedError, StoreError, TimeoutError, UnavailableError, UpdateRefusedError, ValueError,
+  WriteConcernError, WritesFailedError, NameTakenError, DeletesMissedError, ShardLostError,
+  GroupInUseError, GroupPausedError, PermissionError, type Changed, type ErrorFacts,
+  type FailedWrite } from './engine/errors.js'
 
 // Limits, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

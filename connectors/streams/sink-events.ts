@@ -40,7 +40,12 @@ export type OtherEvent =
   & { readonly key: string, readonly at?: Date | number | undefined }
   & (
     | { readonly deleted: true }
-    | { readonly increment: string, readonly by?: number, readonly id?: string, readonly position?: SourcePosition }
+    | {
+      readonly increment: string,
+      readonly by?: number,
+      readonly id?: string,
+      readonly position?: SourcePosition
+    }
     | { readonly fields: Fields, readonly position: SourcePosition }
     | { readonly addTo: string, readonly elements: Element | readonly Element[] }
   )

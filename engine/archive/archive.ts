@@ -7,9 +7,9 @@
  */
 import { StoreError } from '../errors.js'
 import { findInPages, pageOf, readPage, type TombstonePages } from './pages.js'
-import { combined, EMPTY_TABLE, filterTable, findRow, isPositionAt, isPurgedBefore, LAST_SECOND, mergeTables, oldestIn,
-  ROW_BYTES, rowAt, rowsUpTo, sliceOf, tableOf, type CompactedTombstone, type PurgeTimes,
-  type TombstoneTable } from './table.js'
+import { combined, EMPTY_TABLE, filterTable, findRow, isPositionAt, isPurgedBefore, LAST_SECOND,
+  mergeTables, oldestIn, ROW_BYTES, rowAt, rowsUpTo, sliceOf, tableOf, type CompactedTombstone,
+  type PurgeTimes, type TombstoneTable } from './table.js'
 
 export interface TombstoneArchive {
   /** The largest first. A name may be in several, and in the pages too. */

@@ -95,7 +95,11 @@ function setRow ({ rows }: TombstoneTable, row: number, tombstone: CompactedTomb
   rows.setFloat64(at + STAMP_AT, stamp)
   rows.setUint32(at + SINCE_AT, Math.min(sinceS, LAST_SECOND))
   rows.setUint32(at + ROUTE_AT, route ?? 0)
-  rows.setUint8(at + FLAGS_AT, (isExpiry ? IS_EXPIRY : 0) | (route === undefined ? 0 : HAS_ROUTE) | (isPosition ? IS_POSITION : 0))
+  rows.setUint8(
+    at + FLAGS_AT,
+    (isExpiry ? IS_EXPIRY : 0) | (route === undefined ? 0 : HAS_ROUTE) |
+      (isPosition ? IS_POSITION : 0)
+  )
 }
 
 export function rowAt (table: TombstoneTable, row: number): CompactedTombstone {

@@ -48,7 +48,8 @@ export function heapOfEntry ({ bytes, extra, copied }: Entry): number {
   const plain = ENTRY_BYTES + bytes.length + (copied === null ? 0 : EXTRA_BYTES)
   if (extra === null) return plain
   return plain + EXTRA_BYTES +
-    extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims) + bytesOfOperations(extra.claims)
+    extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims) +
+    bytesOfOperations(extra.claims)
 }
 
 export function heapOfKey (key: string): number {

@@ -13,6 +13,7 @@
  *                no two rows of a counter have the same identity
  *                only a summary from clock 0 has spans, so summaries that overlap can be cut apart
  */
+import { contestBest } from './deciding.js'
 import type { DottedClaim } from './kind.js'
 import { hashOfIdentity, isRemembered, isSameIdentity, packRows, unpackRows, type Identity,
   type OperationRow } from './operation-rows.js'
@@ -80,6 +81,9 @@ export function isAggregate (claim: { readonly kind: string }): claim is Aggrega
 
 /** An import adds this to the incarnations that summaries name, which sets them apart. */
 export const IMPORTED = 2 ** 32
+
+/** For a value that came without its operations: from schema 10, or from an export of it. */
+export const WITHOUT_OPERATIONS: Covered = { of: IMPORTED, from: 0, to: 0, revision: 0 }
 
 export function isImported ({ covers }: AggregateClaim): boolean {
   return covers !== undefined && covers.of >= IMPORTED
@@ -226,7 +230,16 @@ export function afterExpiry (claim: AggregateClaim, until: number): Rest {
 }
 
 /** @param isLater whether the entry of `claim` is later than that of `other` */
-export function afterMeeting (claim: AggregateClaim, other: AggregateClaim, isLater: boolean): Rest {
+export function afterMeeting (
+  claim: AggregateClaim,
+  other: AggregateClaim,
+  isLater: boolean
+): Rest {
+  if (isUndatedExtreme(claim) && isUndatedExtreme(other)) {
+    const lead = (claim.value as number) - (other.value as number)
+    const better = claim.kind === 'max' ? lead : -lead
+    return contestBest(better, claim.epoch - other.epoch, isLater) < 0 ? undefined : claim
+  }
   if (other.covers !== undefined) return afterSummary(claim, other.covers, isLater)
   if (claim.form === 'summary') return claim
   if (claim.of === other.of && claim.clock === other.clock && claim.form === other.form) {
@@ -244,6 +257,11 @@ export function afterMeeting (claim: AggregateClaim, other: AggregateClaim, isLa
     const copy = theirs.get(row.sequence)?.find(each => isSameIdentity(each, row))
     return copy === undefined || wins(row, copy) ? row : undefined
   })
+}
+
+/** These take each other's place as they did in schema 10, or migrated replicas would differ. */
+function isUndatedExtreme ({ kind, covers }: AggregateClaim): boolean {
+  return kind !== 'counter' && covers?.revision === 0
 }
 
 function afterSummary (claim: AggregateClaim, theirs: Covered, isLater: boolean): Rest {

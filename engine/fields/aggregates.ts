@@ -6,7 +6,7 @@ import { bufferOf } from '../bytes/byte-reader.js'
 import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { LimitError, MillpondError } from '../errors.js'
 import { afterExpiry, afterMeeting, aggregateOf, combine, findRow, FORMS, headOf, valueAt,
-  type AggregateClaim, type AggregateName, type Covered,
+  WITHOUT_OPERATIONS, type AggregateClaim, type AggregateName, type Covered,
   type ExpiryClaim } from './aggregate-claims.js'
 import { numberOf, countsIn } from './arguments.js'
 import type { ClaimOrigin, ClaimRest, ClaimTuple, Dot, FieldKindCells } from './kind.js'
@@ -262,7 +262,10 @@ function decodeReleased<K extends AggregateName> (
     const covers = { of, from: 0, to, revision: clock }
     return aggregateOf({ ...head, form: 'summary', covers }, [row])
   }
-  if (code !== RELEASED.once) return rest.length === 0 ? aggregateOf(head, [row]) : null
+  if (code !== RELEASED.once) {
+    const summary = { ...head, form: 'summary', covers: WITHOUT_OPERATIONS } as const
+    return rest.length === 0 ? aggregateOf(summary, [row]) : null
+  }
   const [writer, sequence, at] = rest
   return rest.length === 3 && isIncarnation(writer) && isCount(sequence) && isCount(at)
     ? aggregateOf(head, [{ ...row, identity: 'id', writer, sequence }])

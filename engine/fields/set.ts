@@ -97,7 +97,10 @@ export const set: FieldKindCells<SetKind> = {
 
   check: (kind, field, raw, limits) => {
     const { element, follows } = raw
-    const mark = { ...countsIn(raw, ['at']), ...kind === 'remove' && follows === true && { follows } }
+    const mark = {
+      ...countsIn(raw, ['at']),
+      ...kind === 'remove' && follows === true && { follows }
+    }
     if (Object.is(element, -0)) return { kind, field, element: 0, ...mark }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(

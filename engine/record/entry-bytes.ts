@@ -114,8 +114,9 @@ export function readEntry (
     : null
   if (extra === undefined || !isWhole(row, clears, extra)) return null
   if (keyBytes + rest - reader.left > limits.maxEntryBytes) return null
-  if (written !== undefined) entry.extra = { expires: 0, late: 0, claims: NO_CLAIMS, ...extra, written }
-  else if (extra !== null) entry.extra = extra
+  if (written !== undefined) {
+    entry.extra = { expires: 0, late: 0, claims: NO_CLAIMS, ...extra, written }
+  } else if (extra !== null) entry.extra = extra
   if (copied !== null) entry.copied = copied
   return entry
 }

@@ -95,7 +95,9 @@ function onlyElement (head: Entry, field: string, element: Element): Fields | un
   const kind = kindOfOperation('add')
   const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
     !plainEntriesOf(head, [field]).some(({ shape }) => shape.sets(field))
-  return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element), 0) ?? [] } : undefined
+  return isSet
+    ? { [field]: kind.read(claimsBeside(head, field, kind, element), 0) ?? [] }
+    : undefined
 }
 
 /** A row with these fields of the record at least, as currentRow has them at the time 0. */

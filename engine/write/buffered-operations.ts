@@ -59,7 +59,9 @@ export function bufferOperations (
     needsConfirming: keepLoser,
     isPurged: (field, row) => isPurged(floor, asked, field, row),
     isOutOfRange: (field, by) => isOutOfRange(head, field, by)
-  }).filter(claim => !isEvent || claim.kind !== 'add' || !purgedRemovalOf(floor.archive, key, claim))
+  }).filter(claim =>
+    !isEvent || claim.kind !== 'add' || !purgedRemovalOf(floor.archive, key, claim)
+  )
   if (claims.length === 0) return false
   const shared = state.pending.withClaims(key)
   if (shared !== undefined && !fitTogether(claimsOf(shared), claims, limits)) {
@@ -77,7 +79,9 @@ function isPurged (floor: Floor, write: Write, field: string, row: OperationRow)
   const { key } = write
   if (row.last <= floor.newest) {
     if (row.last < graveOf(floor, key, field)) return true
-    if (row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(floor, key, field)) {
+    if (
+      row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(floor, key, field)
+    ) {
       throw new EventTooOldError(key, field, row.last / VERSION_UNITS_PER_MS)
     }
   }
@@ -147,10 +151,12 @@ function bufferClaims (
     addClaims(state.index, shared, added, mergeClaims, state)
   }
   // A batch that has survived is joined with the pending one.
-  const survived = made.filter(claim =>
-    claimsOf(isAggregate(claim) ? added : shared ?? added).includes(claim)
-  ).length
-  if (keepLoser && survived < made.length) pending.keep(entryOf(write, made.map(claim => ({ ...claim }))))
+  const survived =
+    made.filter(claim => claimsOf(isAggregate(claim) ? added : shared ?? added).includes(claim))
+      .length
+  if (keepLoser && survived < made.length) {
+    pending.keep(entryOf(write, made.map(claim => ({ ...claim }))))
+  }
   return survived > 0
 }
 

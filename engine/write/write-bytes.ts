@@ -34,7 +34,11 @@ const HAS_WRITTEN = 128
 
 /** A write as it arrived: its key and its operations are not checked yet. */
 export interface ArrivedWrite
-  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'>
+  extends
+    Pick<
+      Write,
+      'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'
+    >
 {
   readonly key: string
   /** Null where it is larger or nested deeper than it may be here, or is no row. */
@@ -58,7 +62,8 @@ export function encodeWrites (writes: readonly Write[], sender: number): Uint8Ar
 
 function put (
   writer: ByteWriter,
-  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten, written }: Write,
+  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten, written }:
+    Write,
   base: number,
   shapes: ShapeTable,
   sender: number

@@ -15,7 +15,8 @@ import { NONE } from '../../engine/calls/call.js'
 import { checkId, checkKey } from '../../engine/base/values.js'
 import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
 import { LimitError } from '../../engine/errors.js'
-import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset, type Write } from '../../engine/write/write.js'
+import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset,
+  type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
 import { assertIfForgotten, eventVersion } from './dating.js'
 import { checkRecords } from './many-records.js'
@@ -24,7 +25,9 @@ import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
 import { checkPosition, hashOfPartition } from './source-position.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-import { assertOptions, INCREMENT, POSITIONED_PUT, PUT, readPutOptions, refuse, REPEATABLE, WRITE, type IncrementOptions, type OperationOptions, type PositionedPutOptions, type PutOptions, type RepeatableOptions, type WriteOptions } from './write-options.js'
+import { assertOptions, INCREMENT, POSITIONED_PUT, PUT, readPutOptions, refuse, REPEATABLE, WRITE,
+  type IncrementOptions, type OperationOptions, type PositionedPutOptions, type PutOptions,
+  type RepeatableOptions, type WriteOptions } from './write-options.js'
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits

@@ -15,7 +15,8 @@ export interface SourcePosition {
   readonly offset: number
 }
 
-const MEMBERS: ReadonlySet<string> = new Set<keyof SourcePosition>(['source', 'partition', 'offset'])
+const MEMBERS: ReadonlySet<string> = new Set<keyof SourcePosition>(['source', 'partition',
+  'offset'])
 
 /** @throws TypeError, ValueError, LimitError naming the member that is wrong */
 export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required<SourcePosition> {

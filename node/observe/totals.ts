@@ -29,7 +29,8 @@ const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
   millpond_group_phases_total: PHASES,
   millpond_upkeep_failures_total: all<ValueOf<'upkeep-failed', 'work'>>({
     expiry: 0,
-    tombstones: 0, operations: 0,
+    tombstones: 0,
+    operations: 0,
     roster: 0,
     groups: 0,
     incarnations: 0,

@@ -60,19 +60,19 @@ export function exportedAggregates (claim: AggregateClaim, value: number): Expor
  * @throws RangeError if its operations are malformed
  */
 export function importedAggregate (given: Exported, version: number): Claim {
-  const { field, epoch, value, operations, summary: [of, from, to, revision, keepUntil] = SUM } = given
+  const { kind, field, epoch, value, operations, summary } = given
   const rows = operations === undefined
     ? [plainRow(Math.max(epoch, version), value)]
     : readRows(operations)
-  const head = headOf(given.kind === 'ids' ? 'counter' : given.kind, field, 1, keepUntil)
-  if (given.kind === 'ids') return aggregateOf({ ...head, form: 'ids' }, rows) as Claim
-  if (operations === undefined && given.kind !== 'counter') return aggregateOf(head, rows) as Claim
+  if (kind === 'ids') return aggregateOf({ ...headOf('counter', field, 1), form: 'ids' }, rows)
+  // A mere sum always gets the same range, so that several imports count once.
+  const [of, from, to, revision, keepUntil] = summary ?? [0, 0, 0, 0, 0]
   const covers = { of: Math.max(IMPORTED, of), from, to, revision }
-  return aggregateOf({ ...head, form: 'summary', covers }, rows) as Claim
+  return aggregateOf(
+    { ...headOf(kind, field, 1, keepUntil), form: 'summary', covers },
+    rows
+  ) as Claim
 }
-
-/** Of a counter that is only a sum. It is always the same, so that several imports count once. */
-const SUM = [IMPORTED, 0, 0, 0, 0] as const
 
 /** Whether the counter came from exports that had its operations, so that more of them merge. */
 export function isMergeable (claim: AggregateClaim): boolean {

@@ -11,7 +11,8 @@ import * as v from '../../engine/checks/schema.js'
 import { ValueError } from '../../engine/errors.js'
 import { isAggregate } from '../../engine/fields/aggregate-claims.js'
 import { valuesOf } from '../../engine/fields/claims.js'
-import { AggregateShape, exportedAggregates, importedAggregate, type ExportedAggregate } from './exported-aggregates.js'
+import { AggregateShape, exportedAggregates, importedAggregate,
+  type ExportedAggregate } from './exported-aggregates.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
@@ -104,18 +105,20 @@ export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
     const parts = entry.hasClaims
       ? [...Map.groupBy(claims, ({ kind }) => kind === 'ids').values()]
       : [undefined]
-    return parts.map(some => withoutUndefined({
-      key,
-      version,
-      stamp: stamp === version ? undefined : stamp,
-      written: extra?.written,
-      clears: clears || undefined,
-      fields: set === 0 ? undefined : withoutUndefined(entry.fields),
-      unset: set === names.length ? undefined : names.slice(set),
-      expires: extra?.expires || undefined,
-      late: extra?.late || undefined,
-      claims: some
-    }) as ExportedEntry)
+    return parts.map(some =>
+      withoutUndefined({
+        key,
+        version,
+        stamp: stamp === version ? undefined : stamp,
+        written: extra?.written,
+        clears: clears || undefined,
+        fields: set === 0 ? undefined : withoutUndefined(entry.fields),
+        unset: set === names.length ? undefined : names.slice(set),
+        expires: extra?.expires || undefined,
+        late: extra?.late || undefined,
+        claims: some
+      }) as ExportedEntry
+    )
   })
 }
 
@@ -195,7 +198,9 @@ export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
   if (entry === null) throw new ValueError('the entry is invalid or too large')
   const counters = given.claims && new Map(
-    given.claims.flatMap(it => it.kind === 'counter' || it.kind === 'ids' ? [[it.field, it.value]] : [])
+    given.claims.flatMap(it =>
+      it.kind === 'counter' || it.kind === 'ids' ? [[it.field, it.value]] : []
+    )
   )
   return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES, counters }
 }

@@ -57,7 +57,9 @@ export class StandingRecord {
     if (extra !== null && entry.hasClaims) {
       extra.claims = extra.claims.filter(claim => {
         const value = counters?.get(claim.field) ?? 0
-        if (claim.kind === 'counter' && this.#keepsCounter(key, claim, value, onLeftOut)) return false
+        if (claim.kind === 'counter' && this.#keepsCounter(key, claim, value, onLeftOut)) {
+          return false
+        }
         if (!this.#isInDoubt(claim, version)) return true
         if (!stands(head, claim)) onLeftOut(key, inDoubt(claim.field))
         return false
@@ -69,7 +71,12 @@ export class StandingRecord {
   }
 
   /** Decides at the first claim of a counter, for all of them. */
-  #keepsCounter (key: string, claim: AggregateClaim, exported: number, onLeftOut: OnLeftOut): boolean {
+  #keepsCounter (
+    key: string,
+    claim: AggregateClaim,
+    exported: number,
+    onLeftOut: OnLeftOut
+  ): boolean {
     const { field } = claim
     const known = this.#keptCounters.get(field)
     if (known !== undefined) return known

@@ -58,6 +58,14 @@ export interface Ended {
   readonly removes?: string
 }
 
+/** An event of a log. It may be sent any number of times. */
+export interface LoggedEvent {
+  readonly offset: number
+  readonly action: 'increment' | 'raise' | 'add' | 'remove' | 'delete'
+  readonly atMs: number
+  readonly value: number
+}
+
 export interface Bodies {
   counter: Increment
   own: OwnIncrement
@@ -66,6 +74,7 @@ export interface Bodies {
   sequenced: Sequenced
   dated: Dated
   ended: Ended
+  events: LoggedEvent
 }
 export type FieldKey = keyof Bodies
 

@@ -16,6 +16,7 @@ export interface Shown {
 export function goneBack (key: string, before: Shown, now: Shown): string | null {
   switch (kindOfKey(key)) {
     case 'counter':
+    case 'events':
     case 'own':
     case 'set':
       return null

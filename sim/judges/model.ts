@@ -7,6 +7,7 @@ import type { Fields } from '../../engine/base/values.js'
 import { judgeCounters, judgeOwnCounter } from './counters.js'
 import { judgeDated } from './dated.js'
 import { judgeEnded } from './ended.js'
+import { judgeEvents } from './events.js'
 import { judgeExtremes } from './extremes.js'
 import { kindOfKey, type Bodies, type FieldKey, type FieldOp, type Judge } from './field-op.js'
 import { judgeSequenced } from './sequenced.js'
@@ -19,7 +20,8 @@ const JUDGES: { readonly [K in FieldKey]: Judge<K> } = {
   bound: judgeExtremes,
   sequenced: judgeSequenced,
   dated: judgeDated,
-  ended: judgeEnded
+  ended: judgeEnded,
+  events: judgeEvents
 }
 
 /**

@@ -37,7 +37,11 @@ export function withFields (seed: number, clusters: readonly ClusterPlan[]): Fie
         })
       )
     })
-    return [...loops, {
+    const ofEvents = random.fork(`events ${cluster}`)
+    const logs = Array.from({ length: ofEvents.pick([0, 2, 3]) }, () => (
+      { kind: 'events' as const, cluster, cache, host: ofEvents.pick(hosts), pauseMs: 60, keys: 2 }
+    ))
+    return [...loops, ...logs, {
       kind: 'reads' as const,
       cluster,
       cache,

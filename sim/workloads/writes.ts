@@ -7,6 +7,7 @@ import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { counters, ownCounter } from './fields/counters.js'
 import { expiring, indexed } from './fields/dated.js'
 import { ended } from './fields/ended.js'
+import { events } from './fields/events.js'
 import { bounds, sequenced } from './fields/ordered.js'
 import { reads } from './fields/reads.js'
 import { sets } from './fields/sets.js'
@@ -173,7 +174,18 @@ const oversize: Loop = async (writer, { id, pauseMs, cache }) => {
 }
 
 /** Fields that are more than registers, and reads of them (sim/judges/). */
-const FIELDS = { counters, ownCounter, sets, bounds, sequenced, expiring, indexed, ended, reads }
+const FIELDS = {
+  counters,
+  ownCounter,
+  sets,
+  bounds,
+  sequenced,
+  expiring,
+  indexed,
+  ended,
+  events,
+  reads
+}
 
 export const WRITES = {
   inserts,

@@ -21,18 +21,51 @@ const limits = limitsWith({
 const START = 1_000_000
 const FOR_EVER = 10 ** 12
 
-const events = fc.array(fc.record({
-  kind: fc.constantFrom('id', 'id', 'id', 'position', 'position', 'expiring', 'max', 'min', 'add', 'remove', 'put', 'delete', 'unset'),
-  key: fc.constantFrom('a', 'a', 'a', 'b'),
-  at: fc.integer({ min: 1, max: 40 }),
-  value: fc.integer({ min: -9, max: 99 })
-}), { minLength: 1, maxLength: 120, size: 'max' })
-const steps = fc.array(fc.record({
-  does: fc.constantFrom('write', 'write', 'write', 'write', 'flush', 'sync', 'sync', 'sync all', 'compact', 'purge', 'expire', 'copy'),
-  on: fc.nat(2),
-  from: fc.nat(2),
-  event: fc.nat()
-}), { maxLength: 400, size: 'max' })
+const events = fc.array(
+  fc.record({
+    kind: fc.constantFrom(
+      'id',
+      'id',
+      'id',
+      'position',
+      'position',
+      'expiring',
+      'max',
+      'min',
+      'add',
+      'remove',
+      'put',
+      'delete',
+      'unset'
+    ),
+    key: fc.constantFrom('a', 'a', 'a', 'b'),
+    at: fc.integer({ min: 1, max: 40 }),
+    value: fc.integer({ min: -9, max: 99 })
+  }),
+  { minLength: 1, maxLength: 120, size: 'max' }
+)
+const steps = fc.array(
+  fc.record({
+    does: fc.constantFrom(
+      'write',
+      'write',
+      'write',
+      'write',
+      'flush',
+      'sync',
+      'sync',
+      'sync all',
+      'compact',
+      'purge',
+      'expire',
+      'copy'
+    ),
+    on: fc.nat(2),
+    from: fc.nat(2),
+    event: fc.nat()
+  }),
+  { maxLength: 400, size: 'max' }
+)
 
 interface Event {
   readonly kind: string
@@ -49,7 +82,11 @@ function writeOf (event: Event, offset: number, now: number): Write {
   const { kind, key, at, value } = event
   const head = { key, version: now, stamp: now, row: NO_ROW }
   const operate = (operation: object, writer = 7) =>
-    ({ ...head, entered: { writer, sequence: offset }, operations: [{ ...operation, at }] }) as Write
+    ({
+      ...head,
+      entered: { writer, sequence: offset },
+      operations: [{ ...operation, at }]
+    }) as Write
   const increment = { kind: 'increment', field: 'n', by: value }
   switch (kind) {
     case 'id':
@@ -66,7 +103,13 @@ function writeOf (event: Event, offset: number, now: number): Write {
       return operate({ kind, field: 'tags', element: (value + 9) % 3 })
     case 'put':
       // Version and stamp must differ, so the offsets begin above all event times.
-      return { key, version: at, stamp: stampOfOffset(offset + 50), written: now, row: rowOf({ price: value }) }
+      return {
+        key,
+        version: at,
+        stamp: stampOfOffset(offset + 50),
+        written: now,
+        row: rowOf({ price: value })
+      }
     case 'delete':
       return { ...head, version: at }
     default:
@@ -86,7 +129,10 @@ function expected (log: readonly Event[], now: number) {
   const [highs, lows] = [valuesOf(since(deleted, 'max')), valuesOf(since(deleted, 'min'))]
   const tags = [0, 1, 2].filter(element => {
     const last = (kind: string) =>
-      Math.max(-1, ...since(unset, kind).filter(it => (it.value + 9) % 3 === element).map(it => it.at))
+      Math.max(
+        -1,
+        ...since(unset, kind).filter(it => (it.value + 9) % 3 === element).map(it => it.at)
+      )
     return last('add') >= Math.max(0, last('remove'))
   })
   const price = since(deleted + 1, 'put').toSorted((a, b) => a.at - b.at).at(-1)?.value
@@ -103,7 +149,9 @@ function pull (to: TestShard, from: TestShard) {
   const result = canPatch(from.floor, to.known)
     ? to.merge(from.encode(to.known))
     : to.reset(from.encode(), from.floor)
-  if (result.outcome === 'refused' || result.outcome === 'gap') throw new Error(JSON.stringify(result))
+  if (result.outcome === 'refused' || result.outcome === 'gap') {
+    throw new Error(JSON.stringify(result))
+  }
 }
 
 function syncAll (shards: TestShard[]) {
@@ -119,49 +167,58 @@ function stableAt (shard: TestShard, shards: TestShard[]) {
     : new Map()
 }
 
-for (const [title, replayWindow] of [['with deletes', FOR_EVER], ['folded into spans', 0]] as const) {
+for (
+  const [title, replayWindow] of [['with deletes', FOR_EVER], ['folded into spans', 0]] as const
+) {
   test(`any order, duplication and replay of an event log gives the same records: ${title}`, async t => {
-    await assertProperty(t, 'tests/engine/fields/event-log.test.ts', fc.property(events, steps, (given, plan) => {
-      const log = given.filter(({ kind }) => replayWindow > 0 || !['delete', 'unset'].includes(kind))
-      if (log.length === 0) return
-      let [now, drawn] = [START, 100]
-      const shards = [1, 2, 3].map(id => openShardWithClock(id, () => now, limits, 0))
-      const write = (shard: TestShard, offset: number) =>
-        shard.write(writeOf(log[offset] as Event, offset, now += 2000), offset % 2 === 0)
-      for (const { does, on, from, event } of plan) {
-        const [shard, other] = [shards[on], shards[from]] as [TestShard, TestShard]
-        now += 2000
-        if (does === 'write') write(shard, event % log.length)
-        else if (does === 'flush') shard.flush()
-        else if (does === 'sync' && shard !== other) pull(shard, other)
-        else if (does === 'sync all') syncAll(shards)
-        else if (does === 'expire') shard.expire()
-        else if (does === 'copy') {
-          const ended = new Map([...shard.stateVector].filter(([id]) => id !== shard.incarnation))
-          const options = { drawIncarnation: () => drawn++, limits }
-          for (const { delta } of takeOver(shard, ended, options)) shard.merge(delta)
-        } else if (does === 'purge') {
-          const stable = stableAt(shard, shards)
-          shard.collect({ stable, before: now, forcedBefore: 0 })
-        } else if (does === 'compact') {
-          // Two replicas at once, each before it has heard of the summaries of the other.
-          const both = [shard, other].map(each => [each, stableAt(each, shards)] as const)
-          for (const [each, stable] of both) {
-            // Without a window, nothing would wait for the other replicas.
-            if (replayWindow === 0 && !covers(stable, each.known)) continue
-            finish(each.compacting({ stable, now, replayWindow, minAge: 0 }))
+    await assertProperty(
+      t,
+      'tests/engine/fields/event-log.test.ts',
+      fc.property(events, steps, (given, plan) => {
+        const log = given.filter(({ kind }) =>
+          replayWindow > 0 || !['delete', 'unset'].includes(kind)
+        )
+        if (log.length === 0) return
+        let [now, drawn] = [START, 100]
+        const shards = [1, 2, 3].map(id => openShardWithClock(id, () => now, limits, 0))
+        const write = (shard: TestShard, offset: number) =>
+          shard.write(writeOf(log[offset] as Event, offset, now += 2000), offset % 2 === 0)
+        for (const { does, on, from, event } of plan) {
+          const [shard, other] = [shards[on], shards[from]] as [TestShard, TestShard]
+          now += 2000
+          if (does === 'write') write(shard, event % log.length)
+          else if (does === 'flush') shard.flush()
+          else if (does === 'sync' && shard !== other) pull(shard, other)
+          else if (does === 'sync all') syncAll(shards)
+          else if (does === 'expire') shard.expire()
+          else if (does === 'copy') {
+            const ended = new Map([...shard.stateVector].filter(([id]) => id !== shard.incarnation))
+            const options = { drawIncarnation: () => drawn++, limits }
+            for (const { delta } of takeOver(shard, ended, options)) shard.merge(delta)
+          } else if (does === 'purge') {
+            const stable = stableAt(shard, shards)
+            shard.collect({ stable, before: now, forcedBefore: 0 })
+          } else if (does === 'compact') {
+            // Two replicas at once, each before it has heard of the summaries of the other.
+            const both = [shard, other].map(each => [each, stableAt(each, shards)] as const)
+            for (const [each, stable] of both) {
+              // Without a window, nothing would wait for the other replicas.
+              if (replayWindow === 0 && !covers(stable, each.known)) continue
+              finish(each.compacting({ stable, now, replayWindow, minAge: 0 }))
+            }
           }
         }
-      }
-      log.forEach((_, offset) => write(shards[offset % 3] as TestShard, offset))
-      syncAll(shards)
-      const records = Object.entries(Object.groupBy(log, ({ key }) => key))
-        .map(([key, its]) => [key, expected(its ?? [], now)] as const)
-        .filter(([, fields]) => Object.keys(fields).length > 0)
-      for (const shard of shards) {
-        assert.deepEqual(dump(shard), Object.fromEntries(records))
-        assertWhole({ deepEqual: assert.deepEqual, is: assert.equal }, shard)
-      }
-    }), 1000)
+        log.forEach((_, offset) => write(shards[offset % 3] as TestShard, offset))
+        syncAll(shards)
+        const records = Object.entries(Object.groupBy(log, ({ key }) => key))
+          .map(([key, its]) => [key, expected(its ?? [], now)] as const)
+          .filter(([, fields]) => Object.keys(fields).length > 0)
+        for (const shard of shards) {
+          assert.deepEqual(dump(shard), Object.fromEntries(records))
+          assertWhole({ deepEqual: assert.deepEqual, is: assert.equal }, shard)
+        }
+      }),
+      1000
+    )
   })
 }

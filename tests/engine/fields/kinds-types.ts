@@ -2,7 +2,7 @@
  * The compiler refuses a field kind whose cells are not all filled. Nothing here runs: `npm run
  * check` fails when a line is no error that is marked as one, or the other way round.
  */
-import { counter, type CounterKind } from '../../../engine/fields/counter.js'
+import { counter, type CounterKind } from '../../../engine/fields/aggregates.js'
 import type { FieldKindCells } from '../../../engine/fields/kind.js'
 import { KINDS, type Claim, type FieldKind, type Kinds,
   type Operation } from '../../../engine/fields/kinds.js'
@@ -21,7 +21,7 @@ export function cells (): void {
     | 'isDated'
     | 'codes'
     | 'operations'
-    | 'decide'
+    | 'meet'
     | 'encode'
     | 'decode'
     | 'check'
@@ -31,7 +31,6 @@ export function cells (): void {
     | 'staysUntil'
     | 'isThere'
     | 'partOf'
-    | 'byLife'
     | 'nameOf'
     | 'sizeOf'
   >(true)
@@ -42,8 +41,8 @@ export function cells (): void {
   whole(without('codes'))
   // @ts-expect-error without operations nothing can be done to it
   whole(without('operations'))
-  // @ts-expect-error without decide replicas would not agree
-  whole(without('decide'))
+  // @ts-expect-error without meet replicas would not agree
+  whole(without('meet'))
   // @ts-expect-error without encode it does not travel
   whole(without('encode'))
   // @ts-expect-error a claim of three parts is one that no release writes (SPEC E26)
@@ -70,8 +69,8 @@ export function cells (): void {
   whole(without('sizeOf'))
   // @ts-expect-error a kind of claim without a code
   whole({ ...counter, codes: {} })
-  // @ts-expect-error an operation without a word on whether it may be repeated
-  whole({ ...counter, operations: {} })
+  // @ts-expect-error an operation of another kind
+  whole({ ...counter, operations: ['add'] })
 }
 
 /** A kind with a line in the union only, or in the registry only. */
@@ -92,6 +91,6 @@ export function lines (): void {
 /** The unions of claims, operations and kinds follow from the one union of kinds. */
 export function unions (): void {
   same<FieldKind, 'register' | keyof Kinds>(true)
-  same<Claim['kind'], 'counter' | 'once' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'>(true)
+  same<Claim['kind'], 'counter' | 'expiry' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'>(true)
   same<Operation['kind'], 'increment' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'>(true)
 }

@@ -1,8 +1,11 @@
 /** The registry of field kinds, and the form of every kind of claim in bytes. */
+import { aggregateOf, headOf } from '../../../engine/fields/aggregate-claims.js'
+import { plainRow } from '../../../engine/fields/operation-rows.js'
+import { fieldsOf } from '../../../engine/record/reading.js'
 import test from 'ava'
-import { counter } from '../../../engine/fields/counter.js'
-import { KINDS, type Claim, type Operation } from '../../../engine/fields/kinds.js'
-import { claimOfCode, codeOf, FIELD_KINDS, findKindOfOperation, isRepeatable, kindOf,
+import { counter } from '../../../engine/fields/aggregates.js'
+import { KINDS, type Claim } from '../../../engine/fields/kinds.js'
+import { claimOfCode, codeOf, FIELD_KINDS, findKindOfOperation, kindOf,
   kindOfOperation } from '../../../engine/fields/lookup.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { decodeEntry, encodeEntry } from '../../../engine/record/entry-bytes.js'
@@ -12,36 +15,61 @@ import { NO_ROW } from '../../../engine/row/row.js'
 const claimed = (...claims: Claim[]): Entry =>
   new Entry('k', 7, 8, NO_ROW, false, 3, 4, { expires: 0, late: 0, claims })
 
+const summary = <K extends 'max' | 'min'>(kind: K) => ({
+  ...headOf(kind, 'm', 3),
+  clock: 4,
+  form: 'summary' as const
+})
+
 /** Each kind of claim, its code, and the bytes of an entry that holds one such claim. */
 const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]> = [
-  [{ kind: 'counter', field: 'n', epoch: 5, of: 3, clock: 4, total: -2, folded: 1 }, 8,
-    '000a016b0e020b8300008185 08616e052101'],
-  [
-    {
-      kind: 'once',
-      field: 'n',
-      epoch: 5,
-      of: 3,
-      clock: 4,
-      by: -2,
-      writer: 9,
-      sequence: 2,
-      at: 6
-    },
-    9,
-    '000a016b0e020d8300008187 09616e0521090206'
-  ],
+  [aggregateOf({ ...headOf('counter', 'n', 3, 6), clock: 4 }, [
+    { ...plainRow(5, -2), identity: 'id', writer: 9, sequence: 2, isEvent: true, expires: 9 },
+    { ...plainRow(7, 0.5), identity: 'position', writer: 8, sequence: 1, isEnded: true }
+  ]), 10, 'HEX1'],
+  [{ kind: 'expiry', field: 'n', epoch: 5 }, 13, 'HEX2'],
   [{ kind: 'add', field: 's', epoch: 0, writer: 3, sequence: 8, element: 'x' }, 6,
     '000a016b0e020d8300008186 0661730061780308'],
   [{ kind: 'remove', field: 's', epoch: 0, element: true, writer: 9, sequence: 2 }, 7,
     '000a016b0e020c8300008186 07617300f50902'],
-  [{ kind: 'max', field: 'm', epoch: 1, value: 10 }, 3, '000a016b0e020a8300008184 03616d010a'],
-  [{ kind: 'min', field: 'm', epoch: 1, value: 10 }, 4, '000a016b0e020a8300008184 04616d010a'],
+  [
+    aggregateOf({ ...summary('max'), covers: { of: 9, from: 0, to: 2, revision: 1 } }, [{
+      ...plainRow(1, 10),
+      last: 3
+    }]),
+    11,
+    'HEX3'
+  ],
+  [
+    aggregateOf({ ...summary('min'), covers: { of: 9, from: 1, to: 3, revision: 1 } }, [{
+      ...plainRow(1, 10),
+      clock: 2
+    }]),
+    12,
+    'HEX4'
+  ],
   [{ kind: 'sequenced', field: 'q', epoch: 0, sequence: 12, value: ['v'] }, 5,
     '000a016b0e020d8300008185 056171000c816176'],
   [{ kind: 'sequenced', field: 'q', epoch: 0, sequence: 12, value: undefined }, 5,
     '000a016b0e020a8300008184 056171000c']
 ]
+
+/** Entries of schema 10, and how they read. */
+const RELEASED = [
+  ['000a016b0e020b830000818508616e052101', { n: -2 }],
+  ['000a016b0e020d830000818709616e0521090206', { n: -2 }],
+  ['000a016b0e020a830000818403616d010a', { m: 10 }],
+  ['000a016b0e020a830000818404616d010a', { m: 10 }]
+] as const
+
+test('the counters, maxima and minima of schema 10 are read, and written in the new form', t => {
+  const dot = { of: 3, clock: 4 }
+  for (const [hex, fields] of RELEASED) {
+    const entry = decodeEntry(Buffer.from(hex, 'hex'), dot, limits) as Entry
+    t.deepEqual(fieldsOf(entry), fields)
+    t.deepEqual(decodeEntry(encodeEntry(entry), dot, limits), entry)
+  }
+})
 
 /** Codes that were in use before the first release. */
 const RETIRED: readonly number[] = [0, 1, 2]
@@ -61,7 +89,9 @@ test('every kind of claim of the registry is among those whose bytes are pinned'
   const pinned = new Set(CLAIMS.map(([{ kind }]) => kind))
   const known = Object.values(KINDS).flatMap(({ codes }) => Object.keys(codes))
   t.deepEqual(known.filter(kind => !pinned.has(kind as Claim['kind'])), [])
-  const codes = Object.values(KINDS).flatMap(kind => Object.values<number>(kind.codes))
+  const codes = Object.values(KINDS).flatMap(kind =>
+    Object.values<readonly number[]>(kind.codes).flat()
+  )
   const all = [...codes, ...RETIRED].sort((a, b) => a - b)
   t.deepEqual(all, all.map((_, code) => code))
 })
@@ -90,20 +120,6 @@ test('claims and operations find their kind; names that only look like one find 
       'increment'
     ]]
   ) t.is(findKindOfOperation(name), undefined, String(name))
-})
-
-test('of all operations only an increment without an id cannot be repeated', t => {
-  const once: readonly Operation[] = [{ kind: 'increment', field: 'n', by: 1 }]
-  const again: readonly Operation[] = [
-    { kind: 'increment', field: 'n', by: 1, once: true },
-    { kind: 'add', field: 's', element: 1 },
-    { kind: 'remove', field: 's', element: 1 },
-    { kind: 'max', field: 'm', value: 1 },
-    { kind: 'min', field: 'm', value: 1 },
-    { kind: 'sequenced', field: 'q', sequence: 1 }
-  ]
-  t.deepEqual(once.map(isRepeatable), [false])
-  t.deepEqual(again.map(isRepeatable), again.map(() => true))
 })
 
 test('the registry and what is derived from it cannot be changed', t => {

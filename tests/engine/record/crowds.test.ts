@@ -8,6 +8,7 @@ import { admit, claimsOf, entriesOf, takeOut, type AdmitSinks,
   type Index } from '../../../engine/record/record.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { batchOf } from '../aggregates.js'
 import { recordProblems } from '../shards.js'
 
 const sinks: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
@@ -20,13 +21,15 @@ test('a record of many claims is the same in every order of its entries (SPEC E1
   const claim = (clock: number): Claim => {
     const base = { field: below(9) === 0 ? 'b' : 'a', epoch: below(300) }
     const kind = (['add', 'add', 'add', 'remove', 'max', 'counter'] as const)[below(6)] ?? 'add'
-    if (kind === 'max') return { kind, ...base, value: below(9) }
-    if (kind === 'counter') return { kind, ...base, of: 1, clock, total: below(9), folded: 0 }
+    if (kind === 'max') return batchOf(kind, base, below(9), { clock })
+    if (kind === 'counter') return batchOf(kind, base, below(9), { clock, id: below(20) })
     return { kind, ...base, element: below(60), writer: 1 + below(2), sequence: below(9) }
   }
   for (let round = 0; round < 15; round++) {
     const drafts = Array.from({ length: 150 }, (_, clock) => {
+      // An entry has one batch for each field.
       const claims = Array.from({ length: 1 + below(3) }, () => claim(clock))
+        .filter((one, at) => at === 0 || !('rows' in one))
       const isRegister = below(12) === 0
       const row = isRegister && below(30) > 0
         ? rowOf({ [below(3) === 0 ? 'b' : 'c']: clock })

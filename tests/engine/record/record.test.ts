@@ -10,6 +10,7 @@ import { admit, claimsOf, entriesOf, type AdmitSinks,
   type Index } from '../../../engine/record/record.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { batchOf } from '../aggregates.js'
 import { recordProblems } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 
@@ -142,13 +143,13 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
     const element = pick(['x', 'y'])
     switch (below(6)) {
       case 0:
-        return { kind: 'counter', ...base, of: 0, clock: 0, total: below(9), folded: 0 }
+        return batchOf('counter', base, below(9))
       case 1:
         return { kind: 'add', ...base, element, writer: 1 + below(3), sequence: below(5) }
       case 2:
         return { kind: 'remove', ...base, element, writer: 1 + below(3), sequence: below(5) }
       case 3:
-        return { kind: pick(['max', 'min']), ...base, value: below(4) }
+        return batchOf(pick(['max', 'min']), base, below(4))
       case 4:
         return {
           kind: 'sequenced',
@@ -157,16 +158,7 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
           value: pick([undefined, 1, 'text'])
         }
       default:
-        return {
-          kind: 'once',
-          ...base,
-          of: 0,
-          clock: 0,
-          by: 1 + below(9),
-          writer: 1 + below(2),
-          sequence: below(2),
-          at: 0
-        }
+        return batchOf('counter', base, 1 + below(9), { id: below(3) })
     }
   }
   for (let round = 0; round < 600; round++) {

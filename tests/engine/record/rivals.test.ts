@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { contest } from '../../../engine/fields/claims.js'
+import { leftBy } from '../../../engine/fields/claims.js'
 import type { Claim } from '../../../engine/fields/kinds.js'
 import { kindOf } from '../../../engine/fields/lookup.js'
 import { rivalsOf } from '../../../engine/record/rivals.js'
 import { assertProperty } from '../../support/properties.js'
+import { batchOf } from '../aggregates.js'
 
 const base = { field: fc.constantFrom('a', 'b', 'c'), epoch: fc.nat(1) }
 const small = fc.nat(3)
@@ -16,17 +17,17 @@ const ofSet = fc.record({
   writer: fc.nat(1),
   sequence: small
 })
-const total = { total: small, folded: small, of: small, clock: small }
 const claim: fc.Arbitrary<Claim> = fc.oneof(
   { arbitrary: ofSet, weight: 6 },
-  fc.record({ ...base, kind: fc.constant('counter' as const), ...total })
+  fc.record({ ...base, id: small, clock: small }).map(it => batchOf('counter', it, 1, it))
 )
 
 test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', async t => {
   const property = fc.property(claim, fc.array(claim, { minLength: 9 }), (one, among) => {
     const matters = (other: Claim): boolean =>
       other.field === one.field &&
-      (kindOf(other) !== kindOf(one) || contest(one, other, true) !== 0)
+      (kindOf(other) !== kindOf(one) || leftBy(one, other, true) !== one ||
+        leftBy(other, one, false) !== other)
     assert.deepEqual(rivalsOf(one, among).filter(matters), among.filter(matters))
   })
   await assertProperty(t, 'tests/engine/record/rivals.test.ts', property, 500)

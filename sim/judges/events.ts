@@ -1,0 +1,52 @@
+/**
+ * Judges records that are fed from a log of events (SPEC E9, E15 to E18). Only the times of the
+ * events decide: a delete ends what is dated before it, and each event counts once, however often
+ * and in whichever order it was sent. Where every event is certain, that leaves one record.
+ */
+import type { Fields } from '../../engine/base/values.js'
+import { strangers, type Judge, type LoggedEvent } from './field-op.js'
+
+const ELEMENTS = [0, 1, 2]
+
+interface Outcome extends LoggedEvent {
+  readonly isSure: boolean
+}
+
+export function elementOf ({ value }: LoggedEvent): number {
+  return value % ELEMENTS.length
+}
+
+export const judgeEvents: Judge<'events'> = (fields, { ops, sure }) => {
+  const possible = ops.filter(({ outcome }) => outcome !== 'unchanged')
+  const log = [...Map.groupBy(possible, ({ body }) => body.offset).values()].flatMap(sent =>
+    sent.slice(0, 1).map(({ body }) => ({ ...body, isSure: sent.some(op => sure.has(op)) }))
+  )
+  const deletes = log.filter(({ action }) => action === 'delete')
+  const least = Math.max(0, ...deletes.filter(({ isSure }) => isSure).map(({ atMs }) => atMs))
+  const problems = [least, ...deletes.map(({ atMs }) => atMs).filter(atMs => atMs > least)]
+    .map(deletedAt => problemOf(fields, log.filter(({ atMs }) => atMs >= deletedAt)))
+  return problems.includes(null)
+    ? strangers(fields, ['n', 'max', 'tags'])
+    : `${problems[0]}, after the delete at ${least}`
+}
+
+/** @param log the events that no delete has ended */
+function problemOf ({ n = 0, max = 0, tags = [] }: Fields, log: readonly Outcome[]): string | null {
+  const of = (wanted: LoggedEvent['action']) => log.filter(({ action }) => action === wanted)
+  const sumOf = (some: Outcome[]): number => some.reduce((sum, { value }) => sum + value, 0)
+  const [least, most] = [sumOf(of('increment').filter(it => it.isSure)), sumOf(of('increment'))]
+  if (!(Number(n) >= least && Number(n) <= most)) return `n must be from ${least} to ${most}`
+  const raises = of('raise')
+  if (max !== 0 && !raises.some(({ value }) => value === max)) return 'max has no event'
+  if (raises.some(({ isSure, value }) => isSure && value > Number(max))) return 'max is too low'
+  for (const element of ELEMENTS) {
+    const latest = (action: 'add' | 'remove', onlySure: boolean): number =>
+      of(action).filter(it => elementOf(it) === element && (it.isSure || !onlySure))
+        .reduce((last, { atMs }) => Math.max(last, atMs), action === 'add' ? -1 : 0)
+    const isHeld = Array.isArray(tags) && tags.includes(element)
+    if (isHeld !== latest('add', !isHeld) >= latest('remove', isHeld)) {
+      return `element ${element} is ${isHeld ? 'back' : 'missing'}`
+    }
+  }
+  return null
+}
