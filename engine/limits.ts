@@ -55,8 +55,8 @@ const usual = Object.freeze({
   /** Operations in one summary. It is unpacked whole, when a delete or an expiry ends some. */
   maxRowsPerSummary: 2048,
   /**
-   * A replica remembers a sequenced value for at least half of this time, in case an older delete or
-   * unset of its field arrives. Half of it exceeds the message delay between connected nodes. A
+   * A replica remembers a sequenced value for at least half of this time, in case an older delete
+   * or unset of its field arrives. Half of it exceeds the message delay between connected nodes. A
    * longer time preserves more operations after a partition, and costs memory.
    */
   recentOperationsMs: 10_000,

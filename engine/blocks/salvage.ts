@@ -119,8 +119,8 @@ export class ShardRemains {
 }
 
 /**
- * A reset ends the sequenced values that had not seen it (SPEC E18), as all since the damage. Where the
- * shard has such operations, a reset first meets the other salvaged entries. Then it loses its
+ * A reset ends the sequenced values that had not seen it (SPEC E18), as all since the damage. Where
+ * the shard has such operations, a reset first meets the other salvaged entries. Then it loses its
  * clear, and the fields of these operations.
  */
 function sparingClaims (entries: readonly Entry[], index: Iterable<[string, Entry]>): Entry[] {

@@ -261,7 +261,7 @@ export function afterMeeting (
 
 /** These take each other's place as they did in schema 10, or migrated replicas would differ. */
 function isUndatedExtreme ({ kind, covers }: AggregateClaim): boolean {
-  return kind !== 'counter' && covers?.revision === 0
+  return kind !== 'counter' && covers?.of === IMPORTED && covers.revision === 0
 }
 
 function afterSummary (claim: AggregateClaim, theirs: Covered, isLater: boolean): Rest {

@@ -54,7 +54,7 @@ export function groupsToCompact (
   { now }: CompactionTimes,
   limits: Limits
 ): Group[] {
-  const { maxRowsPerSummary, maxEntryBytes } = limits
+  const { maxRowsPerSummary, maxEntryBytes, maxClaimsPerEntry } = limits
   const most = Math.min(maxRowsPerSummary, (maxEntryBytes - HEAD_BYTES) / MAX_ROW_BYTES)
   const groups: Group[] = []
   let isAllDue = true
@@ -73,11 +73,14 @@ export function groupsToCompact (
     }
     groups.push(group)
   }
-  return groups.map((group, i) => i === 0 ? { ...group, from: 0 } : group).filter(group => {
+  return groups.map((group, i) => i === 0 ? { ...group, from: 0 } : group).filter((group, i) => {
     const shrinking = group.claims.filter(claim =>
       claim.form === 'batch' || (group.from === 0 && isDue(claim, now))
     )
-    return group.rows <= most && isWorthIt(group.claims.length, rowsIn(shrinking), limits)
+    // A batch between summaries would keep those behind it from becoming a span.
+    const isBetween = i < groups.length - 1 && shrinking.some(({ form }) => form === 'batch')
+    return group.rows <= Math.max(most, maxClaimsPerEntry) &&
+      (isBetween || isWorthIt(group.claims.length, rowsIn(shrinking), limits))
   })
 }
 

@@ -78,7 +78,7 @@ export function bufferOperations (
 function isPurged (floor: Floor, write: Write, field: string, row: OperationRow): boolean {
   const { key } = write
   if (row.last <= floor.newest) {
-    if (row.last < graveOf(floor, key, field)) return true
+    if (row.last < (row.isEvent ? graveOf : lastDropped)(floor, key, field)) return true
     if (
       row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(floor, key, field)
     ) {

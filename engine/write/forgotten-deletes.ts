@@ -4,7 +4,7 @@
  * said that no such delete is to be expected.
  *
  * Two kinds of events are in doubt. One sets a field that has no value: it could bring back what
- * was deleted. The other resets a counter, a set or the like that may have begun later.
+ * was deleted. The other resets a sequenced field that may have begun later.
  *
  *   invariants   a refused write has changed nothing
  */
@@ -12,6 +12,7 @@ import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { groupedBy } from '../base/grouped.js'
 import { piecesOf } from '../base/pieces.js'
 import { EventTooOldError } from '../errors.js'
+import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import { graveOf, lastDropped } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
@@ -55,7 +56,7 @@ function sparedClaims (
   const fields = new Set<string>()
   for (const entry of entriesTouchedBy(head, shape, clears)) {
     for (const claim of claimsOf(entry)) {
-      if ((clears || shape.has(claim.field)) && !kindOf(claim).isMute(claim)) {
+      if ((clears || shape.has(claim.field)) && isUndated(claim)) {
         fields.add(claim.field)
       }
     }
@@ -67,6 +68,10 @@ function sparedClaims (
       epoch: latestReset(head, field, lastDropped(floor, key, field)).epoch
     }))
     .filter(({ epoch }) => version <= epoch)
+}
+
+function isUndated (claim: Claim): boolean {
+  return !kindOf(claim).isDated && !kindOf(claim).isMute(claim)
 }
 
 /** The event time of the latest reset of the field that the record still has; -1 for none. */

@@ -120,8 +120,8 @@ export interface LatestReset {
   /** Its version. Claims are made in this epoch, unless they are dated. */
   readonly epoch: number
   /**
-   * A sequenced value that was dated before this is ended (SPEC E18). The reset of an event was written
-   * later than its version says, and had seen what was taken until then.
+   * A sequenced value that was dated before this is ended (SPEC E18). The reset of an event was
+   * written later than its version says, and had seen what was taken until then.
    */
   readonly writtenAt: number
 }

@@ -8,7 +8,7 @@ import { crowdOf } from '../record/crowds.js'
 import { bytesOfClaims, bytesOfRow, bytesOfUse } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
 import { mostBytesOfRecord } from '../record/record-bytes.js'
-import { claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
+import { claimsAbout, claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
 import { keepOf } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { isClearing, type Write } from './write.js'
@@ -58,8 +58,13 @@ function freedBy (write: Write, head: Entry): number {
   const { row: { shape }, operations } = write
   let bytes = 0
   for (const operation of operations ?? []) {
+    const { field, kind } = operation
+    // A reader gets one number, however many operations the field has.
+    const before = kind === 'increment' || kind === 'max' || kind === 'min'
+      ? claimsAbout(head, field).slice(0, 1)
+      : claimsMetBy(head, operation)
     // An operation may lose, so it makes no room for others.
-    const met = claimsMetBy(head, operation).reduce(
+    const met = before.reduce(
       (sum, claim) => Math.max(sum, bytesOfUse(claim)),
       0
     )

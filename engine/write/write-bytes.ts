@@ -33,12 +33,11 @@ const TAKES_FORGOTTEN = 64
 const HAS_WRITTEN = 128
 
 /** A write as it arrived: its key and its operations are not checked yet. */
-export interface ArrivedWrite
-  extends
-    Pick<
-      Write,
-      'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'
-    >
+export interface ArrivedWrite extends
+  Pick<
+    Write,
+    'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'
+  >
 {
   readonly key: string
   /** Null where it is larger or nested deeper than it may be here, or is no row. */

@@ -238,7 +238,8 @@ export class CacheWrites<S extends Schema = Schema> {
 
   /**
    * Removes one or more elements from a set. It cancels the adds that the replica has seen, so a
-   * concurrent add survives. With `at`, it cancels the adds that are dated before it. Fails as `addToSet` does.
+   * concurrent add survives. With `at`, it cancels the adds that are dated before it. Fails as
+   * `addToSet` does.
    */
   removeFromSet (
     key: string,

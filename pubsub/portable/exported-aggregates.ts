@@ -1,28 +1,40 @@
 /**
  * Counters, maxima and minima in an export. Dots mean nothing in another cache, so all operations
- * travel as summaries, which name their incarnation themselves. Two exports of one cache therefore
- * merge there as its replicas do.
+ * travel as summaries, and their identities beside them. A summary names its incarnation by a
+ * number that follows from the whole field. So a second import of one export changes nothing.
  */
+import { checksum32, hash32 } from '../../engine/base/hash.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { DEFAULT_REPLAY_WINDOW_MS } from '../../engine/timing.js'
 import * as v from '../../engine/checks/schema.js'
-import { aggregateOf, headOf, IMPORTED, isImported, type AggregateClaim,
+import { aggregateOf, headOf, IMPORTED, WITHOUT_OPERATIONS, type AggregateClaim,
   type AggregateName } from '../../engine/fields/aggregate-claims.js'
+import { valuesOf } from '../../engine/fields/claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import { plainRow, readRows } from '../../engine/fields/operation-rows.js'
 import { coveredBy, summarize, type CompactionTimes } from '../../engine/fields/summaries.js'
+import { DEFAULT_REPLAY_WINDOW_MS } from '../../engine/timing.js'
 
 export interface ExportedAggregate {
-  /** 'ids' has the identities of increments that were compacted or deleted. */
+  /** 'ids' has the identities of a counter's increments. */
   readonly kind: AggregateName | 'ids'
-  /** Of the whole field, which may have several claims. */
+  /** Of the whole field, which may have many claims. */
   readonly value: number
-  /** Opaque, like `summary`. Without them, the claim is one operation of `value`. */
+  /** Opaque, like the next two. Without them, the claim is one operation of `value`. */
   readonly operations?: Uint8Array
-  readonly summary?: readonly [of: number, from: number, to: number, revision: number, keep: number]
+  readonly checksum?: number
+  readonly summary?: readonly [
+    place: number,
+    from: number,
+    to: number,
+    revision: number,
+    keepUntil: number
+  ]
 }
 
 type Exported = ExportedAggregate & { readonly field: string, readonly epoch: number }
+
+/** More incarnations than a field ever has operations of. */
+const PLACES = 2 ** 20
 
 export const AggregateShape = v.strictObject({
   kind: v.picklist(['counter', 'max', 'min', 'ids']),
@@ -30,6 +42,7 @@ export const AggregateShape = v.strictObject({
   epoch: v.count,
   value: v.number(),
   operations: v.optional(v.bytes),
+  checksum: v.optional(v.count),
   summary: v.optional(v.tuple([v.count, v.count, v.count, v.count, v.count]))
 })
 
@@ -40,19 +53,57 @@ const NO_COMPACTION: CompactionTimes = {
   minAge: 0
 }
 
-/** @param value of the whole field */
-export function exportedAggregates (claim: AggregateClaim, value: number): Exported[] {
-  const parts = claim.form === 'batch'
-    ? summarize({ claims: [claim], ...coveredBy(claim) }, claim.of, NO_COMPACTION)
-    : [claim]
-  return parts.map(part => {
-    const { kind, field, epoch, rows, covers, keepUntil } = part
-    const head = { field, epoch, value, operations: new Uint8Array(Buffer.from(rows, 'latin1')) }
-    if (covers === undefined) return { kind: 'ids', ...head }
-    const { of, from, to, revision } = covers
-    const summary = [isImported(part) ? of : IMPORTED + of, from, to, revision, keepUntil] as const
-    return { kind, ...head, summary }
-  })
+/** @param claims of one record. @returns what each of them becomes */
+export function exportedAggregates (
+  claims: readonly AggregateClaim[]
+): Map<AggregateClaim, Exported[]> {
+  const exported = new Map<AggregateClaim, Exported[]>()
+  for (const [field, ofField] of Map.groupBy(claims, claim => claim.field)) {
+    const value = Number(valuesOf(ofField as Claim[]).get(field)?.value ?? 0)
+    const partsOf = new Map(ofField.map(claim => [
+      claim,
+      claim.form === 'batch'
+        ? summarize({ claims: [claim], ...coveredBy(claim) }, claim.of, NO_COMPACTION)
+        : [claim]
+    ]))
+    const checksum = [...partsOf.values()].flat()
+      .reduce((sum, part) => sum + checksum32(bytesOf(part)) >>> 0, 0)
+    const places = new Map<number, number>()
+    const exportedOf = (part: AggregateClaim): Exported => {
+      const { kind, epoch, covers, keepUntil } = part
+      const head = { field, epoch, value, operations: bytesOf(part), checksum }
+      if (covers === undefined) return { kind: 'ids', ...head }
+      const { of, from, to, revision } = covers
+      const place = places.getOrInsert(of, places.size)
+      return { kind, ...head, summary: [place, from, to, revision, keepUntil] }
+    }
+    for (const [claim, parts] of partsOf) {
+      const { kind, epoch, covers, value: own = 0 } = claim
+      const isUndated = kind !== 'counter' && covers?.revision === 0
+      exported.set(claim, isUndated ? [{ kind, field, epoch, value: own }] : parts.map(exportedOf))
+    }
+  }
+  return exported
+}
+
+function bytesOf ({ rows }: AggregateClaim): Uint8Array {
+  return new Uint8Array(Buffer.from(rows, 'latin1'))
+}
+
+/** The whole counter that a claim of an export is a part of. */
+export interface ExportedCounter {
+  readonly value: number
+  /** The number of its first incarnation. */
+  readonly first: number
+}
+
+export function counterOf ({ value, checksum = hash32(`${value}`) }: Exported): ExportedCounter {
+  return { value, first: IMPORTED + PLACES + (checksum >>> 0) * PLACES }
+}
+
+/** Whether an earlier import of the same counter has brought the claim. */
+export function isPartOf ({ covers }: AggregateClaim, { first }: ExportedCounter): boolean {
+  return covers !== undefined && covers.of >= first && covers.of < first + PLACES
 }
 
 /**
@@ -65,16 +116,10 @@ export function importedAggregate (given: Exported, version: number): Claim {
     ? [plainRow(Math.max(epoch, version), value)]
     : readRows(operations)
   if (kind === 'ids') return aggregateOf({ ...headOf('counter', field, 1), form: 'ids' }, rows)
-  // A mere sum always gets the same range, so that several imports count once.
-  const [of, from, to, revision, keepUntil] = summary ?? [0, 0, 0, 0, 0]
-  const covers = { of: Math.max(IMPORTED, of), from, to, revision }
-  return aggregateOf(
-    { ...headOf(kind, field, 1, keepUntil), form: 'summary', covers },
-    rows
-  ) as Claim
-}
-
-/** Whether the counter came from exports that had its operations, so that more of them merge. */
-export function isMergeable (claim: AggregateClaim): boolean {
-  return claim.form === 'ids' || (isImported(claim) && claim.covers?.of !== IMPORTED)
+  const [place, from, to, revision, keepUntil] = summary ?? [0, 0, 0, 0, 0]
+  const covers = operations === undefined && kind !== 'counter'
+    ? WITHOUT_OPERATIONS
+    : { of: counterOf(given).first + place % PLACES, from, to, revision }
+  const head = { ...headOf(kind, field, 1, keepUntil), form: 'summary', covers } as const
+  return aggregateOf(head, rows) as Claim
 }

@@ -10,8 +10,7 @@ import { checkFields, checkKey, checkUnset, type Fields,
 import * as v from '../../engine/checks/schema.js'
 import { ValueError } from '../../engine/errors.js'
 import { isAggregate } from '../../engine/fields/aggregate-claims.js'
-import { valuesOf } from '../../engine/fields/claims.js'
-import { AggregateShape, exportedAggregates, importedAggregate,
+import { AggregateShape, counterOf, type ExportedCounter, exportedAggregates, importedAggregate,
   type ExportedAggregate } from './exported-aggregates.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import type { Element } from '../../engine/fields/set.js'
@@ -94,13 +93,13 @@ export type Exported = ExportHead | ExportedEntry | ExportedTombstones | ExportE
 
 /** The identities of increments become an entry of their own, so that it can be purged. */
 export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
-  const values = valuesOf(entries.flatMap(claimsOf).filter(isAggregate))
+  const aggregates = exportedAggregates(entries.flatMap(claimsOf).filter(isAggregate))
   return entries.flatMap(entry => {
     const { key, version, stamp, clears, shape: { names, set }, extra } = entry
     const claims = claimsOf(entry).flatMap((claim): ExportedClaim[] => {
       if (claim.kind === 'expiry') return []
       if (!isAggregate(claim)) return [withoutUndefined(claim) as ExportedClaim]
-      return exportedAggregates(claim, Number(values.get(claim.field)?.value ?? 0))
+      return aggregates.get(claim) ?? []
     })
     const parts = entry.hasClaims
       ? [...Map.groupBy(claims, ({ kind }) => kind === 'ids').values()]
@@ -170,8 +169,8 @@ export interface EntryToImport {
   readonly entry: Entry
   /** It takes no more in an update. */
   readonly bytes: number
-  /** The values of the whole counters that it has a part of. */
-  readonly counters: ReadonlyMap<string, number> | undefined
+  /** By field, the counters that it has a part of. */
+  readonly counters: ReadonlyMap<string, ExportedCounter> | undefined
 }
 
 /**
@@ -199,7 +198,7 @@ export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
   if (entry === null) throw new ValueError('the entry is invalid or too large')
   const counters = given.claims && new Map(
     given.claims.flatMap(it =>
-      it.kind === 'counter' || it.kind === 'ids' ? [[it.field, it.value]] : []
+      it.kind === 'counter' || it.kind === 'ids' ? [[it.field, counterOf(it)]] : []
     )
   )
   return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES, counters }

@@ -6,14 +6,12 @@
  *
  *   an imported claim, after a reset here     gets that reset as its epoch
  *   an imported reset, before a claim here    is left out: the claim cannot be given another epoch
- *   an imported counter, beside one here      is left out, unless that was imported too: the two may
- *                                             be the same increments
+ *   an imported counter, beside one here      is left out: the two may be the same increments
  *   an entry that a forgotten delete may hide is left out, as such an event is refused (SPEC E28)
  */
 import { counter } from '../../engine/fields/aggregates.js'
-import type { AggregateClaim } from '../../engine/fields/aggregate-claims.js'
 import type { EntryToImport } from './exported.js'
-import { isMergeable } from './exported-aggregates.js'
+import { isPartOf, type ExportedCounter } from './exported-aggregates.js'
 import { isEndedBy } from '../../engine/fields/claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import { kindOf } from '../../engine/fields/lookup.js'
@@ -56,8 +54,8 @@ export class StandingRecord {
     }
     if (extra !== null && entry.hasClaims) {
       extra.claims = extra.claims.filter(claim => {
-        const value = counters?.get(claim.field) ?? 0
-        if (claim.kind === 'counter' && this.#keepsCounter(key, claim, value, onLeftOut)) {
+        const exported = claim.kind === 'counter' ? counters?.get(claim.field) : undefined
+        if (exported !== undefined && this.#keepsCounter(key, claim.field, exported, onLeftOut)) {
           return false
         }
         if (!this.#isInDoubt(claim, version)) return true
@@ -73,22 +71,21 @@ export class StandingRecord {
   /** Decides at the first claim of a counter, for all of them. */
   #keepsCounter (
     key: string,
-    claim: AggregateClaim,
-    exported: number,
+    field: string,
+    exported: ExportedCounter,
     onLeftOut: OnLeftOut
   ): boolean {
-    const { field } = claim
     const known = this.#keptCounters.get(field)
     if (known !== undefined) return known
     const standing = claimsAbout(this.#index.get(key), field)
       .filter(other => other.kind === 'counter').filter(({ value }) => value !== undefined)
-    const keeps = standing.length > 0 && ![claim, ...standing].every(isMergeable)
+    const keeps = standing.length > 0 && !standing.some(other => isPartOf(other, exported))
     this.#keptCounters.set(field, keeps)
     const sum = counter.read(standing, 0)
-    if (keeps && sum !== exported) {
+    if (keeps && sum !== exported.value) {
       onLeftOut(
         key,
-        `counter ${JSON.stringify(field)} keeps its value ${sum}; the export has ${exported}`
+        `counter ${JSON.stringify(field)} keeps its value ${sum}; the export has ${exported.value}`
       )
     }
     return keeps

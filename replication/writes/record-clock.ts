@@ -58,9 +58,9 @@ export class RecordClock {
     return stamp === version ? this.stamp(key) : stamp
   }
 
-  /** Lets an event of "now" come after an operation that has this date. */
+  /** Lets an event of "now" come after an operation of this date, which would survive a tie. */
   noteOperation (key: string, version: number): void {
-    this.#recent.note(key, version)
+    this.#recent.note(key, version + 1)
   }
 
   /** As RecentWrites.versionOf. Call it after taking the stamp of the event. */

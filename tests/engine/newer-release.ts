@@ -25,7 +25,7 @@ function renumbered (extra: Uint8Array): Uint8Array {
     expires,
     late,
     claims.map(([code, ...rest]) => [
-      code === KINDS.sequenced.codes.sequenced ? UNKNOWN_CODE : code,
+      code === KINDS.sequenced.codes.sequenced[0] ? UNKNOWN_CODE : code,
       ...rest
     ])
   ]).slice()

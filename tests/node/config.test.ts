@@ -115,7 +115,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'timing.heartBeatMs is not a setting; valid names are heartbeatMs, flushIntervalMs, ' +
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, shardIdleMs, ' +
-    'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, consumerGroupIdleMs, ' +
+    'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, replayWindowMs, ' +
+    'consumerGroupIdleMs, ' +
     'consumerGroupAbandonedMs, scrubPeriodMs, requestTimeoutMs'],
   [{ caches: { prices: { replica: 3 } } },
     'caches.prices.replica is not a setting; valid names are replicas, shards, groups, indexes'],

@@ -2,7 +2,6 @@
 import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, type SinkOptions } from '../../../connectors/index.js'
-import { limits } from '../../../engine/limits.js'
 import type { Fields } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
 import { markOf, numbersBelow } from '../common/pipelines.js'
@@ -90,14 +89,24 @@ test('each event that is refused becomes a dead letter, and the others go on', a
   t.deepEqual(await get('k2'), { n: 2 })
 })
 
-test('an increment that a counter has no room for now is not skipped (SPEC P1)', async t => {
-  const { run } = await open(t, { onFailed: 'skip' })
-  const events = numbersBelow(limits.maxIdsPerCounter + 1).map(n => ({
+test('events take their time and their source position along (SPEC P1)', async t => {
+  const { run, get } = await open(t)
+  const position = (offset: number) => ({ source: 'orders', offset })
+  const sales = numbersBelow(2000).map(n => ({
     key: 'k',
     increment: 'n',
-    id: `${n}`
+    at: n,
+    position: position(n)
   }))
-  await t.throwsAsync(run(events), { code: 'COUNTER_FULL' })
+  const prices = [2, 1].map(n => ({
+    key: 'k',
+    fields: { price: n },
+    at: 1600,
+    position: position(n)
+  }))
+  const tags = [100, 1700].map(at => ({ key: 'k', addTo: 'tags', elements: at, at }))
+  await run([...sales, ...prices, ...tags, { key: 'k', deleted: true, at: 1500 }, ...sales])
+  t.deepEqual(await get('k'), { n: 500, price: 2, tags: [1700] })
 })
 
 test('an event of a mistyped year is skipped, and one of a fast clock is not', async t => {

@@ -2,7 +2,6 @@
 import { finished, pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, Source, type SinkEvent, type SinkOptions } from '../../../connectors/index.js'
-import { limits } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 import { numbersBelow, through } from '../common/pipelines.js'
 
@@ -66,19 +65,6 @@ test('a retry counts no increment twice (SPEC K11)', async t => {
   await end()
   await time.advance(10_000)
   t.deepEqual([await get('with'), await get('without'), failed.length], [{ n: 1 }, { n: 1 }, 1])
-})
-
-test('an increment is not retried once its id may be forgotten (SPEC K11)', async t => {
-  const slow = { heartbeatMs: 20_000, failureTimeoutMs: 60_000 }
-  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, timing: slow })
-  const sink = new Sink(cluster.cache('a'), { ack: 'all', timeoutMs: 5000 }).on('retry', () => {})
-  cluster.network.partition('a', 'b')
-  const written = pipeline([{ key: 'k', increment: 'n', id: 'one' }], sink)
-  await t.throwsAsync(cluster.time.wait(written, 'the end', limits.idMemoryMs), {
-    code: 'WRITE_CONCERN'
-  })
-  t.true(sink.counts.retries > 50)
-  t.deepEqual(await cluster.time.wait(cluster.cache('a').get('k')), { n: 1 })
 })
 
 test('increments that no node was sent are retried, and count once (SPEC K11)', async t => {

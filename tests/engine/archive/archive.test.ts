@@ -92,7 +92,7 @@ test('rows that no replica would write are refused', t => {
     })
   )
   const misplaced = [Buffer.concat([second, first]), Buffer.concat([first, first])]
-  const unknownFlag = Buffer.concat([first.subarray(0, -1), Uint8Array.of(4)])
+  const unknownFlag = Buffer.concat([first.subarray(0, -1), Uint8Array.of(8)])
   for (const bytes of [...withTimes, ...misplaced, unknownFlag, rows.subarray(1)]) {
     t.throws(() => readTable(bytes), { instanceOf: RangeError })
   }

@@ -40,14 +40,14 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
   assertWhole(t, a)
 })
 
-test('a life that had not ended counts on from its inherited total (SPEC E29, E15)', t => {
+test('a life that had not ended counts on beside its copied increments (SPEC E29, E15)', t => {
   const { a } = replicas()
   const life = lifeOf(11, [plus('k', 5, 2)], a)
   inherit(a, () => 100)
   life.merge(a.encode())
   life.write(plus('k', 6, 1))
   a.merge(life.encode())
-  t.deepEqual([a.get('k'), life.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 2])
+  t.deepEqual([a.get('k'), life.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 3])
 })
 
 test('a write that the heir had not seen wins over the copy, by one stamp (SPEC E29, E10)', t => {

@@ -86,7 +86,7 @@ function writeOf (event: Event, offset: number, now: number): Write {
       ...head,
       entered: { writer, sequence: offset },
       operations: [{ ...operation, at }]
-    }) as Write
+    }) as unknown as Write
   const increment = { kind: 'increment', field: 'n', by: value }
   switch (kind) {
     case 'id':
@@ -170,7 +170,7 @@ function stableAt (shard: TestShard, shards: TestShard[]) {
 for (
   const [title, replayWindow] of [['with deletes', FOR_EVER], ['folded into spans', 0]] as const
 ) {
-  test(`any order, duplication and replay of an event log gives the same records: ${title}`, async t => {
+  test(`any order and replay of an event log gives one result: ${title}`, async t => {
     await assertProperty(
       t,
       'tests/engine/fields/event-log.test.ts',

@@ -26,8 +26,8 @@ const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]
   [aggregateOf({ ...headOf('counter', 'n', 3, 6), clock: 4 }, [
     { ...plainRow(5, -2), identity: 'id', writer: 9, sequence: 2, isEvent: true, expires: 9 },
     { ...plainRow(7, 0.5), identity: 'position', writer: 8, sequence: 1, isEnded: true }
-  ]), 10, 'HEX1'],
-  [{ kind: 'expiry', field: 'n', epoch: 5 }, 13, 'HEX2'],
+  ]), 10, '000a016b0e021d8300008186 0a616e050051260a03080902cb0104808080ff0300080106'],
+  [{ kind: 'expiry', field: 'n', epoch: 5 }, 13, '000a016b0e020a8300008184 0d616e0500'],
   [{ kind: 'add', field: 's', epoch: 0, writer: 3, sequence: 8, element: 'x' }, 6,
     '000a016b0e020d8300008186 0661730061780308'],
   [{ kind: 'remove', field: 's', epoch: 0, element: true, writer: 9, sequence: 2 }, 7,
@@ -38,7 +38,7 @@ const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]
       last: 3
     }]),
     11,
-    'HEX3'
+    '000a016b0e0215830000818a 0b616d03014580020202140009000201'
   ],
   [
     aggregateOf({ ...summary('min'), covers: { of: 9, from: 1, to: 3, revision: 1 } }, [{
@@ -46,7 +46,7 @@ const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]
       clock: 2
     }]),
     12,
-    'HEX4'
+    '000a016b0e0214830000818a 0c616d010144100214040009010301'
   ],
   [{ kind: 'sequenced', field: 'q', epoch: 0, sequence: 12, value: ['v'] }, 5,
     '000a016b0e020d8300008185 056171000c816176'],

@@ -5,13 +5,14 @@
  *
  * Because the oracle goes by entries and not by writes, it can say what any replica holds at any
  * time: state vectors name entries. For fields that are more than registers it follows the headings
- * in engine/fields/, and shares no code with them.
+ * in engine/fields/, and shares only the decoder of rows with them.
  */
 import { decodeCbor } from '../../../engine/bytes/cbor.js'
 import type { StateVector } from '../../../engine/base/state-vector.js'
+import { readRows } from '../../../engine/fields/operation-rows.js'
 import { MARKS, readWire, textOf, type WireEntry, type WireUpdate } from '../../fuzz/wire.js'
 
-type ClaimKind = 'counter' | 'once' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'
+type ClaimKind = 'counter' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'
 
 /**
  * A claim of an entry about a field that is more than a register. `what` and the rest are as they
@@ -22,11 +23,11 @@ export interface LoggedClaim {
   readonly kind: ClaimKind
   readonly field: string
   readonly epoch: number
-  /** A total, an increment, an element, a maximum, a minimum or a sequence number. */
+  /** An increment, an element, a maximum, a minimum or a sequence number. */
   readonly what: unknown
   readonly value: unknown
-  /** Of an increment with an id, with `value`: what tells it from others. */
-  readonly sequence: unknown
+  /** Of an increment with an id: what tells it from others. */
+  readonly id?: string
   /** Its own dot; of sets the writer and stamp of the add that is made or taken back. */
   readonly of: number
   readonly clock: number
@@ -111,7 +112,9 @@ function recordOf (entries: readonly LoggedEntry[], now: number): Record<string,
  * history (SPEC E18).
  */
 function claimed (all: readonly LoggedClaim[], ended: number): unknown {
-  const claims = all.filter(({ epoch }) => epoch >= ended)
+  const claims = all.filter(claim =>
+    claim.epoch >= ended && !isCopy(claim, all) && claim.what !== ENDED
+  )
   const of = (...kinds: readonly ClaimKind[]): LoggedClaim[] =>
     claims.filter(({ kind }) => kinds.includes(kind))
   // Of the kinds it was used as, one is read: the first of these that has a value (SPEC E19).
@@ -122,8 +125,8 @@ function claimed (all: readonly LoggedClaim[], ended: number): unknown {
   if (value !== undefined) return value
   const held = elements(of('add', 'remove'))
   if (held !== undefined) return held
-  if (of('counter', 'once').length > 0) return total(of('counter'), of('once'))
   const values = (kind: ClaimKind): number[] => of(kind).map(({ what }) => what as number)
+  if (of('counter').length > 0) return values('counter').reduce((sum, by) => sum + by)
   if (of('max').length > 0) return Math.max(...values('max'))
   return of('min').length > 0 ? Math.min(...values('min')) : undefined
 }
@@ -136,28 +139,11 @@ function compareNumbers (a: LoggedClaim, b: LoggedClaim): number {
   return (a.what as number) - (b.what as number) || a.epoch - b.epoch || compare(a.entry, b.entry)
 }
 
-/**
- * The last total of each writer, added up, and each increment with an id that its writer has not
- * seen to in that total: one of its copies (SPEC E15).
- */
-function total (counters: readonly LoggedClaim[], increments: readonly LoggedClaim[]): number {
-  const lastOf = new Map<number, LoggedClaim>()
-  for (const claim of counters) {
-    if (claim.clock > (lastOf.get(claim.of)?.clock ?? -1)) lastOf.set(claim.of, claim)
-  }
-  const copies = new Map<string, LoggedClaim>()
-  for (const claim of increments) {
-    if (claim.clock < ((lastOf.get(claim.of)?.value ?? 0) as number)) continue
-    const id = `${String(claim.value)} ${String(claim.sequence)}`
-    const other = copies.get(id)
-    if (
-      other === undefined || claim.of > other.of ||
-      (claim.of === other.of && claim.clock > other.clock)
-    ) copies.set(id, claim)
-  }
-  return [...lastOf.values(), ...copies.values()].reduce(
-    (sum, { what }) => sum + (what as number),
-    0
+/** Of the increments with one id the earliest counts, or else that of the greatest dot (SPEC E15). */
+function isCopy (claim: LoggedClaim, all: readonly LoggedClaim[]): boolean {
+  return claim.id !== undefined && all.some(other =>
+    other.id === claim.id &&
+    (claim.epoch - other.epoch || other.of - claim.of || other.clock - claim.clock) > 0
   )
 }
 
@@ -191,8 +177,16 @@ function compare (a: LoggedEntry, b: LoggedEntry): number {
 }
 
 /** By code. */
-const KINDS: ReadonlyArray<ClaimKind | undefined> = [undefined, undefined, undefined, 'max', 'min',
-  'sequenced', 'add', 'remove', 'counter', 'once']
+const KINDS: Record<number, ClaimKind> = {
+  5: 'sequenced',
+  6: 'add',
+  7: 'remove',
+  10: 'counter',
+  11: 'max',
+  12: 'min'
+}
+/** Stands for the value of an increment of which only the id was logged. */
+const ENDED = Symbol('ended')
 
 function entryOf (
   { marks, key, version, stamp, shape, row, extra }: WireEntry,
@@ -221,10 +215,18 @@ function entryOf (
   }
   for (const [code, field, epoch, what, more, last] of tuples) {
     const kind = KINDS[code] as ClaimKind
+    if (more instanceof Uint8Array && code >= 10) {
+      for (const { first, value, isEnded, identity, writer, sequence } of readRows(more)) {
+        const id = identity !== 'none' && { id: `${writer} ${sequence}` }
+        const operation = { epoch: first, what: isEnded ? ENDED : value, value: undefined, ...id }
+        claims.push({ entry, kind, field, of: incarnation, clock, ...operation })
+      }
+      continue
+    }
     const dot = kind === 'add' || kind === 'remove'
       ? { of: more as number, clock: last as number }
       : { of: incarnation, clock }
-    claims.push({ entry, kind, field, epoch, what, value: more, sequence: last, ...dot })
+    claims.push({ entry, kind, field, epoch, what, value: more, ...dot })
   }
   return entry
 }

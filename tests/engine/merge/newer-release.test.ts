@@ -55,10 +55,10 @@ test('a claim of an unknown kind is told from bytes no writer makes, by name (SP
 })
 
 test('an entry of more parts than this release knows is of a newer one (SPEC E26)', t => {
-  for (const [extra, marks] of [[[0, 0, [], 'more'], MARKS.extra], [[0, 0, []], 32]] as const) {
+  for (const [extra, marks] of [[[0, 0, [], 'more'], MARKS.extra], [[0, 0, []], 64]] as const) {
     t.throws(() => decode(extra, marks), {
       instanceOf: NewerReleaseError,
-      message: /record "k": an entry (of 4 parts|with the flags 32), .*Upgrade this node/
+      message: /record "k": an entry (of 4 parts|with the flags 64), .*Upgrade this node/
     })
   }
 })

@@ -60,9 +60,9 @@ test('a delete that ties with an increment is buffered, since no dot decides it 
     const shard = having(incarnation, increment)
     t.true(shard.write(del('k', 10)))
     t.is(shard.pendingEntries, 1)
-    t.is(shard.get('k'), undefined)
+    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is dated before it')
     assertWhole(t, shard)
-    t.is(shard.get('k'), undefined)
+    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is dated before it')
   }
 })
 

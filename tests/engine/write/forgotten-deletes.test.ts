@@ -70,17 +70,16 @@ test('a replacement of a value is not raised above later events (SPEC E3, E28)',
   }
 })
 
-test('an old delete ends counters and sets, or is refused (SPEC E18, E28)', t => {
+test('an old delete ends sequenced fields, or is refused (SPEC E18, E28)', t => {
   for (
     const [event, left] of [[del('k', 400), undefined], [replace('k', 400, { n: 9 }), {
       n: 9
     }]] as const
   ) {
     const [shard, other] = [forgetful(), openShard(2)]
-    shard.write(operate('k', NOW, { kind: 'increment', field: 'n', by: 1 }))
-    shard.write(operate('k', NOW, { kind: 'add', field: 'tags', element: 'x' }))
+    shard.write(operate('k', NOW, { kind: 'sequenced', field: 'n', sequence: 1, value: 1 }))
     t.throws(() => shard.write({ ...event, stamp: NOW + 2 }), TOO_OLD)
-    t.deepEqual(shard.get('k'), { n: 1, tags: ['x'] })
+    t.deepEqual(shard.get('k'), { n: 1 })
     shard.write({ ...event, stamp: NOW + 4, takesForgotten: true })
     other.merge(shard.encode())
     t.deepEqual([shard.get('k'), other.get('k')], [left, left])

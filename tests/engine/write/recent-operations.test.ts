@@ -9,6 +9,12 @@ import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { finish } from '../../../engine/steps.js'
 
 const increment = (by: number): Operation => ({ kind: 'increment', field: 'n', by })
+const sequenced = (value: number, field = 'n'): Operation => ({
+  kind: 'sequenced',
+  field,
+  sequence: value,
+  value
+})
 const add = (element: string): Operation => ({ kind: 'add', field: 'tags', element })
 const remove = (element: string): Operation => ({ kind: 'remove', field: 'tags', element })
 
@@ -83,11 +89,11 @@ test('a reset that had seen an operation is dated after it, whatever its clock s
 test('an operation of long ago is forgotten, and ends with the reset', t => {
   let now = 0
   const [a, b] = [openShard(1), openShardWithClock(2, () => now)]
-  operate(b, 11, increment(1))
+  operate(b, 11, sequenced(1))
   now = limits.recentOperationsMs * VERSION_UNITS_PER_MS
-  b.write({ key: 'other', version: 12, stamp: 12, row: NO_ROW, operations: [increment(1)] })
+  b.write({ key: 'other', version: 12, stamp: 12, row: NO_ROW, operations: [sequenced(1)] })
   now *= 2
-  b.write({ key: 'other', version: 13, stamp: 13, row: NO_ROW, operations: [increment(1)] })
+  b.write({ key: 'other', version: 13, stamp: 13, row: NO_ROW, operations: [sequenced(1)] })
   a.write(del('k', 10))
   exchange(a, b)
   t.is(b.get('k'), undefined)
@@ -115,15 +121,9 @@ test('a removed element stays removed where an earlier delete comes late', t => 
 })
 
 test('a field that is of another kind by now takes no other field of the write with it', t => {
-  const sequenced = (field: string): Operation => ({
-    kind: 'sequenced',
-    field,
-    sequence: 1,
-    value: 7
-  })
   const [a, b] = [openShard(1), openShard(2)]
   a.write({ key: 'k', version: 10, stamp: 10, row: rowOf({ price: 1 }), clears: true })
-  operate(b, 11, sequenced('price'), sequenced('stock'))
+  operate(b, 11, sequenced(7, 'price'), sequenced(7, 'stock'))
   exchange(a, b)
   t.deepEqual(a.get('k'), { price: 1, stock: 7 })
 })
@@ -137,7 +137,7 @@ test('of many increments that one reset ends, a later one still ends those befor
   // Dated between the increments, and heard of last.
   c.write(del('k', 13))
   exchange(a, b, c)
-  t.deepEqual([a.get('k'), b.get('k')], [{ n: 2 }, { n: 2 }])
+  t.deepEqual([a.get('k'), b.get('k')], [{ n: 3 }, { n: 3 }])
 })
 
 test('a delete that comes with the whole state of a peer ends nothing that is dated later', t => {
@@ -196,9 +196,9 @@ test('an element that was removed while an earlier delete was on its way stays r
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
 })
 
-test('an increment outlives the delete of an earlier event, but for one that had seen it', t => {
+test('a sequenced value outlives the delete of an earlier event, but for one that had seen it', t => {
   const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
-  operate(a, 100, increment(1))
+  operate(a, 100, sequenced(1))
   b.write({ ...del('k', 90), stamp: 91 })
   exchange(a, b)
   t.deepEqual(a.get('k'), { n: 1 })
@@ -213,8 +213,8 @@ test('an increment outlives the delete of an earlier event, but for one that had
 
 test('a delete is dated after an operation that has left no trace, too', t => {
   const [a, b] = [openShard(1), openShard(2)]
-  operate(a, 100, { kind: 'max', field: 'm', value: 10 })
-  operate(b, 95, { kind: 'max', field: 'm', value: 20 })
+  operate(a, 100, sequenced(10))
+  operate(b, 95, sequenced(20))
   exchange(a, b)
   t.is(b.standingAbove(del('k', 97)), 100)
 })
@@ -222,25 +222,25 @@ test('a delete is dated after an operation that has left no trace, too', t => {
 test('operations are forgotten with time, also where no other follows', t => {
   let now = 0
   const [a, b] = [openShard(1), openShardWithClock(2, () => now)]
-  operate(b, 11, increment(1))
+  operate(b, 11, sequenced(1))
   now = limits.recentOperationsMs * VERSION_UNITS_PER_MS
   a.write(del('k', 10))
   exchange(a, b)
   t.is(b.get('k'), undefined)
 })
 
-test('the delete of an event ends the adds that it had seen, and leaves later ones alone', t => {
+test('the delete of an event leaves later adds alone, whether or not it had seen them', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 105, add('x'))
   exchange(a, b)
   a.write({ ...del('k', 101), stamp: 110 })
   operate(b, 108, add('y'))
   exchange(a, b)
-  t.deepEqual([a.get('k'), b.get('k')], [{ tags: ['y'] }, { tags: ['y'] }])
+  t.deepEqual([a.get('k'), b.get('k')], [{ tags: ['x', 'y'] }, { tags: ['x', 'y'] }])
   // An old event, written again.
   a.write({ ...del('k', 100), stamp: 120 })
   exchange(a, b)
-  t.deepEqual([a.get('k'), b.get('k')], [{ tags: ['y'] }, { tags: ['y'] }])
+  t.deepEqual([a.get('k'), b.get('k')], [{ tags: ['x', 'y'] }, { tags: ['x', 'y'] }])
 })
 
 test('an add that is called again with its id brings back nothing that was removed', t => {
@@ -268,23 +268,22 @@ test('an add that is called again with its id brings back nothing that was remov
   }
 })
 
-test('a maximum that left no claim is taken again where a reset brings a grave (SPEC E18)', t => {
-  const raise = (value: number): Operation => ({ kind: 'max', field: 'm', value })
+test('a sequenced value that left no claim is taken again where a reset brings a grave (SPEC E18)', t => {
   const [a, b] = [openShard(1), openShard(2)]
-  operate(b, 1, raise(8))
+  operate(b, 1, sequenced(8))
   exchange(a, b)
   a.write(del('k', 10))
   a.collect({ stable: a.stateVector, before: 15, forcedBefore: 0 })
-  operate(b, 20, raise(3))
+  operate(b, 20, sequenced(3))
   b.reset(a.encode(), a.floor)
   exchange(a, b)
-  t.deepEqual([a.get('k'), b.get('k')], [{ m: 3 }, { m: 3 }])
+  t.deepEqual([a.get('k'), b.get('k')], [{ n: 3 }, { n: 3 }])
 })
 
 for (const [stamp, left] of [[10, { n: 1 }], [25, undefined]] as const) {
-  test(`an increment at 20 meets the grave of a delete written at ${stamp} (SPEC E18)`, t => {
+  test(`a sequenced value at 20 meets the grave of a delete written at ${stamp} (SPEC E18)`, t => {
     const [a, b] = [openShard(1), openShard(2)]
-    operate(b, 20, increment(1))
+    operate(b, 20, sequenced(1))
     a.merge(b.encode())
     a.write({ ...del('k', 10), stamp })
     a.collect({ stable: a.stateVector, before: 30, forcedBefore: 0 })

@@ -87,6 +87,6 @@ test('a full record takes writes that lose, and old unsets of its fields (SPEC B
   t.false(shard.write(put('k', 1, { '1 3': `${text}y` })))
   t.notThrows(() => shard.write(put('k', 3, { '1 3': text })), 'a copy')
   t.false(shard.write({ key: 'k', version: 1, stamp: 20, row: unsetting(['1 3']) }))
-  shard.write({ key: 'k', version: 5, stamp: 22, row: unsetting(['s']) })
+  shard.write({ key: 'k', version: 11, stamp: 22, row: unsetting(['s']) })
   t.is(shard.get('k')?.['s'], undefined)
 })

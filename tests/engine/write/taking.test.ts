@@ -14,6 +14,8 @@ const add = (element: string): Operation => ({ kind: 'add', field: 'tags', eleme
 const remove = (element: string): Operation => ({ kind: 'remove', field: 'tags', element })
 const increment = (by: number): Operation => ({ kind: 'increment', field: 'n', by })
 
+const sequenced: Operation = { kind: 'sequenced', field: 'n', sequence: 5, value: 'v' }
+
 function operation (version: number, what: Operation, entered?: Entered): Write {
   return {
     key: 'k',
@@ -122,7 +124,7 @@ test('what the reset of an event had seen stays away, in however many updates it
   for (const isOneUpdate of [false, true]) {
     const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
     b.write(del('k', 100))
-    a.write(operation(150, increment(5)))
+    a.write(operation(150, sequenced))
     c.merge(a.encode())
     c.write(eventOf(120, 200, { n: undefined }))
     if (isOneUpdate) {
@@ -134,28 +136,23 @@ test('what the reset of an event had seen stays away, in however many updates it
   }
 })
 
-test('an add of the very time of an event goes with the reset that has seen it', t => {
+test('an add of the very time of an event outlives its reset', t => {
   const shard = openShard(1)
   shard.write(operation(100, add('x')))
   shard.write(eventOf(100, 200, {}))
-  t.is(shard.get('k'), undefined)
+  t.deepEqual(shard.get('k'), { tags: ['x'] })
 })
 
-test('a copy of an operation that the reset of an event has ended is not taken (SPEC E18)', t => {
-  for (
-    const what of [increment(5), add('x'), { kind: 'max', field: 'n', value: 5 }, {
-      kind: 'sequenced',
-      field: 'n',
-      sequence: 5,
-      value: 'v'
-    }] as const
-  ) {
+test('a copy of an operation that a reset has ended is not taken (SPEC E18)', t => {
+  const raise = { kind: 'max', field: 'n', value: 5 } as const
+  for (const what of [increment(5), add('x'), raise, sequenced]) {
     const [a, b] = [openShard(1), openShard(2)]
     const copied = operation(150, what)
     a.write(copied)
-    a.write(eventOf(100, 200, {}))
+    // A sequenced value has no date, so the delete of any event ends what it had seen.
+    a.write(eventOf(what === sequenced ? 100 : 200, 200, {}))
     exchange(a, b)
-    if (what.kind !== 'add') t.is(b.standingAbove(copied), 200, what.kind)
+    t.is(b.standingAbove(copied), 200, what.kind)
     b.write(copied)
     exchange(a, b)
     t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined], what.kind)

@@ -58,7 +58,10 @@ test('names to unset that do not fit into one entry are refused', t => {
 
 test('a write with an increment among its operations counts twice, and no other (SPEC R11)', t => {
   const add = { kind: 'add', field: 's', element: 1 } as const
-  t.true(countsTwice({ operations: [add, { kind: 'increment', field: 'n', by: 1 }] }))
+  t.true(
+    countsTwice({ operations: [add, { kind: 'increment', field: 'n', by: 1, retryUntil: 5 }] })
+  )
+  t.false(countsTwice({ operations: [{ kind: 'increment', field: 'n', by: 1, once: true }] }))
   t.false(countsTwice({ operations: [add] }))
   t.false(countsTwice({}))
 })

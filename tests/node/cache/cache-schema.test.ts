@@ -77,7 +77,7 @@ test('wrong arguments and misused fields throw at once and send nothing (SPEC B3
   const mortal: object = { ttlMs: 5 }
   const wrongType = [
     () => offers.increment('k', 'views', '1' as unknown as number),
-    () => offers.increment('k', 'views', 1, dated),
+    () => offers.increment('k', 'views', 1, { ttlMs: 0 }),
     () => offers.addToSet('k', 'tags', 'x', mortal),
     () => offers.addToSet('k', 'tags', []),
     () => offers.unset('k', []),

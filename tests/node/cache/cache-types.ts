@@ -76,9 +76,8 @@ export async function typed (node: MillpondNode, client: MillpondClient): Promis
   await cache.raiseTo('k', 'best', 1)
   // @ts-expect-error a maximum is no minimum
   await cache.lowerTo('k', 'top', 1)
-  // @ts-expect-error operations have no event time
   await cache.increment('k', 'views', 1, { at: 5 })
-  // @ts-expect-error nor do they expire
+  // @ts-expect-error elements do not expire
   await cache.addToSet('k', 'tags', 'x', { ttlMs: 5 })
   await cache.hasElement('k', 'tags', 'x')
   // @ts-expect-error a register is no set

@@ -93,7 +93,7 @@ const increment = (key: string): Write => ({
   version: 1,
   stamp: 1,
   row: NO_ROW,
-  operations: [{ kind: 'increment', field: 'n', by: 1 }]
+  operations: [{ kind: 'increment', field: 'n', by: 1, retryUntil: 5 }]
 })
 const raise = (key: string): Write => ({
   key,
@@ -186,13 +186,16 @@ test('a durable write goes to another holder when the store here fails (SPEC K4)
   for (const ack of ['in-sync', 'durable', 'majority'] as const) {
     const two = dispatcherOn('ready', failing, ['here', 'there'])
     await two.dispatcher.send(fields('k'), { ack })
-    t.deepEqual([two.here, two.elsewhere], [['k'], ['k']])
+    await two.dispatcher.send(increment('n'), { ack })
+    t.deepEqual([two.here, two.elsewhere], [['k', 'n'], ['k', 'n']])
   }
   for (
     const [write, ack, holders] of [
       [fields('k'), 'durable', ['here']],
-      [increment('k'), 'durable', ['here', 'there']],
-      [raise('k'), 'durable', ['here', 'there']]
+      [{ ...raise('k'), operations: [{ kind: 'remove', field: 's', element: 1 }] }, 'durable', [
+        'here',
+        'there'
+      ]]
     ] as const
   ) {
     const { dispatcher, elsewhere } = dispatcherOn('ready', failing, holders)

@@ -225,8 +225,8 @@ test('a reset of one cache ends no later counter of the other (SPEC I6)', async 
   await from.time.wait(from.cache.increment('there', 'n', 3, ack))
   const told: string[] = []
   await to.time.wait(to.cache.import(await from.exported(), { onLeftOut: key => told.push(key) }))
-  t.deepEqual(told, ['here'])
-  t.deepEqual(await to.time.wait(to.cache.getMany(['here', 'there'])), [{ n: 7 }, {
+  t.deepEqual(told, [])
+  t.deepEqual(await to.time.wait(to.cache.getMany(['here', 'there'])), [{ price: 1, n: 7 }, {
     price: 1,
     n: 3
   }])

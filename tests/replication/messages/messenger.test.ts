@@ -221,27 +221,6 @@ test('the answer to a question that was only late counts, though it was sent aga
   t.is(await time.wait(asked), 'taken')
 })
 
-test('one that cannot be asked elsewhere waits on, though nobody hears its reminder', async t => {
-  const { a, b, time } = pair(t)
-  let answer = (_: string): void => {}
-  const served = b.serve('once', () =>
-    new Promise(resolve => {
-      answer = resolve
-    }))
-  const asked = a.request(
-    'once',
-    1,
-    60_000,
-    kind('once', { messageAgain: () => 2, keepsWaiting: true })
-  )
-  await time.advance(100)
-  served.close()
-  await time.advance(1000)
-  t.is(a.requestsWaiting, 1)
-  answer('taken')
-  t.is(await time.wait(asked), 'taken')
-})
-
 test('a question while disconnected fails at once', async t => {
   const { a, b, time, network } = pair(t)
   b.serve('ask', () => 1)

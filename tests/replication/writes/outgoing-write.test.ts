@@ -54,7 +54,7 @@ test('a write whose time is up before a holder was asked changed nothing (SPEC K
   t.like(error, { changed: 'no' })
 })
 
-test('an increment that is late is unknown only where a holder was asked (SPEC K3)', async t => {
+test('an increment that is late may have counted only where a holder was asked (SPEC K3)', async t => {
   for (const isAsked of [true, false]) {
     const write = outgoing({
       key: 'k',
@@ -67,7 +67,7 @@ test('an increment that is late is unknown only where a holder was asked (SPEC K
     expire(write, isAsked)
     t.like(
       await t.throwsAsync(endOf(write)),
-      isAsked ? { code: 'OUTCOME_UNKNOWN', changed: 'maybe' } : { code: 'TIMEOUT', changed: 'no' }
+      { code: 'TIMEOUT', changed: isAsked ? 'maybe' : 'no' }
     )
   }
 })

@@ -223,7 +223,7 @@ test('a batch for an earlier life of its holder is left alone as uncertain (SPEC
     return Promise.resolve()
   }, { life: 2 })
   await time.wait(
-    t.throwsAsync(forwarder.submit(0, increment, 'buffered', 100), { code: 'OUTCOME_UNKNOWN' })
+    t.throwsAsync(forwarder.submit(0, increment, 'buffered', 100), { code: 'TIMEOUT' })
   )
   t.is(taken, 0)
 })
