@@ -39,6 +39,8 @@ export async function runCalls (
     ...BATCHED.map(name =>
       atLeast(`${name} / putMany`, perSecond(name) / perSecond('putMany'), 0.5)
     ),
+    ...Object.keys(rates).filter(name => name.startsWith('one hot counter'))
+      .map(name => atLeast(name, perSecond(name), 20_000)),
     atMost('get beside writes, p95, ms', rates['get, beside 20,000 writes/s']?.p95Ms ?? NaN, 3),
     ...Object.keys(rates).filter(name => name.startsWith('cold'))
       .map(name => atLeast(name, perSecond(name), 10_000)),

@@ -80,6 +80,11 @@ export async function measureInterfaces (
       'put with ttlMs': many(n => cache.put(`brief.${n}`, part(n), { ttlMs: 3_600_000 })),
       patch: many(n => cache.patch(anyKey(n), { qty: { value: n, at: Date.now() } })),
       increment: many(n => cache.increment(anyKey(n), 'sold')),
+      'increment with an id': many(n => cache.increment(anyKey(n), 'paid', 1, { id: `${n}` })),
+      'one hot counter, with ids': many(n => cache.increment('hot', 'n', 1, { id: `${n}` })),
+      'one hot counter, with positions and times': many(offset =>
+        cache.increment('hot', 'm', 1, { position: { source: 'orders', offset }, at: Date.now() })
+      ),
       addToSet: many(n => cache.addToSet(anyKey(n), 'tags', [`tag${n % 7}`])),
       delete: many(n => cache.delete(keyOf(n)))
     }

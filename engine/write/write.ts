@@ -102,7 +102,7 @@ export function countsTwice ({ operations }: Pick<WriteBody, 'operations'>): boo
   return operations?.some(it => it.kind === 'increment' && it.retryUntil !== undefined) === true
 }
 
-/** Whether its effect depends on what its replica has seen: it changes a set or a sequenced field. */
+/** Whether its effect depends on what its replica has seen, as that on a set does. */
 export function dependsOnReplica ({ operations }: Pick<WriteBody, 'operations'>): boolean {
   return operations?.some(({ kind }) => kind === 'add' || kind === 'remove' || kind === 'sequenced')
     === true

@@ -59,7 +59,7 @@ export function exportedAggregates (
 ): Map<AggregateClaim, Exported[]> {
   const exported = new Map<AggregateClaim, Exported[]>()
   for (const [field, ofField] of Map.groupBy(claims, claim => claim.field)) {
-    const value = Number(valuesOf(ofField as Claim[]).get(field)?.value ?? 0)
+    const value = Number(valuesOf(ofField).get(field)?.value ?? 0)
     const partsOf = new Map(ofField.map(claim => [
       claim,
       claim.form === 'batch'

@@ -53,16 +53,21 @@ function generate (): EventsFile {
   }
 }
 
-export function shuffle (rows: readonly string[], seed: number): string[] {
+export function shuffle<T> (rows: readonly T[], seed: number): T[] {
   const random = seededRandom(seed)
   const shuffled = [...rows]
   for (let i = shuffled.length - 1; i > 0; i--) {
     const j = random.uint32() % (i + 1)
-    const swapped = shuffled[i] as string
-    shuffled[i] = shuffled[j] as string
+    const swapped = shuffled[i] as T
+    shuffled[i] = shuffled[j] as T
     shuffled[j] = swapped
   }
   return shuffled
+}
+
+export function cellsOf (row: string): string[] {
+  return [...row.matchAll(/(?:^|,)(?:"((?:[^"]|"")*)"|([^,]*))/g)]
+    .map(([, quoted, plain]) => quoted?.replaceAll('""', '"') ?? plain?.trim() ?? '')
 }
 
 /**
@@ -74,10 +79,7 @@ export function latestRows (
   rows: readonly string[]
 ): Map<string, Record<string, string | number>> {
   const names = header.split(',')
-  const table = rows.map(row =>
-    [...row.matchAll(/(?:^|,)(?:"((?:[^"]|"")*)"|([^,]*))/g)]
-      .map(([, quoted, plain]) => quoted?.replaceAll('""', '"') ?? plain?.trim() ?? '')
-  )
+  const table = rows.map(cellsOf)
   const areNumbers = names.map((_, i) => table.every(cells => /^-?[\d.]*$/.test(cells[i] ?? '')))
   const [keyAt, dateAt] = [names.indexOf('StockCode'), names.indexOf('InvoiceDate')]
   const timeOf = (cells: readonly string[]): number => Date.parse(`${cells[dateAt]}Z`)

@@ -1,5 +1,5 @@
 /** A sink whose cache is out of reach for a while. All times are virtual. */
-import { finished, pipeline } from 'node:stream/promises'
+import { finished } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, Source, type SinkEvent, type SinkOptions } from '../../../connectors/index.js'
 import { startCluster } from '../../support/cluster.js'

@@ -139,7 +139,7 @@ function compareNumbers (a: LoggedClaim, b: LoggedClaim): number {
   return (a.what as number) - (b.what as number) || a.epoch - b.epoch || compare(a.entry, b.entry)
 }
 
-/** Of the increments with one id the earliest counts, or else that of the greatest dot (SPEC E15). */
+/** Of the increments with one id the earliest counts, then the greatest dot (SPEC E15). */
 function isCopy (claim: LoggedClaim, all: readonly LoggedClaim[]): boolean {
   return claim.id !== undefined && all.some(other =>
     other.id === claim.id &&

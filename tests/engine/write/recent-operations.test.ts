@@ -196,7 +196,7 @@ test('an element that was removed while an earlier delete was on its way stays r
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
 })
 
-test('a sequenced value outlives the delete of an earlier event, but for one that had seen it', t => {
+test('a sequenced value outlives the delete of an earlier event, unless that had seen it', t => {
   const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
   operate(a, 100, sequenced(1))
   b.write({ ...del('k', 90), stamp: 91 })
@@ -268,7 +268,7 @@ test('an add that is called again with its id brings back nothing that was remov
   }
 })
 
-test('a sequenced value that left no claim is taken again where a reset brings a grave (SPEC E18)', t => {
+test('a sequenced value that lost is taken again where a resync brings a delete (SPEC E18)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(b, 1, sequenced(8))
   exchange(a, b)

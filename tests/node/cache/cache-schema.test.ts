@@ -73,7 +73,6 @@ test('wrong arguments and misused fields throw at once and send nothing (SPEC B3
   for (const write of wrongKind) {
     t.throws(write, { instanceOf: KindError, message: /of cache offers is declared as a/ })
   }
-  const dated: object = { at: 5 }
   const mortal: object = { ttlMs: 5 }
   const wrongType = [
     () => offers.increment('k', 'views', '1' as unknown as number),

@@ -34,7 +34,7 @@ async function start (
     get: (key = 'k') => time.wait(cache.get(key)),
     now: () => time.wallMs('w'),
     /** In several flushes, so that there is something to compact. */
-    each: async (count: number, write: (n: number) => Promise<void>) => {
+    each: async (count: number, write: (n: number) => Promise<unknown>) => {
       for (const some of Map.groupBy(numbersBelow(count), n => n % 5).values()) {
         await time.wait(Promise.all(some.map(write)))
       }
@@ -308,8 +308,7 @@ test('summaries and ids hold through a split and a merge of shards', async t => 
   const sellAll = (count: number) =>
     each(
       count,
-      async n =>
-        void await Promise.all(keys.map(key => cache.increment(key, 'n', 1, { id: `${n}` })))
+      n => Promise.all(keys.map(key => cache.increment(key, 'n', 1, { id: `${n}` })))
     )
   let count = 0
   for (

@@ -58,7 +58,7 @@ test('a refused increment tried elsewhere counts once, despite late copies (SPEC
   }
 })
 
-test('an increment whose attempts all go unanswered is reported as uncertain (SPEC R11)', async t => {
+test('an increment that no replica answers is reported as uncertain (SPEC R11)', async t => {
   const cluster = await startCluster(t, ['a', 'b'])
   const client = await cluster.client('far')
   let [certain, unknown] = [0, 0]

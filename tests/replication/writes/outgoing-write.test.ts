@@ -54,7 +54,7 @@ test('a write whose time is up before a holder was asked changed nothing (SPEC K
   t.like(error, { changed: 'no' })
 })
 
-test('an increment that is late may have counted only where a holder was asked (SPEC K3)', async t => {
+test('a late increment may have counted only where a holder was asked (SPEC K3)', async t => {
   for (const isAsked of [true, false]) {
     const write = outgoing({
       key: 'k',
