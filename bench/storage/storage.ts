@@ -9,6 +9,7 @@ import { largeShardTimes } from './large-shard.js'
 import { withFile, type StorageRun } from './storage-run.js'
 import { coldGets, coldRestart, overBudget } from './cold-shards.js'
 import { rememberedDeletes } from './deletes.js'
+import { rememberedIncrements } from './increments.js'
 import { flushRates } from './flushes.js'
 
 export interface StorageReport {
@@ -31,7 +32,8 @@ const PARTS = {
   restart: coldRestart,
   'cold gets': coldGets,
   budget: overBudget,
-  deletes: rememberedDeletes
+  deletes: rememberedDeletes,
+  increments: rememberedIncrements
 }
 
 /** @param only a part of the name of one of PARTS; '' for all */

@@ -12,13 +12,15 @@ import { Topology } from '../../engine/topology/topology.js'
 import { defaultGroups, type CacheShape } from '../../replication/membership/cache-shape.js'
 import { Placement } from '../../replication/membership/placement.js'
 import { SIZED_STEP_MS, type CacheDemand, type NodeSituation } from './amounts.js'
-import { figuresOf, type NodeFigures } from './unit-costs.js'
+import { figuresOf, INCREMENT_COSTS, type NodeFigures } from './unit-costs.js'
 
 export const SIZED_RESOURCES = ['memory', 'processor', 'disk', 'network'] as const
 export type SizedResource = typeof SIZED_RESOURCES[number]
 
 export interface SizeQuestion extends CacheDemand {
   readonly replicas: number
+  /** The increments with an id or a position that all shards remember together. Default: 0. */
+  readonly rememberedIncrements?: number
   /** Default for both: they are suggested. */
   readonly shards?: number | undefined
   readonly groups?: number | undefined
@@ -96,11 +98,19 @@ function planOf (
   shape: CacheShape,
   heldGroups: number
 ): ClusterPlan {
-  const { memoryBytes, diskBytes, networkBytesPerSecond, ...demand } = question
+  const { memoryBytes, diskBytes, networkBytesPerSecond, rememberedIncrements = 0, ...demand } =
+    question
   const fullest = { ...demand, ...shape, nodes: nodes - 1, heldGroups, stepMs: SIZED_STEP_MS }
   const filled = figuresOf(fullest)
   const diskFactor = demand.writesPerSecond > 0 ? OVERWRITTEN_DISK_FACTOR : 1
-  const figures = { ...filled, diskBytes: filled.diskBytes * diskFactor }
+  const increments = rememberedIncrements * heldGroups / shape.groups
+  const heapOfIncrements = increments * demand.residentShare * INCREMENT_COSTS.heapBytes
+  const figures = {
+    ...filled,
+    heapBytes: filled.heapBytes + heapOfIncrements,
+    processBytes: filled.processBytes + heapOfIncrements,
+    diskBytes: filled.diskBytes * diskFactor + increments * INCREMENT_COSTS.diskBytes
+  }
   const used = {
     memory: figures.processBytes / memoryBytes,
     processor: figures.cpuUs / 1_000_000,

@@ -112,3 +112,9 @@ export function figuresOf (situation: NodeSituation): NodeFigures {
     networkBytes: costOf(amounts, UNIT_COSTS.networkBytes)
   }
 }
+
+/**
+ * Of one increment with an id and an event time, on each replica, during the replay window.
+ * `npm run bench -- storage --only increments` checks that they are no higher.
+ */
+export const INCREMENT_COSTS = { heapBytes: 16, diskBytes: 64 } as const

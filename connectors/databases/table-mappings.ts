@@ -35,8 +35,7 @@ export interface TableMapping {
   readonly children?: Readonly<Record<string, OfRow<Value>>>
   /**
    * For each counter, what a row adds to it. Only for tables whose rows never change. A row counts
-   * once if its repeated events arrive within 70 minutes, and a counter accepts 1,024 rows in that
-   * time.
+   * once if its repeated events arrive within `timing.replayWindowMs`, 7 days by default.
    */
   readonly counters?: Readonly<Record<string, OfRow<number> | 1>>
   /** For each set, the element that a row adds. Only for tables whose rows never change. */

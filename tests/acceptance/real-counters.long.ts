@@ -49,7 +49,9 @@ function logOf (seed: number) {
   return { events: [...increments, ...delistings] as SinkEvent[], expected }
 }
 
-test(`sales count once under kills and replays, in ${isReal ? 'the real file' : 'made-up rows'}`, async t => {
+const source = isReal ? 'the real file' : 'made-up rows'
+
+test(`sales count once under kills and replays, in ${source}`, async t => {
   t.timeout(600_000)
   const seed = pickSeed()
   t.log(describeSeed(seed))
@@ -63,8 +65,14 @@ test(`sales count once under kills and replays, in ${isReal ? 'the real file' : 
   const start = (name: string) =>
     startNode(t, ['--config', config, '--cluster', 'shop', '--nats', nats.url, '--cache', 'sales',
       '--name', name, '--data', join(directory, name)])
-  const nodes = new Map(await Promise.all(NODES.map(async name => [name, await start(name)] as const)))
-  const client = await connect({ cluster: 'shop', nats: { servers: [nats.url] }, logLevel: 'silent' })
+  const nodes = new Map(
+    await Promise.all(NODES.map(async name => [name, await start(name)] as const))
+  )
+  const client = await connect({
+    cluster: 'shop',
+    nats: { servers: [nats.url] },
+    logLevel: 'silent'
+  })
   t.teardown(() => client.close())
   const cache = client.cache('sales')
   const send = (some: readonly SinkEvent[]) => pipeline(some, new Sink(cache).on('retry', () => {}))
@@ -84,11 +92,15 @@ test(`sales count once under kills and replays, in ${isReal ? 'the real file' : 
   await assertExact()
 
   // By then most increments are compacted, and only the archive has their ids.
-  await waitFor(async () => {
-    await sleep(5000)
-    const items = await Array.fromAsync(cache.export())
-    return items.filter(item => 'key' in item).length < Object.keys(expected).length * 20
-  }, 'the compaction', 180_000)
+  await waitFor(
+    async () => {
+      await sleep(5000)
+      const items = await Array.fromAsync(cache.export())
+      return items.filter(item => 'key' in item).length < Object.keys(expected).length * 20
+    },
+    'the compaction',
+    180_000
+  )
   await send(shuffle(events, seed + 1))
   await assertExact()
   for (const [name, node] of nodes) t.is((await node.end()).status, 0, name)

@@ -49,6 +49,13 @@ function withSizeFlags (command: Command): Command {
     roundCount('--writes', 0),
     0
   )
+  command.option(
+    '--increments <n>',
+    'increments with an id or a position per second, beside the writes',
+    roundCount('--increments', 0),
+    0
+  )
+  positive('--replay-window-days', 'how long these are remembered', 7, 366)
   command.option('--gets <n>', 'gets per second in each region', roundCount('--gets', 0), 0)
   whole(
     '--consumer-groups',

@@ -17,6 +17,8 @@ export interface SizeFlags {
   readonly replicas: number
   readonly regions: number
   readonly writes: number
+  readonly increments: number
+  readonly replayWindowDays: number
   readonly gets: number
   readonly consumerGroups: number
   readonly residentPercent: number
@@ -32,6 +34,7 @@ export type SizeAnswer = ReturnType<typeof sizeAnswer>
 
 const MIB = 2 ** 20
 const GIB = 2 ** 30
+const SECONDS_PER_DAY = 86_400
 const BYTES_PER_MBIT = 1_000_000 / 8
 
 /** A node spills from nine tenths of its budget on. It also counts each key a second time. */
@@ -56,7 +59,8 @@ export function sizeAnswer (flags: SizeFlags) {
   }
   const plan = planCluster({
     ...{ records, recordBytes, indexes, replicas, regions, consumerGroups, shards, groups },
-    writesPerSecond: flags.writes,
+    writesPerSecond: flags.writes + flags.increments,
+    rememberedIncrements: flags.increments * flags.replayWindowDays * SECONDS_PER_DAY,
     getsPerSecond: flags.gets,
     residentShare: flags.residentPercent / 100,
     memoryBytes: flags.ramGib * GIB,

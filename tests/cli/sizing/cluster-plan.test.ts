@@ -1,7 +1,7 @@
 import test from 'ava'
 import { beyondLimits, beyondMeasured } from '../../../cli/sizing/caveats.js'
 import { planCluster, USABLE_SHARE, type SizeQuestion } from '../../../cli/sizing/cluster-plan.js'
-import { figuresOf } from '../../../cli/sizing/unit-costs.js'
+import { figuresOf, INCREMENT_COSTS } from '../../../cli/sizing/unit-costs.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Placement } from '../../../replication/membership/placement.js'
@@ -29,6 +29,15 @@ test('a small cache takes its replicas and one more node, without a caveat (SPEC
   t.like(small, { fits: true, nodes: 3, decidedBy: 'replicas', shards: 64, groups: 64 })
   t.like(small.fullest, { nodes: 2, heldGroups: 64 })
   t.deepEqual([...beyondLimits(small, limits), ...beyondMeasured(small)], [])
+})
+
+test('remembered increments take disk on each replica (SPEC I15)', t => {
+  const [without, counting] = [plan({}), plan({ rememberedIncrements: 100_000_000 })]
+  t.is(
+    counting.figures.diskBytes - without.figures.diskBytes,
+    100_000_000 * INCREMENT_COSTS.diskBytes
+  )
+  t.true(plan({ rememberedIncrements: 10e9, residentShare: 0.01 }).nodes > 10)
 })
 
 const DECIDING = {
