@@ -61,6 +61,8 @@ export interface AggregateClaim<K extends AggregateName = AggregateName>
   /** How many rows have an identity, and a filter of 30 bits over these. */
   readonly identities: number
   readonly identityBits: number
+  /** The hash of the last of these, so that a single row need not be unpacked for it. */
+  readonly lastHash: number
 }
 
 /** Ends the increments that expire up to its epoch, so that consumers hear of it. */
@@ -95,11 +97,16 @@ export function aggregateOf<K extends AggregateName> (
   rows = packRows(unpacked)
 ): AggregateClaim<K> {
   let value: number | undefined
-  let [epoch, last, nextExpiry, identities, identityBits] = [Infinity, 0, Infinity, 0, 0]
+  let epoch = Infinity
+  let last = 0
+  let nextExpiry = Infinity
+  let identities = 0
+  let identityBits = 0
+  let lastHash = 0
   for (const row of unpacked) {
     if (row.identity !== 'none') {
       identities++
-      identityBits |= bitOf(row)
+      identityBits |= bitOf(lastHash = hashOfIdentity(row))
     }
     if (row.isEnded) continue
     value = combine(kind, value, row.value)
@@ -122,7 +129,8 @@ export function aggregateOf<K extends AggregateName> (
     last,
     nextExpiry,
     identities,
-    identityBits
+    identityBits,
+    lastHash
   }
 }
 
@@ -159,8 +167,8 @@ export function headOf<K extends AggregateName> (
   return { kind, field, form: 'batch', of, clock: Infinity, covers: undefined, keepUntil }
 }
 
-function bitOf (identity: Identity): number {
-  return 1 << (hashOfIdentity(identity) >>> 8) % 30
+function bitOf (hash: number): number {
+  return 1 << (hash >>> 8) % 30
 }
 
 export function rowsOf ({ rows }: AggregateClaim): OperationRow[] {
@@ -168,7 +176,7 @@ export function rowsOf ({ rows }: AggregateClaim): OperationRow[] {
 }
 
 export function findRow (claim: AggregateClaim, identity: Identity): OperationRow | undefined {
-  if ((claim.identityBits & bitOf(identity)) === 0) return undefined
+  if ((claim.identityBits & bitOf(hashOfIdentity(identity))) === 0) return undefined
   return rowsOf(claim).find(row => isSameIdentity(row, identity))
 }
 
@@ -180,7 +188,12 @@ export function joined (a: AggregateClaim, b: AggregateClaim): AggregateClaim {
   else for (const row of rowsOf(b)) if (!row.isEnded) value = combine(a.kind, value, row.value)
   const bothShow = a.value !== undefined && b.value !== undefined
   return {
-    ...a,
+    kind: a.kind,
+    field: a.field,
+    form: a.form,
+    of: a.of,
+    clock: a.clock,
+    covers: undefined,
     keepUntil: Math.max(a.keepUntil, b.keepUntil),
     epoch: bothShow ? Math.min(a.epoch, b.epoch) : a.epoch + b.epoch,
     rows: a.rows + b.rows,
@@ -189,7 +202,8 @@ export function joined (a: AggregateClaim, b: AggregateClaim): AggregateClaim {
     last: Math.max(a.last, b.last),
     nextExpiry: Math.min(a.nextExpiry, b.nextExpiry),
     identities: a.identities + b.identities,
-    identityBits: a.identityBits | b.identityBits
+    identityBits: a.identityBits | b.identityBits,
+    lastHash: b.identities > 0 ? b.lastHash : a.lastHash
   }
 }
 

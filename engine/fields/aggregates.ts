@@ -8,7 +8,7 @@ import { LimitError, MillpondError } from '../errors.js'
 import { afterExpiry, afterMeeting, aggregateOf, combine, findRow, FORMS, headOf, valueAt,
   WITHOUT_OPERATIONS, type AggregateClaim, type AggregateName, type Covered,
   type ExpiryClaim } from './aggregate-claims.js'
-import { numberOf, countsIn } from './arguments.js'
+import { copyCounts, numberOf } from './arguments.js'
 import type { ClaimOrigin, ClaimRest, ClaimTuple, Dot, FieldKindCells } from './kind.js'
 import { plainRow, readRows, type Identity, type OperationRow } from './operation-rows.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
@@ -50,6 +50,12 @@ export interface ExtremeKind<K extends 'max' | 'min'> {
 /** The codes of schema 10, which are only read. */
 const RELEASED = { max: 3, min: 4, total: 8, once: 9 } as const
 
+const NO_IDENTITY: Identity = { identity: 'none', writer: 0, sequence: 0 }
+
+type Mutable<T> = { -readonly [name in keyof T]: T[name] }
+
+const COUNTS_OF_INCREMENT = ['at', 'expires', 'partition', 'retryUntil'] as const
+
 const shared = {
   isDated: true,
   read,
@@ -88,14 +94,13 @@ export const counter: FieldKindCells<CounterKind> = {
     return tuple.length === 4 && zero === 0 ? { kind, field, epoch } : null
   },
 
-  check: (kind, field, raw) => ({
-    kind,
-    field,
-    by: numberOf(raw['by'], field),
-    ...countsIn(raw, ['at', 'expires', 'partition', 'retryUntil']),
-    ...raw['once'] === true && { once: true },
-    ...raw['isRetry'] === true && { isRetry: true }
-  }),
+  check: (kind, field, raw) => {
+    const increment: Mutable<Increment> = { kind, field, by: numberOf(raw['by'], field) }
+    copyCounts(raw, COUNTS_OF_INCREMENT, increment)
+    if (raw['once'] === true) increment.once = true
+    if (raw['isRetry'] === true) increment.isRetry = true
+    return increment
+  },
 
   make: (increment, before, _, origin) => {
     const { field, by, at, expires = 0, retryUntil = 0 } = increment
@@ -111,7 +116,7 @@ export const counter: FieldKindCells<CounterKind> = {
       const needsCopy = origin.needsConfirming && claim.form === 'batch' && claim.clock !== Infinity
       return needsCopy ? [aggregateOf(head, [known])] : []
     }
-    const row = { ...rowOf(at, by, origin), expires, ...identity }
+    const row = rowOf(at, by, origin, expires, identity)
     if (origin.isPurged(field, row)) return []
     if (origin.isOutOfRange(field, by)) {
       throw new LimitError(
@@ -137,9 +142,8 @@ function extreme<K extends 'max' | 'min'> (
     meet: afterMeeting as Cells['meet'],
     encode,
     decode,
-    check: (kind, field, raw) => (
-      { kind, field, value: numberOf(raw['value'], field), ...countsIn(raw, ['at']) }
-    ),
+    check: (kind, field, raw) =>
+      copyCounts(raw, ['at'], { kind, field, value: numberOf(raw['value'], field) }),
     // One that is not the best is kept too: it may be after a delete that has not arrived yet.
     make: ({ kind, field, value, at }, _before, _epoch, origin) => {
       const row = rowOf(at, value, origin)
@@ -149,8 +153,27 @@ function extreme<K extends 'max' | 'min'> (
   }
 }
 
-function rowOf (at: number | undefined, value: number, { version }: ClaimOrigin): OperationRow {
-  return at === undefined ? plainRow(version, value) : { ...plainRow(at, value), isEvent: true }
+function rowOf (
+  at: number | undefined,
+  value: number,
+  { version }: ClaimOrigin,
+  expires = 0,
+  { identity, writer, sequence } = NO_IDENTITY
+): OperationRow {
+  const first = at ?? version
+  const isEvent = at !== undefined
+  return {
+    first,
+    last: first,
+    value,
+    expires,
+    isEvent,
+    isEnded: false,
+    clock: 0,
+    identity,
+    writer,
+    sequence
+  }
 }
 
 /**
@@ -164,7 +187,7 @@ export function identityOf (
   if (partition !== undefined) return { identity: 'position', writer: partition, sequence }
   if (once === true || isRetry === true) return { identity: 'id', writer, sequence }
   return retryUntil === undefined
-    ? { identity: 'none', writer: 0, sequence: 0 }
+    ? NO_IDENTITY
     : { identity: 'retry', writer, sequence }
 }
 

@@ -15,20 +15,22 @@ export function numberOf (value: unknown, field: string): number {
 }
 
 /**
- * Those of these members that an operation has.
+ * Gives a checked operation those of these members that the raw one has.
  * @throws TypeError for one that is no safe integer from 0 up
  */
-export function countsIn<Name extends string> (
+export function copyCounts<Name extends string, T extends object> (
   raw: { readonly [name: string]: unknown },
-  names: readonly Name[]
-): { [name in Name]?: number } {
-  const found: { [name in Name]?: number } = {}
+  names: readonly Name[],
+  checked: T
+): T & { [name in Name]?: number } {
+  const to: { [name in Name]?: number } = checked
   for (const name of names) {
     const given = raw[name]
-    if (isCount(given)) found[name] = given
-    else if (given !== undefined) {
+    if (given === undefined) continue
+    if (!isCount(given)) {
       throw new TypeError(`${name} of an operation is invalid: ${describe(given)}`)
     }
+    to[name] = given
   }
-  return found
+  return checked
 }

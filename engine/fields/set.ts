@@ -36,7 +36,7 @@ import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { describe } from '../checks/plain.js'
 import { intervals } from '../timing.js'
 import { contestBest, latestOf } from './deciding.js'
-import { countsIn } from './arguments.js'
+import { copyCounts } from './arguments.js'
 import type { ClaimBase, ClaimOrigin, FieldKindCells } from './kind.js'
 import { plainRow } from './operation-rows.js'
 
@@ -97,10 +97,7 @@ export const set: FieldKindCells<SetKind> = {
 
   check: (kind, field, raw, limits) => {
     const { element, follows } = raw
-    const mark = {
-      ...countsIn(raw, ['at']),
-      ...kind === 'remove' && follows === true && { follows }
-    }
+    const mark = copyCounts(raw, ['at'], kind === 'remove' && follows === true ? { follows } : {})
     if (Object.is(element, -0)) return { kind, field, element: 0, ...mark }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(

@@ -14,7 +14,7 @@ import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import { hashOfIdentity } from '../fields/operation-rows.js'
 
-const EXPIRIES = 0
+export const EXPIRIES = 0
 
 export function placeOf (claim: Claim): unknown {
   if (isAggregate(claim)) return claim.covers === undefined ? claim.of : -claim.covers.of
@@ -33,6 +33,7 @@ export function placesMetBy (claim: Claim, hasCopies: boolean): unknown[] {
 
 export function identityHashesOf (claim: Claim): number[] {
   if (!isAggregate(claim) || claim.identities === 0) return []
+  if (claim.identities === 1) return [claim.lastHash]
   return rowsOf(claim).filter(({ identity }) => identity !== 'none').map(hashOfIdentity)
 }
 

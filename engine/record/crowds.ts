@@ -10,7 +10,7 @@ import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
-import { identityHashesOf, placesMetBy, weightOfClaim } from './claim-places.js'
+import { EXPIRIES, identityHashesOf, placesMetBy, weightOfClaim } from './claim-places.js'
 import { CrowdIndex } from './crowd-index.js'
 import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
@@ -191,6 +191,20 @@ export class Crowd {
     }
     this.#index?.note(entry, claims)
     this.#noteIdentities(entry, claims)
+  }
+
+  /** An operation was appended to a batch of the last entry. */
+  grew (entry: Entry, claim: Claim): void {
+    this.#countIn(entry, [claim])
+    this.#noteIdentities(entry, [claim])
+  }
+
+  /** The latest expiry that was written for a counter; 0 for none. */
+  expiredUntil (field: string): number {
+    return [...this.claiming(field, () => true, EXPIRIES)].flatMap(claimsOf).reduce(
+      (latest, { kind, epoch }) => kind === 'expiry' ? Math.max(latest, epoch) : latest,
+      0
+    )
   }
 
   #noteIdentities (entry: Entry, claims: readonly Claim[]): void {

@@ -9,7 +9,9 @@
  */
 import { piecesOf } from '../base/pieces.js'
 import type { Claim } from '../fields/kinds.js'
-import { Entry } from '../record/entry.js'
+import { addTo } from '../fields/claims.js'
+import { crowdOf } from '../record/crowds.js'
+import { Entry, type Extra } from '../record/entry.js'
 import { NO_ROW } from '../row/row.js'
 import { forgottenOf, graveOf, lastDropped, type Floor } from '../garbage/floor.js'
 import { isReplay } from '../garbage/identities.js'
@@ -69,9 +71,43 @@ export function bufferOperations (
     flush(state)
     return bufferOperations(state, asked, operations, keepLoser)
   }
-  const changed = bufferInPieces(state, { key, version, stamp }, claims, keepLoser)
+  const dated = { key, version, stamp }
+  if (shared !== undefined && appendToBatch(state, shared, dated, claims)) return true
+  const changed = bufferInPieces(state, dated, claims, keepLoser)
   remember(state, asked, operations, claims, now)
   return changed
+}
+
+/**
+ * The short way for a hot counter. A new operation meets nothing in its record unless a reset or an
+ * expiry ends it, or it is a copy.
+ * @returns false where the general rules have to decide (nothing changed)
+ */
+function appendToBatch (
+  { index, hasExpiring }: ShardState,
+  shared: Entry,
+  { key, version, stamp }: DatedKey,
+  claims: readonly Claim[]
+): boolean {
+  const [claim] = claims
+  if (claims.length > 1 || claim === undefined || !isAggregate(claim)) return false
+  const head = index.get(key) as Entry
+  const { field, epoch, value, nextExpiry, identities, lastHash } = claim
+  const crowd = crowdOf(head)
+  if (crowd === undefined || shared.next !== null || value === undefined) return false
+  if (identities > 0 && crowd.withIdentity(lastHash).length > 0) return false
+  if (nextExpiry !== Infinity && (!hasExpiring || nextExpiry <= crowd.expiredUntil(field))) {
+    return false
+  }
+  if (crowd.plain([field]).some(reset => reset.version > epoch)) return false
+  if (!crowd.isOnly(field, kindOf(claim))) return false
+  const all = [...claimsOf(shared)]
+  addTo(all, claim)
+  if (all.length > claimsOf(shared).length) return false
+  ;(shared.extra as Extra).claims = all
+  shared.moveTo(Math.max(shared.version, version), Math.max(shared.stamp, stamp))
+  crowd.grew(shared, claim)
+  return true
 }
 
 /** As ClaimOrigin.isPurged. */

@@ -180,7 +180,8 @@ export function checkOperations (operations: unknown, limits: Limits): readonly 
         'allowed'
     )
   }
-  const checked = Array.from(operations, operation => checkOperation(operation, limits))
+  const checked: Operation[] = []
+  for (const operation of operations) checked.push(checkOperation(operation, limits))
   const bytes = checked.reduce(
     (sum, operation) => sum + kindOfOperation(operation.kind).sizeOf(operation),
     0

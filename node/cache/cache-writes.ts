@@ -199,21 +199,17 @@ export class CacheWrites<S extends Schema = Schema> {
   ): Promise<void> {
     assertOptions(options, INCREMENT, 'increment')
     const { id, position } = options
-    const increment = { kind: 'increment', field, by } as const
+    const kind = 'increment'
     if (position === undefined) {
-      const identity = id === undefined
-        ? { retryUntil: this.dispatcher.endOfCall(options) }
-        : { once: true as const }
-      return this.#operate(key, [{ ...increment, ...identity }], options)
+      const increment: Operation = id === undefined
+        ? { kind, field, by, retryUntil: this.dispatcher.endOfCall(options) }
+        : { kind, field, by, once: true }
+      return this.#operate(key, [increment], options)
     }
     if (id !== undefined) throw new TypeError('an increment takes an id or a position, not both')
     const checked = checkPosition(position, this.#limits)
-    return this.#operate(
-      key,
-      [{ ...increment, partition: hashOfPartition(checked) }],
-      options,
-      { writer: 1, sequence: checked.offset }
-    )
+    const increment: Operation = { kind, field, by, partition: hashOfPartition(checked) }
+    return this.#operate(key, [increment], options, { writer: 1, sequence: checked.offset })
   }
 
   /**
@@ -286,21 +282,21 @@ export class CacheWrites<S extends Schema = Schema> {
     key: string,
     given: readonly Operation[],
     options: IncrementOptions,
-    entered = options.id === undefined ? undefined : enteredAs(checkId(options.id, this.#limits))
+    identity = options.id === undefined ? undefined : enteredAs(checkId(options.id, this.#limits))
   ): Promise<void> {
     const checked = checkKey(key, this.#limits)
     for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
     assertIfForgotten(options.ifForgotten)
     const operations = checkOperations(given, this.#limits)
-    const dates = this.dispatcher.mark(checked, entered, given[0]?.kind === 'remove')
-    const times = this.dispatcher.timesOf(checked, dates.version, options)
-    return this.dispatcher.send({
-      key: checked,
-      row: NO_ROW,
-      operations: operations.map(operation => ({ ...operation, ...times })),
-      ...dates,
-      ...options.ifForgotten === 'take' && { takesForgotten: true }
-    }, options)
+    const isRemoval = given[0]?.kind === 'remove'
+    const { version, stamp, entered } = this.dispatcher.mark(checked, identity, isRemoval)
+    const times = this.dispatcher.timesOf(checked, version, options)
+    for (const operation of operations) Object.assign(operation, times)
+    const write = { key: checked, row: NO_ROW, operations, version, stamp, entered }
+    return this.dispatcher.send(
+      options.ifForgotten === 'take' ? { ...write, takesForgotten: true } : write,
+      options
+    )
   }
 
   #putOf (key: string, fields: unknown, options: PutOptions): Write {

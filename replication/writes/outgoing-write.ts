@@ -15,17 +15,20 @@
  * so each holder is asked. A holder whose store failed, or is slow, may have the write in memory
  * alone. The write is then sent to the next holder, unless its effect depends on where it is taken.
  */
-import { approximateBytes } from '../../engine/base/values.js'
 import { besides } from '../../engine/calls/all-of.js'
 import { abortedBy } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { EnvelopeError, MillpondError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
+import { bytesOfUse } from '../../engine/record/entry-size.js'
 import { intervals, writeRetryMs } from '../../engine/timing.js'
 import { asRetry, dependsOnReplica, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import { MAY_SUCCEED_ELSEWHERE, type WriteOutcome } from './write-protocol.js'
+
+/** The names and numbers of an operation, beside its field and its value. */
+const OPERATION_BYTES = 64
 
 /** Is told once how a write has ended, never during the call that began it. Must not throw. */
 export interface WriteCaller {
@@ -375,5 +378,10 @@ export function sizeOf (
   { key, row, operations }: Pick<Write, 'key' | 'row' | 'operations'>
 ): number {
   const size = key.length + row.bytes.length + row.shape.nameBytes
-  return operations === undefined ? size : size + approximateBytes(JSON.stringify(operations))
+  if (operations === undefined) return size
+  return operations.reduce(
+    (sum, each) =>
+      sum + OPERATION_BYTES + bytesOfUse(each.kind === 'remove' ? { ...each, kind: 'add' } : each),
+    size
+  )
 }
