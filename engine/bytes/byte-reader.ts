@@ -1,6 +1,5 @@
 /** Reads what ByteWriter wrote, from bytes of anywhere: each read is within them, or throws. */
-/** Of the eighth byte of a number. */
-const LAST_WEIGHT = 2 ** 49
+const MOST_COUNT_BYTES = 8
 /** Stands in a text for bytes that could not be read. */
 const REPLACEMENT = '\ufffd'
 
@@ -89,15 +88,21 @@ export class ByteReader {
   /** Apart, so that V8 inlines the case of one byte. */
   #longCount (): number {
     const bytes = this.#bytes
-    let [at, count, weight] = [this.#at, 0, 1]
-    for (; at < bytes.length && weight <= LAST_WEIGHT; at++, weight *= 128) {
+    const from = this.#at
+    const end = Math.min(bytes.length, from + MOST_COUNT_BYTES)
+    // Two halves of 28 bits, because integer arithmetic is several times faster.
+    let low = 0
+    let high = 0
+    let at = from
+    for (; at < end; at++) {
       const byte = bytes[at] as number
-      count += (byte & 127) * weight
+      if (at - from < 4) low |= (byte & 127) << (at - from) * 7
+      else high |= (byte & 127) << (at - from - 4) * 7
       if (byte > 127) continue
-      if (count > Number.MAX_SAFE_INTEGER) break
+      if (high >= 2 ** 25) break
       if (byte === 0) throw new RangeError('a number is not in its shortest encoding')
       this.#at = at + 1
-      return count
+      return high === 0 ? low : high * 2 ** 28 + low
     }
     throw new RangeError(
       at < bytes.length ? 'a number is too large to be exact' : 'the data ends too early'

@@ -10,7 +10,8 @@ import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
-import { EXPIRIES, identityHashesOf, placesMetBy, weightOfClaim } from './claim-places.js'
+import { EXPIRIES, identityHashesOf, placeMetBy, weightOfClaim } from './claim-places.js'
+import { CoverageIndex } from './coverage-index.js'
 import { CrowdIndex } from './crowd-index.js'
 import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
@@ -46,10 +47,8 @@ export class Crowd {
   #head: Entry
   #isKept = false
   #index: CrowdIndex | undefined
-  /** It outlives `#index`, because millions of rows would have to be unpacked for a new one. */
-  #identities: IdentityIndex | undefined
-  /** The incarnations of which it may have copied entries. */
-  #copied: Set<number> | undefined
+  /** They outlive `#index`, because millions of rows would have to be unpacked for new ones. */
+  #operations: { readonly identities: IdentityIndex, readonly coverage: CoverageIndex } | undefined
   /** No counter of the record is further from 0. */
   magnitude = 0
   /** Entries that came, and their claims, those that have ended since included. */
@@ -77,7 +76,7 @@ export class Crowd {
   }
 
   get identityBytes (): number {
-    return this.#identities?.bytes ?? 0
+    return this.#operations?.identities.bytes ?? 0
   }
 
   get last (): Entry | undefined {
@@ -87,11 +86,10 @@ export class Crowd {
   #count (): void {
     this.#came = this.#list.length
     this.#claims = this.magnitude = 0
-    for (const entry of this.#list.all()) this.#countIn(entry, claimsOf(entry))
+    for (const entry of this.#list.all()) this.#countIn(claimsOf(entry))
   }
 
-  #countIn ({ copied }: Entry, claims: readonly Claim[]): void {
-    if (copied !== null) (this.#copied ??= new Set()).add(copied.of)
+  #countIn (claims: readonly Claim[]): void {
     for (const claim of claims) {
       this.#claims += weightOfClaim(claim)
       if (isAggregate(claim)) this.magnitude += Math.abs(claim.value ?? 0)
@@ -152,11 +150,9 @@ export class Crowd {
     for (const { field } of claimsOf(entry)) index.findPlain(met, field)
     for (const claim of claimsOf(entry)) {
       const own = kindOf(claim)
-      const hasCopies = entry.copied !== null || this.#copied?.has(entry.incarnation) === true
-      for (const place of placesMetBy(claim, hasCopies)) {
-        index.findClaiming(met, claim.field, kind => kind === own, place)
-      }
-      for (const hash of identityHashesOf(claim)) this.#identities?.find(met, hash)
+      index.findClaiming(met, claim.field, kind => kind === own, placeMetBy(claim))
+      for (const hash of identityHashesOf(claim)) this.#operations?.identities.find(met, hash)
+      if (isAggregate(claim)) this.#operations?.coverage.find(met, claim, entry.copied !== null)
       index.findClaiming(met, claim.field, kind => kind !== own)
     }
     return eachOnce(met)
@@ -166,7 +162,7 @@ export class Crowd {
   withIdentity (hash: number): readonly Entry[] {
     if (this.#indexed() === undefined) return this.#list.all()
     const found: Entry[] = []
-    this.#identities?.find(found, hash)
+    this.#operations?.identities.find(found, hash)
     return found
   }
 
@@ -184,19 +180,21 @@ export class Crowd {
   add (entry: Entry, claims = claimsOf(entry)): void {
     this.#list.add(entry)
     this.#came++
-    this.#countIn(entry, claims)
+    this.#countIn(claims)
     this.#isCounted = false
     if (this.#mostBytes !== undefined) {
       this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
     }
     this.#index?.note(entry, claims)
-    this.#noteIdentities(entry, claims)
+    if (this.#index !== undefined || this.#operations !== undefined) {
+      this.#noteOperations(entry, claims)
+    }
   }
 
   /** An operation was appended to a batch of the last entry. */
   grew (entry: Entry, claim: Claim): void {
-    this.#countIn(entry, [claim])
-    this.#noteIdentities(entry, [claim])
+    this.#countIn([claim])
+    this.#noteOperations(entry, [claim])
   }
 
   /** The latest expiry that was written for a counter; 0 for none. */
@@ -207,10 +205,13 @@ export class Crowd {
     )
   }
 
-  #noteIdentities (entry: Entry, claims: readonly Claim[]): void {
-    const index = this.#identities
-    if (index === undefined) return
-    for (const claim of claims) for (const hash of identityHashesOf(claim)) index.add(hash, entry)
+  #noteOperations (entry: Entry, claims: readonly Claim[]): void {
+    for (const claim of claims) {
+      if (!isAggregate(claim)) continue
+      this.#operations ??= { identities: new IdentityIndex(), coverage: new CoverageIndex() }
+      for (const hash of identityHashesOf(claim)) this.#operations.identities.add(hash, entry)
+      this.#operations.coverage.add(claim, entry)
+    }
   }
 
   delete (gone: readonly Entry[]): void {
@@ -253,7 +254,9 @@ export class Crowd {
   /** Gives up an index that would keep many entries in memory which are gone. */
   #review (): void {
     this.#count()
-    if ((this.#identities?.size ?? 0) > this.#claims * 2 + LEAST_OF_CROWD) this.#identities?.prune()
+    const { identities, coverage } = this.#operations ?? {}
+    if ((identities?.size ?? 0) > this.#claims * 2 + LEAST_OF_CROWD) identities?.prune()
+    coverage?.prune()
     const used = this.#list.all()
       .reduce((sum, entry) => sum + entry.shape.names.length + claimsOf(entry).length, 0)
     if ((this.#index?.slots ?? 0) > used * 2 + LEAST_OF_CROWD) this.#index = undefined
@@ -264,9 +267,8 @@ export class Crowd {
     if (this.#index !== undefined || !this.#isLarge) return this.#index
     this.#index = new CrowdIndex()
     for (const entry of this.#list.all()) this.#index.note(entry, claimsOf(entry))
-    if (this.#identities === undefined) {
-      this.#identities = new IdentityIndex()
-      for (const entry of this.#list.all()) this.#noteIdentities(entry, claimsOf(entry))
+    if (this.#operations === undefined) {
+      for (const entry of this.#list.all()) this.#noteOperations(entry, claimsOf(entry))
     }
     return this.#index
   }
