@@ -19,6 +19,11 @@ export interface CompactionTimes {
   readonly replayWindow: number
   /** The same for the others. */
   readonly minAge: number
+  /**
+   * The calls that ended up to this time may have been retried on a node that was given up since,
+   * and may still return. Their identities are remembered like ids. Default: none.
+   */
+  readonly inDoubtUntil?: number
 }
 
 /** Claims that become one summary. */
@@ -131,9 +136,11 @@ export function summarize (
   let kept: Array<{ row: OperationRow, until: number }> = []
   for (const claim of claims) {
     const { epoch, last, value = 0, covers } = claim
+    const isInDoubt = claim.keepUntil <= (times.inDoubtUntil ?? -1)
     const isOneSpan = from === 0 && covers?.from !== 0 && isDue(claim, times.now)
     for (const row of isOneSpan ? [{ ...plainRow(epoch, value), last }] : rowsOf(claim)) {
       if (isRemembered(row)) remembered.push(row)
+      else if (isInDoubt && row.identity === 'retry') remembered.push({ ...row, identity: 'id' })
       if (row.isEnded) continue
       const clock = from === 0 ? 0 : claim.form === 'batch' ? claim.clock : row.clock
       kept.push({

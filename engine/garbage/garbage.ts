@@ -11,6 +11,7 @@
  * and on their state vectors.
  */
 import type { PurgeTimes } from '../archive/table.js'
+import { isAggregate } from '../fields/aggregate-claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
@@ -85,8 +86,14 @@ export function idleCheck (
     return shown.has(kind.nameOf(claim))
   }
   return entry =>
-    isMute(entry) && writtenAt(entry, now) < before &&
+    isMute(entry) && (writtenAt(entry, now) < before || hasOnlyIds(entry)) &&
     !claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now || hides(entry.key, claim))
+}
+
+/** Such an entry hides no late event, and a hot counter makes too many to let them age. */
+function hasOnlyIds (entry: Entry): boolean {
+  return entry.hasClaims &&
+    claimsOf(entry).every(claim => isAggregate(claim) && claim.form === 'ids')
 }
 
 /**

@@ -21,6 +21,9 @@ import { Stability, type StabilityParts } from './stability.js'
 /** A cold shard is loaded once its entries have grown by this factor. */
 const COLD_GROWTH = 1.25
 
+/** Calls with a longer timeout than this are rare. */
+const CALL_MS = 60_000
+
 export class OperationCompactor {
   readonly #context: CacheContext
   readonly #parts: StabilityParts
@@ -28,6 +31,9 @@ export class OperationCompactor {
   readonly #looks = new ColdLooks()
   /** By shard with operations, how many entries it had when nothing was left to compact. */
   readonly #compactEntries = new Map<number, number>()
+  /** As CompactionTimes.inDoubtUntil, while a node is out of view. */
+  #inDoubtUntil: number | undefined
+  #wasAnyAbsent = false
   #timer: Timer | undefined
   #closed = false
 
@@ -47,6 +53,7 @@ export class OperationCompactor {
   /** Never rejects: what fails is reported, and the next round tries again. */
   async #run (): Promise<void> {
     const { cache, onEvent } = this.#context
+    this.#noteAbsences()
     for (const group of this.#parts.held.all) {
       await this.#compact(group).catch((error: unknown) => {
         if (this.#closed || isOutOfReach(error)) return
@@ -54,6 +61,21 @@ export class OperationCompactor {
       })
     }
     this.#plan()
+  }
+
+  /**
+   * Only the calls that were under way when a node vanished can have an attempt on each side. It is
+   * given up after some minutes, but may be cut off and not dead.
+   */
+  #noteAbsences (): void {
+    const { roster } = this.#parts
+    const isAnyAbsent = roster.absent.length > 0
+    if (roster.areAllInView) this.#inDoubtUntil = undefined
+    else if (this.#inDoubtUntil === undefined || (isAnyAbsent && !this.#wasAnyAbsent)) {
+      const marginMs = this.#context.limits.retryMarginMs + CALL_MS
+      this.#inDoubtUntil = this.#times().now + marginMs * VERSION_UNITS_PER_MS
+    }
+    this.#wasAnyAbsent = isAnyAbsent
   }
 
   async #compact (group: number): Promise<void> {
@@ -89,7 +111,8 @@ export class OperationCompactor {
     return {
       now: Math.floor(membership.time.nowMs() * VERSION_UNITS_PER_MS),
       replayWindow: timing.replayWindowMs * VERSION_UNITS_PER_MS,
-      minAge: timing.tombstoneMinAgeMs * VERSION_UNITS_PER_MS
+      minAge: timing.tombstoneMinAgeMs * VERSION_UNITS_PER_MS,
+      inDoubtUntil: this.#inDoubtUntil ?? -1
     }
   }
 

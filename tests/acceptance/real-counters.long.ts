@@ -70,8 +70,7 @@ test(`sales count once under kills and replays, in ${source}`, async t => {
   )
   const client = await connect({
     cluster: 'shop',
-    nats: { servers: [nats.url] },
-    logLevel: 'silent'
+    nats: { servers: [nats.url] }
   })
   t.teardown(() => client.close())
   const cache = client.cache('sales')

@@ -122,6 +122,27 @@ test('a copy on a node that was away during the compaction does not count again'
   t.deepEqual(await cluster.scan(cache, away), new Map([['k', { n: 50 }]]))
 })
 
+test('a retry that went to the other side of a long partition does not count again', async t => {
+  const timing = { diskLostAfterMs: 2 * SECOND }
+  const { cluster, time, cache, get, each } = await start(t, ['a', 'b', 'c'], { timing })
+  await each(20, () => cache.increment('k', 'n'))
+  // The first replica takes the increment, but nobody on the side of the client hears of it.
+  const [one = '', other = ''] = cluster.holders(0)
+  const third = ['a', 'b', 'c'].find(name => name !== one && name !== other) ?? ''
+  for (const [taker, away] of [[one, other], [other, one]] as const) {
+    cluster.network.partition([taker, third], [away, 'w'], 'one-way')
+    cluster.network.partition([away], [taker, third], 'one-way')
+    await each(5, () => cache.increment('k', 'n', 1, { timeoutMs: 12 * SECOND }))
+    cluster.network.partition([taker, third], ['w'])
+    await each(20, () => cluster.cache(taker).increment('k', 'n'))
+    await time.advance(2 * UNTIL_PURGED)
+    cluster.network.heal()
+    await cluster.untilSettled()
+    await time.advance(UNTIL_PURGED)
+  }
+  t.deepEqual(await get(), { n: 70 })
+})
+
 test('positions count once in any order, and the highest offset stays for ever', async t => {
   const { time, cache, get, each, restartAfter } = await start(t, ['a', 'b'])
   const at = (partition: number, offset: number) =>
