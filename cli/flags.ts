@@ -40,15 +40,15 @@ export function wholeNumber (
 const POWERS: Readonly<Record<string, number>> = { k: 3, M: 6, B: 9 }
 
 /** A whole number, with k, M or B for thousands, millions or billions: 1.5M. */
-export function roundCount (flag: string, min: number): Parse<number> {
+export function roundCount (flag: string, min: number, isWhole = true): Parse<number> {
   return text => {
     const [, digits, letter = ''] = /^(\d+(?:\.\d+)?)([kMB]?)$/.exec(text) ?? []
     const value = Number(`${digits}e${POWERS[letter] ?? 0}`)
-    if (Number.isSafeInteger(value) && value >= min) return value
+    if (Number.isSafeInteger(isWhole ? value : Math.ceil(value)) && value >= min) return value
     throw new ConfigError(
-      `${flag} ${
-        describe(text)
-      }: give a whole number of at least ${min}, such as 5000, 20k, 1.5M ` +
+      `${flag} ${describe(text)}: give a ${
+        isWhole ? 'whole ' : ''
+      }number of at least ${min}, such as 5000, 20k, 1.5M ` +
         'or 1B'
     )
   }

@@ -112,7 +112,7 @@ export const logLevelOption = (usual: LogLevel): Option =>
 export const ifForgottenOption = (): Option =>
   new Option(
     '--if-forgotten <what>',
-    'what to do with rows that may be older than a delete that an earlier release had forgotten'
+    'what to do with an event that fails with EVENT_TOO_OLD, because its effect cannot be told'
   )
     .choices(IF_FORGOTTEN).default('refuse')
 

@@ -160,7 +160,10 @@ export class ShadowedError extends MillpondError {
   }
 }
 
-/** An event may be older than a delete whose tombstone was purged and is no longer remembered. */
+/**
+ * The cache cannot tell the effect of an event. It would clear only a part of compacted operations,
+ * or may be older than a delete that an earlier release had forgotten.
+ */
 export class EventTooOldError extends MillpondError {
   /** @param span of compacted operations, for a delete that is dated inside it */
   constructor (key: string, field: string, atMs: number, span?: { fromMs: number, toMs: number }) {
@@ -172,9 +175,9 @@ export class EventTooOldError extends MillpondError {
           `${time(atMs)}, and the tombstone is already purged. Skip the event, or write it with ` +
           "ifForgotten: 'take' (ingest: --if-forgotten take) to apply it anyway"
         : `${JSON.stringify(key)}: the operations on field ${field} from ${time(span.fromMs)} to ` +
-          `${time(span.toMs)} are compacted, so a delete of ${time(atMs)} cannot end only the ` +
-          "earlier ones. Delete without `at` to end them all, or with ifForgotten: 'take' to " +
-          'keep them all',
+          `${time(span.toMs)} are compacted, so a write of ${time(atMs)} cannot end only the ` +
+          "earlier ones. Repeat it without `at` to end them all, or with ifForgotten: 'take' " +
+          '(--if-forgotten take) to keep them all',
       REFUSED
     )
   }

@@ -155,9 +155,10 @@ export const TimingConfig = v.strictObject({
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS)),
   /**
-   * How long after their arrival events may be replayed or overtaken, up to 366 days. For at least
-   * so long the ids and positions of increments are remembered, operations with an event time stay
-   * separate, and an expiry hides older events. Use the same value on every node. Default: 7 days.
+   * How long after their arrival events may come again or out of order, up to 366 days. For at
+   * least so long the ids and positions of increments are remembered, operations with an event time
+   * stay separate, and an expiry hides older events. Use the same value on every node. Default: 7
+   * days.
    */
   replayWindowMs: v.optional(interval(0, 366 * DAY_MS), DEFAULT_REPLAY_WINDOW_MS),
   /**

@@ -114,7 +114,7 @@ export function figuresOf (situation: NodeSituation): NodeFigures {
 }
 
 /**
- * Of one increment with an id and an event time, on each replica, during the replay window.
+ * The bytes that each replica keeps for an increment with an id and an event time.
  * `npm run bench -- storage --only increments` checks that they are no higher.
  */
 export const INCREMENT_COSTS = { heapBytes: 16, diskBytes: 64 } as const

@@ -86,8 +86,8 @@ export function withCounts (facts: FoldFacts, shard: Shard, isExact: boolean): F
   return { ...facts, keys, liveEntries, isExact, records: isExact ? facts.records : keys }
 }
 
-export function noteTombstone (facts: FoldFacts, { stamp }: Entry): void {
-  facts.oldestTombstone = Math.min(facts.oldestTombstone, stamp)
+export function noteTombstone (facts: FoldFacts, { writtenAt }: Entry): void {
+  facts.oldestTombstone = Math.min(facts.oldestTombstone, writtenAt)
 }
 
 export function writeFacts (writer: ByteWriter, facts: FoldFacts): void {

@@ -262,9 +262,11 @@ export function afterMeeting (
   }
   if ((claim.identityBits & other.identityBits) === 0) return claim
   const theirs = Map.groupBy(rowsOf(other), ({ sequence }) => sequence)
-  // Of the copies of an increment the earliest counts, so a delete that ends one ends all.
+  // Of the copies of an increment the earliest counts, so a delete that ends one ends all. Next
+  // comes one that is remembered: a replica that is away may have only the other.
   const wins = (row: OperationRow, copy: OperationRow): boolean =>
     (Number(claim.form === 'ids') - Number(other.form === 'ids') || copy.first - row.first ||
+      Number(isRemembered(row)) - Number(isRemembered(copy)) ||
       claim.of - other.of || (claim.clock === other.clock ? 0 : claim.clock - other.clock) ||
       (isLater ? 1 : -1)) > 0
   return changed(claim, row => {
@@ -297,8 +299,9 @@ function afterSummary (claim: AggregateClaim, theirs: Covered, isLater: boolean)
 /** @param other the same claim, as another replica or another copy of its entry has it */
 export function within (claim: AggregateClaim, other: AggregateClaim): Rest {
   if (claim.rows === other.rows) return claim
-  const nameOf = ({ first, last, value, expires, clock, writer, sequence }: OperationRow): string =>
-    [first, last, value, expires, clock, writer, sequence].join()
+  const nameOf = (
+    { identity, writer, sequence, first, last, value, expires, clock }: OperationRow
+  ) => (identity === 'none' ? [first, last, value, expires, clock] : [writer, sequence]).join()
   const theirs = new Map(rowsOf(other).map(row => [nameOf(row), row]))
   return changed(claim, row => {
     const same = theirs.get(nameOf(row))
@@ -308,7 +311,7 @@ export function within (claim: AggregateClaim, other: AggregateClaim): Rest {
 
 function ended (row: OperationRow): OperationRow | undefined {
   if (row.isEnded) return row
-  return isRemembered(row) ? { ...row, isEnded: true } : undefined
+  return isRemembered(row) ? { ...row, value: 0, expires: 0, isEnded: true } : undefined
 }
 
 function changed (

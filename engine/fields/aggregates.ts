@@ -10,7 +10,8 @@ import { afterExpiry, afterMeeting, aggregateOf, combine, findRow, FORMS, headOf
   type ExpiryClaim } from './aggregate-claims.js'
 import { copyCounts, numberOf } from './arguments.js'
 import type { ClaimOrigin, ClaimRest, ClaimTuple, Dot, FieldKindCells } from './kind.js'
-import { plainRow, readRows, type Identity, type OperationRow } from './operation-rows.js'
+import { isRemembered, plainRow, readRows, type Identity,
+  type OperationRow } from './operation-rows.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 
 export interface Increment {
@@ -106,7 +107,7 @@ export const counter: FieldKindCells<CounterKind> = {
     const { field, by, at, expires = 0, retryUntil = 0 } = increment
     const { incarnation, now, limits } = origin
     const margin = limits.retryMarginMs * VERSION_UNITS_PER_MS
-    if (increment.isRetry === true && now > retryUntil + margin / 2) throw retryTooLate(field)
+    if (increment.isRetry === true && isLate(retryUntil, origin)) throw retryTooLate(field)
     const head = headOf('counter', field, incarnation, Math.max(now, retryUntil) + margin)
     const identity = identityOf(increment, origin)
     for (const claim of identity.identity === 'none' ? [] : before) {
@@ -114,7 +115,9 @@ export const counter: FieldKindCells<CounterKind> = {
       if (claim.kind === 'expiry' || known === undefined) continue
       // Replicas can only confirm an entry. All of them have what was summarized.
       const needsCopy = origin.needsConfirming && claim.form === 'batch' && claim.clock !== Infinity
-      return needsCopy ? [aggregateOf(head, [known])] : []
+      return needsCopy
+        ? [aggregateOf(head, [isRemembered(known) ? known : { ...known, ...identity }])]
+        : []
     }
     const row = rowOf(at, by, origin, expires, identity)
     if (origin.isPurged(field, row)) return []
@@ -177,18 +180,23 @@ function rowOf (
 }
 
 /**
- * The replica that took an earlier attempt may come back after days, so the identity of a retry is
- * remembered like an id.
+ * The replica that took another attempt may come back after days. So the identity of a retry is
+ * remembered like an id, and so is that of a first attempt which arrives after its call has ended.
  */
 export function identityOf (
   { once, partition, retryUntil, isRetry }: Increment,
-  { writer, sequence }: Pick<ClaimOrigin, 'writer' | 'sequence'>
+  origin: ClaimOrigin
 ): Identity {
+  const { writer, sequence } = origin
   if (partition !== undefined) return { identity: 'position', writer: partition, sequence }
   if (once === true || isRetry === true) return { identity: 'id', writer, sequence }
-  return retryUntil === undefined
-    ? NO_IDENTITY
-    : { identity: 'retry', writer, sequence }
+  if (retryUntil === undefined) return NO_IDENTITY
+  return { identity: isLate(retryUntil, origin) ? 'id' : 'retry', writer, sequence }
+}
+
+/** Whether another attempt may have been compacted by now. */
+function isLate (retryUntil: number, { now, limits }: ClaimOrigin): boolean {
+  return now > retryUntil + limits.retryMarginMs * VERSION_UNITS_PER_MS / 2
 }
 
 function retryTooLate (field: string): MillpondError {

@@ -35,6 +35,13 @@ export interface Group {
   rows: number
 }
 
+interface BatchChecks {
+  /** Whether every replica has the batch, and no retry of it is under way. */
+  readonly isReady: (batch: AggregateClaim) => boolean
+  /** Whether it is to be compacted even by itself. */
+  readonly isUrgent: (batch: AggregateClaim) => boolean
+}
+
 /** So many rows are rewritten with any new ones. */
 const SMALL_ROWS = 64
 /** A claim with its entry takes about as much memory as so many rows. */
@@ -51,11 +58,10 @@ export function coveredBy ({ covers, of, clock }: AggregateClaim): Covered {
  * The groups that are worth a summary. Each summary is a change for consumers, so a few claims stay
  * as they are.
  * @param claims all batches and summaries of one incarnation and field
- * @param isReady whether every replica has the batch, and no retry of it is under way
  */
 export function groupsToCompact (
   claims: readonly AggregateClaim[],
-  isReady: (batch: AggregateClaim) => boolean,
+  { isReady, isUrgent }: BatchChecks,
   { now }: CompactionTimes,
   limits: Limits
 ): Group[] {
@@ -85,7 +91,8 @@ export function groupsToCompact (
     // A batch between summaries would keep those behind it from becoming a span.
     const isBetween = i < groups.length - 1 && shrinking.some(({ form }) => form === 'batch')
     return group.rows <= Math.max(most, maxClaimsPerEntry) &&
-      (isBetween || isWorthIt(group.claims.length, rowsIn(shrinking), limits))
+      (isBetween || shrinking.some(isUrgent) ||
+        isWorthIt(group.claims.length, rowsIn(shrinking), limits))
   })
 }
 
@@ -151,10 +158,10 @@ export function summarize (
   }
   kept.sort((a, b) => a.row.clock - b.row.clock || a.row.last - b.row.last)
   if (kind !== 'counter' && from === 0) kept = withoutBeaten(kind, kept)
-  const isFolded = ({ until }: { until: number }): boolean => from === 0 && until <= times.now
-  const separate = kept.filter(each => !isFolded(each))
+  const isInSpan = ({ until }: { until: number }): boolean => from === 0 && until <= times.now
+  const separate = kept.filter(each => !isInSpan(each))
   const rows = [
-    ...spanOf(kind, kept.filter(isFolded).map(({ row }) => row)),
+    ...spanOf(kind, kept.filter(isInSpan).map(({ row }) => row)),
     ...withEqualDatesJoined(kind, separate.map(({ row }) => row))
   ]
   const revision = claims.reduce((most, it) => Math.max(most, it.covers?.revision ?? 0), 0) + 1

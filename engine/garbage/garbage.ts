@@ -100,9 +100,9 @@ function hasOnlyIds (entry: Entry): boolean {
  * Fields that have expired were unset when their time came: that write has the date of the entry it
  * ends. The clock may have gone back since.
  */
-export function writtenAt ({ stamp, extra }: Entry, now: number): number {
+export function writtenAt ({ writtenAt: time, extra }: Entry, now: number): number {
   const expires = extra?.expires ?? 0
-  return expires > stamp && expires <= now + CLOCK_UNITS ? expires : stamp
+  return expires > time && expires <= now + CLOCK_UNITS ? expires : time
 }
 
 /** When an entry changed its record: the unset of what has expired has the stamp of its write. */

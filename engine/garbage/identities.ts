@@ -16,9 +16,9 @@ export function rowOfIdentity (
   field: string,
   identity: Identity
 ): Omit<CompactedTombstone, 'sinceS' | 'route'> {
-  const row = { hash: hashOfIdentity(key, field, identity), isExpiry: true } as const
+  const row = { hash: archivedHashOf(key, field, identity), isExpiry: true } as const
   if (identity.identity !== 'position') return { ...row, version: 0, stamp: 0 }
-  const stamp = hashOfPartition(key, field, identity)
+  const stamp = highestOffsetHashOf(key, field, identity)
   return { ...row, version: identity.sequence, stamp, isPosition: true }
 }
 
@@ -28,7 +28,7 @@ export function hasIdentity (
   field: string,
   identity: Identity
 ): boolean {
-  return findTombstone(archive, hashOfIdentity(key, field, identity)) !== undefined
+  return findTombstone(archive, archivedHashOf(key, field, identity)) !== undefined
 }
 
 /**
@@ -45,17 +45,17 @@ export function isReplay (
     assertReadable(archive, hash)
     return findTombstone(archive, hash)
   }
-  if (find(hashOfIdentity(key, field, identity)) !== undefined) return true
+  if (find(archivedHashOf(key, field, identity)) !== undefined) return true
   return identity.identity === 'position' &&
-    identity.sequence <= (find(BigInt(hashOfPartition(key, field, identity)))?.version ?? -1)
+    identity.sequence <= (find(BigInt(highestOffsetHashOf(key, field, identity)))?.version ?? -1)
 }
 
 /** The prefixes keep these apart from the other hashes in the archive. */
-function hashOfIdentity (key: string, field: string, { writer, sequence }: Identity): bigint {
+function archivedHashOf (key: string, field: string, { writer, sequence }: Identity): bigint {
   return hashOfText(`\u0000i${writer} ${sequence} ${key.length} ${key}${field}`)
 }
 
 /** It has 53 bits, to fit into a stamp. */
-function hashOfPartition (key: string, field: string, { writer }: Identity): number {
+function highestOffsetHashOf (key: string, field: string, { writer }: Identity): number {
   return hash53(`\u0000p${writer} ${key.length} ${key}${field}`)
 }

@@ -118,8 +118,9 @@ export function logAgain ({ pending }: Pick<ShardState, 'pending'>, tombstone: E
 }
 
 function retryOf ({ key, version, stamp, row, clears, extra }: Entry): Entry {
-  const { late = 0, expires = 0 } = extra ?? {}
-  return entryOfWrite({ key, version, stamp, late, expires }, clears ? NO_ROW : row, clears)
+  const { late = 0, expires = 0, written } = extra ?? {}
+  const dated = { key, version, stamp, late, expires, ...written !== undefined && { written } }
+  return entryOfWrite(dated, clears ? NO_ROW : row, clears)
 }
 
 /** The fields that none of the tombstones hides, or null when no value is left. */

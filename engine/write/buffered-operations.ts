@@ -23,7 +23,8 @@ import { isAggregate } from '../fields/aggregate-claims.js'
 import { isRemembered, type OperationRow } from '../fields/operation-rows.js'
 import type { Operation } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { claimsFor, fitTogether, hasEventTime, isOutOfRange, mergeClaims } from './operations.js'
+import { claimsFor, fitTogether, isEventOperation, isOutOfRange,
+  mergeClaims } from './operations.js'
 import { versionOf } from '../record/reading.js'
 import { addClaims, claimsOf } from '../record/record.js'
 import { flush } from './flushing.js'
@@ -49,7 +50,7 @@ export function bufferOperations (
   // Claims decide by what they say, not by the version of their entry. So the version can be raised
   // to that of the record, which then never goes back because of one writer's clock.
   const version = head === undefined ? asked.version : Math.max(asked.version, versionOf(head))
-  const [now, isEvent] = [state.now(), operations.some(hasEventTime)]
+  const [now, isEvent] = [state.now(), operations.some(isEventOperation)]
   const claims = claimsFor(head, operations, {
     incarnation,
     writer: asked.entered?.writer ?? incarnation,

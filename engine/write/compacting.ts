@@ -3,7 +3,7 @@ import type { StateVector } from '../base/state-vector.js'
 import { isAggregate, type AggregateClaim } from '../fields/aggregate-claims.js'
 import { coveredBy, groupsToCompact, isWorthIt, summarize, type CompactionTimes,
   type Group } from '../fields/summaries.js'
-import { isBelow } from '../garbage/garbage.js'
+import { isBelow, isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { eachLogged } from '../log/walking.js'
 import { Entry } from '../record/entry.js'
@@ -99,9 +99,13 @@ function planFor ({ limits }: ShardState, head: Entry, options: CompactionOption
     batch.clock !== Infinity && batch.keepUntil <= now &&
     (stable === undefined || isBelow(entryOf.get(batch) as Entry, stable) ||
       batch.keepUntil + replayWindow <= now)
+  const isUrgent = (claim: AggregateClaim): boolean =>
+    isStranded(claim, entryOf.get(claim) as Entry)
   const series = Map.groupBy(entryOf.keys(), it => `${it.kind} ${coveredBy(it).of} ${it.field}`)
-  return [...series.values()].flatMap(claims => groupsToCompact(claims, isReady, options, limits))
-    .filter(({ claims }) => claims.some(({ value }) => value !== undefined))
+  return [...series.values()].flatMap(claims =>
+    groupsToCompact(claims, { isReady, isUrgent }, options, limits)
+  )
+    .filter(({ claims }) => claims.some(claim => claim.value !== undefined || isUrgent(claim)))
     .map(group => ({ group, entries: group.claims.map(claim => entryOf.get(claim) as Entry) }))
 }
 
@@ -111,9 +115,15 @@ function mayBeWorthIt (head: Entry, limits: Limits): boolean {
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     for (const claim of claimsOf(entry)) {
       if (!isAggregate(claim) || claim.form === 'ids') continue
+      if (isStranded(claim, entry)) return true
       claims++
       rows += claim.count
     }
   }
   return isWorthIt(claims, rows, limits)
+}
+
+/** A deleted batch beside a live claim is not purged with its entry, and would keep its name. */
+function isStranded (claim: AggregateClaim, entry: Entry): boolean {
+  return claim.value === undefined && !isMute(entry)
 }

@@ -53,9 +53,9 @@ export function unsetExpired (state: ShardState): number {
 }
 
 function unsetOf ({ key, version, stamp, shape, extra }: Entry): Write {
-  const { expires, late } = extra as Extra
+  const { expires, late, written } = extra as Extra
   const unset = { key, version, stamp: rightAfter(stamp), row: unsetting(shape.names), expires }
-  return late > 0 ? { ...unset, late } : unset
+  return { ...unset, ...late > 0 && { late }, ...written !== undefined && { written } }
 }
 
 /** Whether it makes a difference that a dropped tombstone would have hidden the entry. */

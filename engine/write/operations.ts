@@ -57,7 +57,8 @@ function withClaimsOf (
   const kind = kindOfOperation(operation.kind)
   assertKind(known.kind, field, kind)
   // An aggregate keeps the identity of an increment that is ended, and an event is never restamped.
-  const isDropped = (kind.name === 'set' || kind.name === 'sequenced') && !hasEventTime(operation)
+  const isDropped = (kind.name === 'set' || kind.name === 'sequenced') &&
+    !isEventOperation(operation)
   if (isDropped && endsOperation(endOf(known.reset, kind), origin.version)) return made
   const identity = operation.kind === 'increment' ? identityOf(operation, origin) : undefined
   const before = claimsMetBy(head, operation, identity)
@@ -68,7 +69,7 @@ function withClaimsOf (
     : next.reduce((all, claim) => mergeClaims(all, [claim]), made)
 }
 
-export function hasEventTime (operation: Operation): boolean {
+export function isEventOperation (operation: Operation): boolean {
   return 'at' in operation
 }
 

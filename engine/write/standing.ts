@@ -9,7 +9,7 @@ import { isAggregate } from '../fields/aggregate-claims.js'
 import { kindOfOperation } from '../fields/lookup.js'
 import type { Operation } from '../fields/kinds.js'
 import { isLaterCall, tooOldToTake } from '../fields/set.js'
-import { endOf, endsOperation, hasEventTime, latestReset } from './operations.js'
+import { endOf, endsOperation, isEventOperation, latestReset } from './operations.js'
 import { graveOf, lastBuried, lastDropped, type Floor } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
 import { crowdOf } from '../record/crowds.js'
@@ -30,7 +30,7 @@ export function standingAbove (state: ShardState, write: Write): number {
   if (isUsual && state.table.isLatest(key, version, stamp)) return 0
   const head = index.get(key)
   if (operations !== undefined) {
-    if (operations.some(hasEventTime)) return 0
+    if (operations.some(isEventOperation)) return 0
     const hidden = hiddenElsewhere(state, write)
     if (hidden > 0) return hidden
     const isAfterAll = version > floor.newest && !isAnyAfter(head, version)

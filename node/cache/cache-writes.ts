@@ -23,7 +23,7 @@ import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
-import { checkPosition, hashOfPartition } from './source-position.js'
+import { checkPosition, partitionNumberOf } from './source-position.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
 import { assertOptions, INCREMENT, POSITIONED_PUT, PUT, readPutOptions, refuse, REPEATABLE, WRITE,
   type IncrementOptions, type OperationOptions, type PositionedPutOptions, type PutOptions,
@@ -208,7 +208,7 @@ export class CacheWrites<S extends Schema = Schema> {
     }
     if (id !== undefined) throw new TypeError('an increment takes an id or a position, not both')
     const checked = checkPosition(position, this.#limits)
-    const increment: Operation = { kind, field, by, partition: hashOfPartition(checked) }
+    const increment: Operation = { kind, field, by, partition: partitionNumberOf(checked) }
     return this.#operate(key, [increment], options, { writer: 1, sequence: checked.offset })
   }
 
@@ -224,6 +224,7 @@ export class CacheWrites<S extends Schema = Schema> {
     elements: Element | readonly Element[],
     options: RepeatableOptions = NONE
   ): Promise<void> {
+    refuse(options, 'ttlMs', 'addToSet, because elements do not expire. Remove them instead')
     assertOptions(options, REPEATABLE, 'addToSet')
     const adds = listOf(elements).map(element => ({ kind: 'add', field, element } as const))
     const done = this.#operate(key, adds, options)

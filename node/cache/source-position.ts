@@ -4,6 +4,7 @@ import { checkText } from '../../engine/base/values.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { ValueError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 
 export interface SourcePosition {
@@ -28,6 +29,7 @@ export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required
   if (typeof source !== 'string') {
     throw new TypeError(`position.source must be a string, got ${describe(source)}`)
   }
+  if (source === '') throw new ValueError('position.source must not be empty')
   checkText(source, 'position.source', maxIdBytes)
   return {
     source,
@@ -38,9 +40,9 @@ export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required
 
 function countOf (given: unknown, name: string): number {
   if (isCount(given)) return given
-  throw new TypeError(`position.${name} must be an integer from 0 up, got ${describe(given)}`)
+  throw new TypeError(`position.${name} must be a safe integer from 0 up, got ${describe(given)}`)
 }
 
-export function hashOfPartition ({ source, partition }: Required<SourcePosition>): number {
+export function partitionNumberOf ({ source, partition }: Required<SourcePosition>): number {
   return hash53(`${partition} ${source}`)
 }

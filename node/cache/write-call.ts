@@ -117,7 +117,7 @@ function urgencyOf (error: Error): number {
 
 /**
  * "It may have taken effect, and trying again does no harm" is true of every write but an
- * increment without an id.
+ * increment without an id or a position.
  */
 function plainly (write: Write, error: unknown): Error {
   if (

@@ -44,7 +44,6 @@ export interface RetriedOptions {
 export const ACK_OPTIONS = ['ack', 'timeoutMs', 'signal'] as const satisfies ReadonlyArray<
   keyof AckOptions
 >
-export const ACK: ReadonlySet<string> = new Set(ACK_OPTIONS)
 
 export interface WriteOptions extends AckOptions {
   /**
@@ -98,9 +97,9 @@ export interface RepeatableOptions extends OperationOptions {
    * An idempotency key, so that you can repeat a call. Of all calls with the same id on the same
    * counter or set element, from any process, only one counts. It is a string of 1 to
    * `limits.maxIdBytes` bytes, such as an order number. A counter remembers any number of ids, for
-   * `timing.replayWindowMs` (7 days) at least, also across a delete. Repeating an add without `at`
-   * more than 10 minutes after the element was removed brings the element back. Default: every call
-   * counts.
+   * `timing.replayWindowMs` (7 days) at least, also across a delete. A set remembers an id only
+   * until it is cleared, or for 10 minutes after the element was removed: replay adds with their
+   * `at`. Default: every call counts.
    */
   readonly id?: string
 }

@@ -21,7 +21,7 @@ export interface ExportedAggregate {
   readonly value: number
   /** Opaque, like the next two. Without them, the claim is one operation of `value`. */
   readonly operations?: Uint8Array
-  readonly checksum?: number
+  readonly fingerprint?: number
   readonly summary?: readonly [
     place: number,
     from: number,
@@ -42,12 +42,12 @@ export const AggregateShape = v.strictObject({
   epoch: v.count,
   value: v.number(),
   operations: v.optional(v.bytes),
-  checksum: v.optional(v.count),
+  fingerprint: v.optional(v.count),
   summary: v.optional(v.tuple([v.count, v.count, v.count, v.count, v.count]))
 })
 
-/** The settings of the other cache are not known, so the operations get the default window. */
-const NO_COMPACTION: CompactionTimes = {
+/** No operation is due at these times. The window of the target is not known here. */
+const EXPORT_TIMES: CompactionTimes = {
   now: 0,
   replayWindow: DEFAULT_REPLAY_WINDOW_MS * VERSION_UNITS_PER_MS,
   minAge: 0
@@ -63,15 +63,15 @@ export function exportedAggregates (
     const partsOf = new Map(ofField.map(claim => [
       claim,
       claim.form === 'batch'
-        ? summarize({ claims: [claim], ...coveredBy(claim) }, claim.of, NO_COMPACTION)
+        ? summarize({ claims: [claim], ...coveredBy(claim) }, claim.of, EXPORT_TIMES)
         : [claim]
     ]))
-    const checksum = [...partsOf.values()].flat()
+    const fingerprint = [...partsOf.values()].flat()
       .reduce((sum, part) => sum + checksum32(bytesOf(part)) >>> 0, 0)
     const places = new Map<number, number>()
     const exportedOf = (part: AggregateClaim): Exported => {
       const { kind, epoch, covers, keepUntil } = part
-      const head = { field, epoch, value, operations: bytesOf(part), checksum }
+      const head = { field, epoch, value, operations: bytesOf(part), fingerprint }
       if (covers === undefined) return { kind: 'ids', ...head }
       const { of, from, to, revision } = covers
       const place = places.getOrInsert(of, places.size)
@@ -97,8 +97,8 @@ export interface ExportedCounter {
   readonly first: number
 }
 
-export function counterOf ({ value, checksum = hash32(`${value}`) }: Exported): ExportedCounter {
-  return { value, first: IMPORTED + PLACES + (checksum >>> 0) * PLACES }
+export function counterOf ({ value, fingerprint = hash32(`${value}`) }: Exported): ExportedCounter {
+  return { value, first: IMPORTED + PLACES + (fingerprint >>> 0) * PLACES }
 }
 
 /** Whether an earlier import of the same counter has brought the claim. */

@@ -21,7 +21,7 @@ import { checkGroup } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import { entryOf, EXPORT_FORM, tombstonesIn, type Exported,
   type ExportedEntry } from './exported.js'
-import { ImportBatches, type BatchesParts } from './import-batches.js'
+import { ImportBatches, type BatchesParts, type ImportedItem } from './import-batches.js'
 import { ImportLog } from './import-log.js'
 
 /** Options of `import`. `timeoutMs` applies to each batch, and defaults to 30,000. */
@@ -99,6 +99,8 @@ export class Import {
   /** The record that is being read, and the one before it: only that one is known to be whole. */
   #key: string | undefined
   #wholeKey: string | undefined
+  /** The last key of which all entries were added to the batches. */
+  #addedKey: string | undefined
 
   constructor (context: ConsumerContext, parts: ImportParts, options: ImportOptions) {
     const { timeoutMs = intervals.importTimeoutMs, signal, stores, after, onLeftOut } = options
@@ -127,17 +129,26 @@ export class Import {
     let isSending = false
     try {
       let number = 0
+      // A part of a counter could not be completed from another export, so it waits for the rest.
+      let held: ImportedItem[] = []
       for await (const item of items) {
         if (turns.isOver()) await turns.next()
         const taken = this.#checked(item, ++number)
-        if (taken === undefined) continue
-        isSending = 'table' in taken || !this.#batches.hasRoomFor(taken.bytes)
-        if (isSending) await this.#send()
-        if ('table' in taken) await this.#batches.sendTombstones(taken)
+        const entry = taken === undefined || 'table' in taken ? undefined : taken
+        isSending = true
+        if (held.length > 0 && entry?.entry.key !== held[0]?.entry.key) {
+          for (const each of held) await this.#add(each)
+          held = []
+        }
+        this.#addedKey = this.#wholeKey
+        if (taken !== undefined && 'table' in taken) {
+          await this.#send()
+          await this.#batches.sendTombstones(taken)
+        } else if (entry !== undefined) {
+          if (held.length > 0 || (entry.counters?.size ?? 0) > 0) held.push(entry)
+          else await this.#add(entry)
+        }
         isSending = false
-        if ('table' in taken) continue
-        this.#batches.add(taken)
-        this.#added++
       }
     } finally {
       if (!isSending) await this.#send() // also where the input broke off
@@ -145,9 +156,15 @@ export class Import {
     return await this.#finish()
   }
 
+  async #add (item: ImportedItem): Promise<void> {
+    if (!this.#batches.hasRoomFor(item.bytes)) await this.#send()
+    this.#batches.add(item)
+    this.#added++
+  }
+
   async #send (): Promise<void> {
     await this.#batches.send()
-    const lastKey = this.#wholeKey
+    const lastKey = this.#addedKey
     if (lastKey !== undefined) this.#options.onStored?.({ entries: this.#added, lastKey })
   }
 

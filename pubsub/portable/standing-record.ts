@@ -1,8 +1,8 @@
 /**
  * A record of the cache that an import goes into, and how an imported entry fits to it.
  *
- * All merges by its dates, except that a sequenced value is ended by any reset that it had not
- * seen (SPEC E18), and no claim has seen the resets of another cache. So dates decide here:
+ * Most fields merge by their dates. A sequenced value is ended by any reset that it had not seen
+ * (SPEC E18), and none has seen the resets of another cache. So dates decide here too:
  *
  *   an imported claim, after a reset here     gets that reset as its epoch
  *   an imported reset, before a claim here    is left out: the claim cannot be given another epoch

@@ -46,7 +46,7 @@ export async function foldCold (
   await eachStored(source, 'late', work.touch)
   if (order !== undefined) {
     await eachStored(source, 'indexed', entry => {
-      if (entry.stamp < order.before && isMute(entry)) work.touch(entry)
+      if (entry.writtenAt < order.before && isMute(entry)) work.touch(entry)
     })
   }
   const events: EngineEvent[] = []

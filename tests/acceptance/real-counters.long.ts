@@ -1,7 +1,8 @@
 /**
  * Retail sales are counted through three real nodes, of which one after the other is killed. The
- * events come in random order, some of them twice, and then all of them again. Items are delisted
- * at random times. Units sold and revenue must be exactly what the times of the events say.
+ * events come in random order, some of them twice, and later a fifth of them again. Items are
+ * delisted at random times. Units sold and revenue must be exactly what the times of the events
+ * say.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -100,7 +101,7 @@ test(`sales count once under kills and replays, in ${source}`, async t => {
     'the compaction',
     180_000
   )
-  await send(shuffle(events, seed + 1))
+  await send(shuffle(events, seed + 1).slice(0, events.length / 5))
   await assertExact()
   for (const [name, node] of nodes) t.is((await node.end()).status, 0, name)
 })

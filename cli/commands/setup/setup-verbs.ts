@@ -52,7 +52,7 @@ function withSizeFlags (command: Command): Command {
   command.option(
     '--increments <n>',
     'increments with an id or a position per second, beside the writes',
-    roundCount('--increments', 0),
+    roundCount('--increments', 0, false),
     0
   )
   positive('--replay-window-days', 'how long these are remembered', 7, 366)

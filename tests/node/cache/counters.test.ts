@@ -279,6 +279,36 @@ test('the position of a put orders events of equal time, whenever they come', as
   t.like(await time.wait(first()), { key: 'k' }, 'it was written today')
 })
 
+test('an old put with a position that has expired hides older events', async t => {
+  const { time, cache, get, now } = await start(t, ['a', 'b'])
+  const [at, position] = [now() - 30 * DAY, { source: 'prices', offset: 7 }]
+  await time.wait(cache.put('k', { price: 2 }, { at, position, ttlMs: DAY }))
+  await time.advance(UNTIL_PURGED)
+  await time.wait(cache.put('k', { price: 1 }, { at: at - DAY }))
+  t.is(await get(), undefined)
+})
+
+test('an unset counter leaves its record, though it was logged with another', async t => {
+  const { time, cache, get } = await start(t, ['a', 'b'])
+  await time.wait(Promise.all(['secret', 'n'].map(it => cache.increment('k', it, 1, { id: 'x' }))))
+  await time.wait(cache.unset('k', ['secret']))
+  await time.advance(UNTIL_PURGED)
+  t.notRegex(JSON.stringify(await time.wait(Array.fromAsync(cache.export()))), /secret/)
+  await time.wait(cache.increment('k', 'secret', 1, { id: 'x' }))
+  t.deepEqual(await get(), { n: 1 })
+})
+
+test('an export that ends within a counter imports no part of it', async t => {
+  const [from, to] = [await start(t, ['a', 'b']), await start(t, ['a', 'b'])]
+  const exported = () => from.time.wait(Array.fromAsync(from.cache.export()))
+  await from.each(10, sell(from.cache))
+  const cut = (await exported()).slice(0, 5)
+  await t.throwsAsync(to.time.wait(to.cache.import(cut)), { message: /truncated/ })
+  await from.time.advance(UNTIL_PURGED)
+  t.like(await to.time.wait(to.cache.import(await exported())), { leftOut: 0 })
+  t.deepEqual(await to.get(), { n: 10 })
+})
+
 test('a wrong position is refused at once', async t => {
   const { cache } = await start(t, ['a'], { replicas: 1 })
   const position = { source: 's', offset: 1 }
@@ -286,7 +316,7 @@ test('a wrong position is refused at once', async t => {
   t.throws(() => cache.increment('k', 'n', 1, { position, id: 'x' }), { message: /not both/ })
   for (const offset of ['7', -1, 0.5, undefined] as unknown as number[]) {
     t.throws(() => cache.increment('k', 'n', 1, { position: { ...position, offset } }), {
-      message: /position.offset must be an integer from 0 up/
+      message: /position.offset must be a safe integer from 0 up/
     })
   }
   t.throws(() => cache.put('k', { a: 1 }, { at: 5, position: { ...position, offset: 2 ** 48 } }), {
