@@ -4,7 +4,7 @@
  * write checks it; a merge refuses nothing.
  */
 import { LimitError } from '../errors.js'
-import { crowdOf } from '../record/crowds.js'
+import { crowdOf, LEAST_OF_CROWD } from '../record/crowds.js'
 import { bytesOfClaims, bytesOfRow, bytesOfUse } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
 import { mostBytesOfRecord } from '../record/record-bytes.js'
@@ -20,6 +20,9 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
   if (head === undefined || head.next === null || isClearing(write)) return
   const added = addedBy(write)
   const crowd = crowdOf(head)
+  // A record that is no crowd has few entries, each of a bounded size in which names count twice.
+  const isFew = crowd === undefined
+  if (isFew && LEAST_OF_CROWD * limits.maxEntryBytes * 2 + added <= limits.maxRecordBytes) return
   const most = mostBytesOfRecord(head)
   if (most + added <= limits.maxRecordBytes) return
   const growth = added - idleIn(write, head) - freedBy(write, head)

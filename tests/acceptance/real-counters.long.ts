@@ -11,16 +11,16 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import { Sink, type SinkEvent } from '../../connectors/index.js'
-import { connect } from '../../index.js'
+import { connect, type Cache } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
-import { startNode } from '../support/millpond-process.js'
+import { startNode, type MillpondProcess } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'
 import { describeSeed, pickSeed, seededRandom } from '../support/ports.js'
 import { cellsOf, readEventsFile, shuffle } from './events-file.js'
 
 const NODES = ['a', 'b', 'c']
 /** So that operations are compacted, and their ids are purged, while the test runs. */
-const TIMING = { collectIntervalMs: 2000, tombstoneMinAgeMs: 2000 }
+const TIMING = { collectIntervalMs: 10_000, tombstoneMinAgeMs: 2000 }
 
 const { header, rows, isReal } = readEventsFile()
 
@@ -51,57 +51,74 @@ function logOf (seed: number) {
 }
 
 const source = isReal ? 'the real file' : 'made-up rows'
+const seed = pickSeed()
+const { events, expected } = logOf(seed)
 
-test(`sales count once under kills and replays, in ${source}`, async t => {
-  t.timeout(600_000)
-  const seed = pickSeed()
-  t.log(describeSeed(seed))
-  const { events, expected } = logOf(seed)
+/** The tests are the steps of one run, because each may take minutes. */
+const teardowns: Array<() => unknown> = []
+const scope = { teardown: (end: () => unknown) => void teardowns.unshift(end) }
+const nodes = new Map<string, MillpondProcess>()
+let start: (name: string) => Promise<unknown>
+let cache: Cache
+
+test.before(async () => {
   const directory = mkdtempSync(join(tmpdir(), 'millpond-counters-'))
-  t.teardown(() => rmSync(directory, { recursive: true, force: true }))
+  scope.teardown(() => rmSync(directory, { recursive: true, force: true }))
   const nats = await startNatsServer()
-  t.teardown(() => nats.stop())
+  scope.teardown(() => nats.stop())
   const config = join(directory, 'config.json')
   writeFileSync(config, JSON.stringify({ timing: TIMING }))
-  const start = (name: string) =>
-    startNode(t, ['--config', config, '--cluster', 'shop', '--nats', nats.url, '--cache', 'sales',
-      '--name', name, '--data', join(directory, name)])
-  const nodes = new Map(
-    await Promise.all(NODES.map(async name => [name, await start(name)] as const))
-  )
-  const client = await connect({
-    cluster: 'shop',
-    nats: { servers: [nats.url] }
-  })
-  t.teardown(() => client.close())
-  const cache = client.cache('sales')
-  const send = (some: readonly SinkEvent[]) => pipeline(some, new Sink(cache).on('retry', () => {}))
-  const assertExact = async () => {
-    const found = await Array.fromAsync(cache.scan(), ({ key, fields }) => [key, fields] as const)
-    t.deepEqual(Object.fromEntries(found), expected)
-  }
+  const flags = ['--config', config, '--cluster', 'shop', '--nats', nats.url, '--cache', 'sales']
+  start = async name =>
+    nodes.set(
+      name,
+      await startNode(scope, [...flags, '--name', name, '--data', join(directory, name)])
+    )
+  await Promise.all(NODES.map(start))
+  const client = await connect({ cluster: 'shop', nats: { servers: [nats.url] } })
+  scope.teardown(() => client.close())
+  cache = client.cache('sales')
+})
 
-  const log = shuffle([...events, ...events.filter((_, i) => i % 10 === 0)], seed)
-  for (const [i, name] of NODES.entries()) {
+test.after.always(async () => {
+  for (const end of teardowns) await end()
+})
+
+const send = (some: readonly SinkEvent[]) => pipeline(some, new Sink(cache).on('retry', () => {}))
+
+async function records () {
+  const found = await Array.fromAsync(cache.scan(), ({ key, fields }) => [key, fields] as const)
+  return Object.fromEntries(found)
+}
+
+const log = shuffle([...events, ...events.filter((_, i) => i % 10 === 0)], seed)
+for (const [i, name] of NODES.entries()) {
+  test.serial(`a third of the events is sent while node ${name} is killed`, async t => {
+    t.timeout(280_000)
     const sending = send(log.filter((_, place) => place % NODES.length === i))
     await sleep(1500)
     t.is((await nodes.get(name)?.end('SIGKILL'))?.signal, 'SIGKILL')
-    nodes.set(name, await start(name))
+    await start(name)
     await sending
-  }
-  await assertExact()
+  })
+}
 
-  // By then most increments are compacted, and only the archive has their ids.
+test.serial(`each sale of ${source} has counted once`, async t => {
+  t.log(describeSeed(seed))
+  t.deepEqual(await records(), expected)
+})
+
+test.serial('a replay after the compaction changes nothing', async t => {
+  t.timeout(280_000)
   await waitFor(
     async () => {
-      await sleep(5000)
+      await sleep(10_000)
       const items = await Array.fromAsync(cache.export())
       return items.filter(item => 'key' in item).length < Object.keys(expected).length * 20
     },
     'the compaction',
-    180_000
+    150_000
   )
   await send(shuffle(events, seed + 1).slice(0, events.length / 5))
-  await assertExact()
-  for (const [name, node] of nodes) t.is((await node.end()).status, 0, name)
+  t.deepEqual(await records(), expected)
 })

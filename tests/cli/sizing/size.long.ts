@@ -14,6 +14,7 @@ test('a count may end with k, M or B, and has to be whole', t => {
 
 const FLAGS = {
   ...{ records: 100_000_000, recordBytes: 200, indexes: 0, replicas: 2, regions: 1, writes: 0 },
+  ...{ increments: 0, replayWindowDays: 7 },
   ...{ gets: 0, consumerGroups: 0, residentPercent: 100, ramGib: 8, diskGib: 100, networkMbit: 100 }
 }
 
