@@ -47,7 +47,7 @@ import { compactOperations, hasCompactable, type CompactionOptions } from './wri
 import { unsetExpired } from './write/ending-writes.js'
 import { standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
-import { namesIn, type Write } from './write/write.js'
+import { dependsOnReplica, namesIn, type Write } from './write/write.js'
 import { repeatBurial } from './collection/burials.js'
 import { hasIdle } from './collection/survey.js'
 import { eachInSteps, finish, type Steps } from './steps.js'
@@ -57,6 +57,11 @@ import { eachLogged } from './log/walking.js'
 import { mendRecords, type Mending } from './scrub/mending.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
+
+function mayMeetPurged (write: Write, { newest }: Floor): boolean {
+  return write.version <= newest || dependsOnReplica(write) ||
+    write.operations?.some(it => 'at' in it && it.at <= newest) === true
+}
 
 export class Shard {
   readonly shard: number
@@ -174,10 +179,8 @@ export class Shard {
    *   EventTooOldError, StoreError (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
-    const [{ floor }, { key, version, operations }] = [this.#state, write]
-    if (
-      floor.archive.pages !== undefined && (version <= floor.newest || operations !== undefined)
-    ) {
+    const [{ floor }, { key, operations }] = [this.#state, write]
+    if (floor.archive.pages !== undefined && mayMeetPurged(write, floor)) {
       const isSequenced = operations?.some(({ kind }) => kind === 'sequenced') === true
       assertTombstonesReadable(floor, key, namesIn(write), isSequenced)
     }

@@ -68,15 +68,23 @@ function withTable (
  * halfway. The other replicas then hide what this one missed. Writes call `assertReadable` first.
  */
 export function findTombstone (
+  archive: TombstoneArchive,
+  hash: bigint
+): CompactedTombstone | undefined {
+  try {
+    return readTombstone(archive, hash)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    return readTombstone({ tables: archive.tables }, hash)
+  }
+}
+
+/** @throws StoreError if the page of this hash is needed and cannot be read */
+export function readTombstone (
   { tables, pages }: TombstoneArchive,
   hash: bigint
 ): CompactedTombstone | undefined {
-  let found: CompactedTombstone | undefined
-  try {
-    found = pages && findInPages(pages, hash)
-  } catch (error) {
-    if (!(error instanceof StoreError)) throw error
-  }
+  let found = pages && findInPages(pages, hash)
   for (const table of tables) {
     const row = findRow(table, hash)
     if (row !== undefined) found = found === undefined ? row : combined(found, row)

@@ -48,6 +48,9 @@ const IS_EXPIRY = 1
 const HAS_ROUTE = 2
 const IS_POSITION = 4
 
+const MOST_GUESSES = 8
+const halves = new DataView(new ArrayBuffer(8))
+
 export const EMPTY_TABLE: TombstoneTable = over(new Uint8Array(0))
 
 export function isAfter (a: Dated, b: Dated): boolean {
@@ -162,10 +165,16 @@ export function findRow (table: TombstoneTable, hash: bigint): CompactedTombston
 /** How many rows have this hash or a smaller one. */
 export function rowsUpTo ({ size, rows }: TombstoneTable, hash: bigint): number {
   // Comparing two numbers is faster than making one bigint.
-  const [high, low] = [Number(hash >> 32n), Number(BigInt.asUintN(32, hash))]
+  halves.setBigInt64(0, hash)
+  const high = hash < 0n ? -1 : halves.getUint32(0)
+  const low = halves.getUint32(4)
   let from = 0
-  for (let to = size; from < to;) {
-    const middle = (from + to) >>> 1
+  for (let to = size, guesses = 0; from < to; guesses++) {
+    // Hashes are even, so a few guesses save most of the cache misses of a binary search.
+    const least = rows.getUint32(from * ROW_BYTES)
+    const most = rows.getUint32((to - 1) * ROW_BYTES)
+    const share = guesses < MOST_GUESSES && least < most ? (high - least) / (most - least) : 0.5
+    const middle = from + Math.floor(Math.max(0, Math.min(1, share)) * (to - 1 - from))
     const at = middle * ROW_BYTES
     if ((rows.getUint32(at) - high || rows.getUint32(at + 4) - low) <= 0) from = middle + 1
     else to = middle

@@ -6,7 +6,7 @@
  *   position    version: offset   stamp: the hash of the row that keeps the highest offset
  *   partition   version: the highest offset whose row was forgotten
  */
-import { assertReadable, findTombstone, type TombstoneArchive } from '../archive/archive.js'
+import { findTombstone, readTombstone, type TombstoneArchive } from '../archive/archive.js'
 import type { CompactedTombstone } from '../archive/table.js'
 import { hash53, hashOfText } from '../base/hash.js'
 import type { Identity } from '../fields/operation-rows.js'
@@ -41,10 +41,7 @@ export function isReplay (
   field: string,
   identity: Identity
 ): boolean {
-  const find = (hash: bigint): CompactedTombstone | undefined => {
-    assertReadable(archive, hash)
-    return findTombstone(archive, hash)
-  }
+  const find = (hash: bigint) => readTombstone(archive, hash)
   if (find(archivedHashOf(key, field, identity)) !== undefined) return true
   return identity.identity === 'position' &&
     identity.sequence <= (find(BigInt(highestOffsetHashOf(key, field, identity)))?.version ?? -1)

@@ -57,7 +57,7 @@ function withClaimsOf (
   const kind = kindOfOperation(operation.kind)
   assertKind(known.kind, field, kind)
   // An aggregate keeps the identity of an increment that is ended, and an event is never restamped.
-  const isDropped = (kind.name === 'set' || kind.name === 'sequenced') &&
+  const isDropped = needsLastReset(kind) &&
     !isEventOperation(operation)
   if (isDropped && endsOperation(endOf(known.reset, kind), origin.version)) return made
   const identity = operation.kind === 'increment' ? identityOf(operation, origin) : undefined
@@ -93,6 +93,13 @@ interface KnownField {
   readonly reset: LatestReset
 }
 
+const NO_RESET: LatestReset = { epoch: 0, writtenAt: 0 }
+
+/** Whether an operation has to know the last reset. The rows of other kinds meet it later. */
+function needsLastReset ({ name }: Kind): boolean {
+  return name === 'set' || name === 'sequenced'
+}
+
 function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin): KnownField {
   const { field } = first
   const kind = kindOfOperation(first.kind)
@@ -102,7 +109,7 @@ function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin
       : crowdOf(head)?.isOnly(field, kind) === true
       ? kind.name
       : kindIn(head, field, origin.now),
-    reset: latestReset(head, field, origin.lastDropped(field))
+    reset: needsLastReset(kind) ? latestReset(head, field, origin.lastDropped(field)) : NO_RESET
   }
 }
 

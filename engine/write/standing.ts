@@ -95,7 +95,8 @@ function resetAbove (
 ): number {
   let latest = 0
   for (const { field, kind } of operations) {
-    const reset = latestReset(head, field, lastDropped(floor, key, field))
+    const dropped = version > floor.newest ? 0 : lastDropped(floor, key, field)
+    const reset = latestReset(head, field, dropped)
     const end = endOf(reset, kindOfOperation(kind))
     if (endsOperation(end, version)) latest = Math.max(latest, end)
   }
