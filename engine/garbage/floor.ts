@@ -109,7 +109,7 @@ export function joinFloors (a: Floor, b: Floor, limits: Limits): Floor {
  */
 export function floorOf (
   dropped: readonly Entry[],
-  buriedAt: (entry: Entry) => number = ({ stamp }) => stamp
+  buriedAt: (entry: Entry) => number = ({ writtenAt }) => writtenAt
 ): Floor {
   const below = new Map<number, number>()
   const [rows, raised]: [CompactedTombstone[], CompactedTombstone[]] = [[], []]

@@ -11,7 +11,6 @@
  * and on their state vectors.
  */
 import type { PurgeTimes } from '../archive/table.js'
-import { isAggregate } from '../fields/aggregate-claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
@@ -86,14 +85,8 @@ export function idleCheck (
     return shown.has(kind.nameOf(claim))
   }
   return entry =>
-    isMute(entry) && (writtenAt(entry, now) < before || hasOnlyIds(entry)) &&
+    isMute(entry) && writtenAt(entry, now) < before &&
     !claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now || hides(entry.key, claim))
-}
-
-/** Such an entry hides no late event, and a hot counter makes too many to let them age. */
-function hasOnlyIds (entry: Entry): boolean {
-  return entry.hasClaims &&
-    claimsOf(entry).every(claim => isAggregate(claim) && claim.form === 'ids')
 }
 
 /**

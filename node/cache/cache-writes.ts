@@ -94,7 +94,9 @@ export class CacheWrites<S extends Schema = Schema> {
     if (offset > MAX_OFFSET_OF_PUT) {
       throw new LimitError(`position.offset of a put must be below 2^48, got ${offset}`)
     }
-    return { ...write, stamp: stampOfOffset(offset), written: write.stamp }
+    // An event of "now" may have been raised above an earlier call, and so above a greater offset.
+    const version = write.firstVersion ?? write.version
+    return { ...write, version, stamp: stampOfOffset(offset), written: write.stamp }
   }
 
   /**

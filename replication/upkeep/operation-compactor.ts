@@ -33,7 +33,8 @@ export class OperationCompactor {
   readonly #compactEntries = new Map<number, number>()
   /** As CompactionTimes.inDoubtUntil, while a node is out of view. */
   #inDoubtUntil: number | undefined
-  #wasAnyAbsent = false
+  /** The ids of the stores that were away at the last round. */
+  #absent: ReadonlySet<string> = new Set()
   #timer: Timer | undefined
   #closed = false
 
@@ -69,13 +70,13 @@ export class OperationCompactor {
    */
   #noteAbsences (): void {
     const { roster } = this.#parts
-    const isAnyAbsent = roster.absent.length > 0
+    const absent = new Set(roster.absent.map(({ id }) => id))
     if (roster.areAllInView) this.#inDoubtUntil = undefined
-    else if (this.#inDoubtUntil === undefined || (isAnyAbsent && !this.#wasAnyAbsent)) {
+    else if (this.#inDoubtUntil === undefined || !absent.isSubsetOf(this.#absent)) {
       const marginMs = this.#context.limits.retryMarginMs + CALL_MS
       this.#inDoubtUntil = this.#times().now + marginMs * VERSION_UNITS_PER_MS
     }
-    this.#wasAnyAbsent = isAnyAbsent
+    this.#absent = absent
   }
 
   async #compact (group: number): Promise<void> {

@@ -123,13 +123,12 @@ export class Restamps {
       this.#last = { from: firstVersion, to }
       return { ...write, version: to, stamp: to, firstVersion }
     }
+    if (write.written !== undefined) return write // only its position may order it
     const version = records.afterRestamps(write, this.#done)
     if (version > write.version) this.#above = Math.max(this.#above, version)
     this.#follow(key)
     const stamp = this.#above = records.eventStamp(key, version)
-    return write.written === undefined
-      ? { ...write, version, stamp, firstVersion }
-      : { ...write, version, firstVersion }
+    return { ...write, version, stamp, firstVersion }
   }
 
   #follow (key: string): void {

@@ -279,6 +279,15 @@ test('the position of a put orders events of equal time, whenever they come', as
   t.like(await time.wait(first()), { key: 'k' }, 'it was written today')
 })
 
+test('a position decides also between puts of "now" that follow another write', async t => {
+  const { time, cache, get, now } = await start(t, ['a', 'b'])
+  const at = now()
+  const put = (offset: number) =>
+    cache.put('k', { price: offset }, { at, position: { source: 'prices', offset } })
+  await time.wait(Promise.all([put(2), cache.increment('k', 'n'), put(1)]))
+  t.deepEqual(await get(), { price: 2, n: 1 })
+})
+
 test('an old put with a position that has expired hides older events', async t => {
   const { time, cache, get, now } = await start(t, ['a', 'b'])
   const [at, position] = [now() - 30 * DAY, { source: 'prices', offset: 7 }]
