@@ -3,6 +3,7 @@
  * by their pages. The figures are those of V8 with pointers of 8 bytes.
  * tests/storage/budget/account.long.ts compares them with the memory of a process.
  */
+import { isAggregate } from '../fields/aggregate-claims.js'
 import type { Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'
 import { memoryOf } from '../archive/archive.js'
@@ -29,6 +30,8 @@ const ENTRY_BYTES = 135
 const KEY_BYTES = 32
 const EXTRA_BYTES = 64
 const CLAIM_BYTES = 210
+/** What a batch or a summary takes beyond that, for the numbers that follow from its rows. */
+const AGGREGATE_BYTES = 190
 /** The place of a claim or an entry in the index of a crowd. */
 const CROWDED_BYTES = 80
 /** A record in one secondary index. */
@@ -48,7 +51,8 @@ export function heapOfEntry ({ bytes, extra, copied }: Entry): number {
   const plain = ENTRY_BYTES + bytes.length + (copied === null ? 0 : EXTRA_BYTES)
   if (extra === null) return plain
   return plain + EXTRA_BYTES +
-    extra.claims.length * CLAIM_BYTES + bytesOfClaims(extra.claims) +
+    extra.claims.length * CLAIM_BYTES + extra.claims.filter(isAggregate).length * AGGREGATE_BYTES +
+    bytesOfClaims(extra.claims) +
     bytesOfOperations(extra.claims)
 }
 
