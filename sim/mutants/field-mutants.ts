@@ -3,24 +3,27 @@ import { SecondaryIndexes } from '../../engine/query/secondary-index.js'
 import { Shard } from '../../engine/shard.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Write } from '../../engine/write/write.js'
-import { TakenBatches } from '../../replication/writes/taken-batches.js'
-import { MISSING } from '../../replication/messages/request-reply.js'
 import { patch } from '../patch.js'
 import type { Mutant } from './mutant.js'
 
 export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'increment-taken-twice',
-    breaks:
-      'a holder remembers no batch of writes, so one whose message is delivered twice is taken ' +
-      'twice',
+    breaks: 'a replica ignores the identity of an increment, so a retry or a replay counts again',
     seeds: 40,
     from: 4,
     plant: () =>
       patch(
-        TakenBatches.prototype,
-        'once',
-        () => ({ writes }, take) => writes === undefined ? MISSING : take(writes)
+        Shard.prototype,
+        'write',
+        original =>
+          function (this: Shard, write: Write, keepLoser = false): boolean {
+            const [operation] = write.operations ?? []
+            if (operation?.kind !== 'increment') return original.call(this, write, keepLoser)
+            const { kind, field, by, at } = operation
+            const operations = [{ kind, field, by, ...at !== undefined && { at } }]
+            return original.call(this, { ...write, operations }, keepLoser)
+          }
       )
   },
   {

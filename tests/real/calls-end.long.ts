@@ -17,7 +17,7 @@ const ENDLESS = { timeoutMs: intervals.maxCallTimeoutMs } as const
 const NO_TIMEOUT = { requestTimeoutMs: intervals.maxCallTimeoutMs } as const
 const ONLY_OWN_BOUNDS = { ...NO_TIMEOUT, ...NEVER_GONE } as const
 
-test.serial('calls in flight end or go on when the connection drops (SPEC K2, R11)', async t => {
+test.serial('calls in flight go on when the connection drops (SPEC K2, R11)', async t => {
   const cluster = await Cluster.start(t, { nodes: ['a'], clients: [] })
   const link = await Link.to(t, cluster.nats.ports[0] as number)
   const config = { nats: { servers: link.url }, timing: ONLY_OWN_BOUNDS }
@@ -28,12 +28,11 @@ test.serial('calls in flight end or go on when the connection drops (SPEC K2, R1
   link.silence(['back'])
   const read = cache.get('read', ENDLESS)
   const repeated = Promise.all([cache.put('put', { price: 2 }, ENDLESS),
-    cache.increment('with id', 'n', 1, { ...ENDLESS, id: 'once' })])
-  const increment = outcomeOf(cache.increment('without', 'n', 1, ENDLESS))
+    cache.increment('with id', 'n', 1, { ...ENDLESS, id: 'once' }),
+    cache.increment('without', 'n', 1, ENDLESS)])
   const written = () => witness.getMany(['put', 'with id', 'without'], PATIENT)
   await waitFor(async () => !(await written()).includes(undefined), 'the writes', PATIENT.timeoutMs)
   link.cut()
-  t.like(await increment, { code: 'OUTCOME_UNKNOWN', changed: 'maybe' })
   link.mend()
   t.deepEqual(await read, { price: 1 })
   await repeated
