@@ -10,7 +10,8 @@ test.after.always(() => pool.close())
 
 const FINDS: ReadonlyArray<readonly [seed: number, mutants: readonly string[]]> = [
   [FIRST_SPLIT_SEED, ['future-believed-early', 'position-for-one-child']],
-  [FIRST_SPLIT_SEED + 1, ['parent-cursor-for-one-child', 'straggler-write-lost']],
+  [FIRST_SPLIT_SEED + 1, ['parent-cursor-for-one-child']],
+  [FIRST_SPLIT_SEED + 12, ['straggler-write-lost']],
   [FIRST_MERGE_SEED + 3, ['siblings-share-dots']]
 ]
 
