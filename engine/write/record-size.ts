@@ -20,7 +20,7 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
   if (head === undefined || head.next === null || isClearing(write)) return
   const added = addedBy(write)
   const crowd = crowdOf(head)
-  // A record that is no crowd has few entries, each of a bounded size in which names count twice.
+  // A record that is not wide has few entries, each of a bounded size in which names count twice.
   const isFew = crowd === undefined
   if (isFew && LEAST_OF_CROWD * limits.maxEntryBytes * 2 + added <= limits.maxRecordBytes) return
   const most = mostBytesOfRecord(head)

@@ -72,8 +72,8 @@ export interface Taken {
 
 /**
  * Whether the write is dated by its writer's clock and not by an event: then its version is its
- * stamp. It may be dated anew, until somebody has taken it. The event time of an operation
- * is no version of its write; the version of a removal may be below its stamp.
+ * write time. It may be restamped until a replica has accepted it. The event time of an operation
+ * is not the version of its write; the version of a removal may be below its write time.
  */
 export function hasNoEventTime ({ version, stamp, operations }: Write): boolean {
   return version === stamp || operations !== undefined

@@ -1,5 +1,5 @@
 /**
- * Has the operations on counters, maxima and minima compacted (SPEC E32). The first owner of a
+ * Compacts the operations on counters, maxima and minima (SPEC E32). The first owner of a
  * placement group does it, in the leading region. Two nodes at once would only waste work.
  *
  * A summary forgets which increments it has, so every copy of them must have been seen before. It
