@@ -13,7 +13,6 @@
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import { forgottenAt } from '../../engine/cursor.js'
-import type { Timer } from '../../engine/ports.js'
 import { groupAliveMs, groupRenewalMs, groupSweepMs, intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CommittedCursors } from '../../storage/committed-cursors.js'
@@ -21,6 +20,7 @@ import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import { hasOwnTimeOnly, isFirstOwner, type FirstOwnerParts } from './first-owner.js'
+import { Periodic } from './periodic.js'
 
 export interface IdleGroupsParts extends FirstOwnerParts {
   readonly cursors: CommittedCursors
@@ -33,13 +33,16 @@ export class IdleGroups {
   /** At the last sweep and at this one: a placement group and a name each. */
   #wereOverdue = new Set<string>()
   #overdue = new Set<string>()
-  #timer: Timer | undefined
-  #closed = false
+  readonly #rounds: Periodic
 
   constructor (context: CacheContext, parts: IdleGroupsParts) {
     this.#context = context
     this.#parts = parts
-    this.#plan()
+    this.#rounds = new Periodic(
+      context.ports.timers,
+      groupSweepMs(context.timing),
+      () => this.#sweepAll()
+    )
   }
 
   /** For heartbeats. */
@@ -72,12 +75,6 @@ export class IdleGroups {
     return Math.floor(this.#context.membership.time.nowMs() - agoMs) * VERSION_UNITS_PER_MS
   }
 
-  #plan (): void {
-    const { ports, timing } = this.#context
-    if (this.#closed) return
-    this.#timer = ports.timers.after(groupSweepMs(timing), () => void this.#sweepAll())
-  }
-
   /** Never rejects: what fails is reported, and the next sweep tries again. */
   async #sweepAll (): Promise<void> {
     const { cache, onEvent } = this.#context
@@ -92,7 +89,6 @@ export class IdleGroups {
     for (const [consumerGroup, groups] of expired) {
       onEvent({ type: 'consumer-group-expired', cache, consumerGroup, groups })
     }
-    this.#plan()
   }
 
   /** @param expired by consumer group, in how many placement groups */
@@ -116,7 +112,7 @@ export class IdleGroups {
   }
 
   #decides (group: number): boolean {
-    return !this.#closed && this.#parts.cursors.isRead(group) &&
+    return !this.#rounds.isClosed && this.#parts.cursors.isRead(group) &&
       isFirstOwner(this.#context, this.#parts, group) &&
       !hasOwnTimeOnly(this.#context, this.#parts)
   }
@@ -138,7 +134,6 @@ export class IdleGroups {
   }
 
   close (): void {
-    this.#closed = true
-    this.#timer?.cancel()
+    this.#rounds.close()
   }
 }

@@ -9,7 +9,6 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { CompactionTimes } from '../../engine/fields/summaries.js'
-import type { Timer } from '../../engine/ports.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
@@ -17,6 +16,7 @@ import { isOutOfReach } from '../peers/peer-client.js'
 import { ColdLooks } from './cold-looks.js'
 import { isFirstOwner } from './first-owner.js'
 import { Stability, type StabilityParts } from './stability.js'
+import { Periodic } from './periodic.js'
 
 /** A cold shard is loaded once its entries have grown by this factor. */
 const COLD_GROWTH = 1.25
@@ -35,20 +35,17 @@ export class OperationCompactor {
   #inDoubtUntil: number | undefined
   /** The ids of the stores that were away at the last round. */
   #absent: ReadonlySet<string> = new Set()
-  #timer: Timer | undefined
-  #closed = false
+  readonly #rounds: Periodic
 
   constructor (context: CacheContext, parts: StabilityParts) {
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
-    this.#plan()
-  }
-
-  #plan (): void {
-    if (this.#closed) return
-    const { ports, timing } = this.#context
-    this.#timer = ports.timers.after(timing.collectIntervalMs, () => void this.#run())
+    this.#rounds = new Periodic(
+      context.ports.timers,
+      context.timing.collectIntervalMs,
+      () => this.#run()
+    )
   }
 
   /** Never rejects: what fails is reported, and the next round tries again. */
@@ -57,11 +54,10 @@ export class OperationCompactor {
     this.#noteAbsences()
     for (const group of this.#parts.held.all) {
       await this.#compact(group).catch((error: unknown) => {
-        if (this.#closed || isOutOfReach(error)) return
+        if (this.#rounds.isClosed || isOutOfReach(error)) return
         onEvent({ type: 'upkeep-failed', cache, work: 'operations', error })
       })
     }
-    this.#plan()
   }
 
   /**
@@ -83,7 +79,8 @@ export class OperationCompactor {
     const { topology, limits } = this.#context
     const { shards, roster, regions } = this.#parts
     const isWanted = (): boolean =>
-      !this.#closed && regions?.leads !== false && isFirstOwner(this.#context, this.#parts, group)
+      !this.#rounds.isClosed && regions?.leads !== false &&
+      isFirstOwner(this.#context, this.#parts, group)
     if (!isWanted()) return
     const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
     for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
@@ -144,7 +141,6 @@ export class OperationCompactor {
   }
 
   close (): void {
-    this.#closed = true
-    this.#timer?.cancel()
+    this.#rounds.close()
   }
 }

@@ -17,7 +17,6 @@
 import type { Retention } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
-import type { Timer } from '../../engine/ports.js'
 import { EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
@@ -29,6 +28,7 @@ import { inTurns, type Steps } from '../../engine/steps.js'
 import type { TidyOrder } from '../../storage/residency/shard-access.js'
 import { WHOLE_SHARD } from '../../storage/residency/residency.js'
 import { ColdLooks } from './cold-looks.js'
+import { Periodic } from './periodic.js'
 
 /** An archive is rewritten once its oldest row is this share of its retention overdue. */
 const OVERDUE_SHARE = 1 / 8
@@ -42,36 +42,30 @@ export class TombstoneCollector {
   readonly #parts: CollectorParts
   readonly #stability: Stability
   readonly #looks = new ColdLooks()
-  #timer: Timer | undefined
-  #closed = false
+  readonly #rounds: Periodic
 
   constructor (context: CacheContext, parts: CollectorParts) {
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
-    this.#plan()
-  }
-
-  #plan (): void {
-    if (this.#closed) return
-    const { ports, timing } = this.#context
-    this.#timer = ports.timers.after(timing.collectIntervalMs, () => {
-      void this.#run()
-    })
+    this.#rounds = new Periodic(
+      context.ports.timers,
+      context.timing.collectIntervalMs,
+      () => this.#run()
+    )
   }
 
   /** Never rejects: what fails is reported, and the next round tries again. */
   async #run (): Promise<void> {
     for (const group of this.#parts.held.all) {
-      if (this.#closed) return
+      if (this.#rounds.isClosed) return
       await this.#collect(group).catch((error: unknown) => this.#failed(error))
     }
-    this.#plan()
   }
 
   #failed (error: unknown): void {
     const { cache, onEvent } = this.#context
-    if (this.#closed || isOutOfReach(error)) return
+    if (this.#rounds.isClosed || isOutOfReach(error)) return
     onEvent({ type: 'upkeep-failed', cache, work: 'tombstones', error })
   }
 
@@ -80,13 +74,13 @@ export class TombstoneCollector {
     const { held, shards, regions } = this.#parts
     const turns = turnsOf(ports)
     if (held.phase(group) !== 'ready' || !shards.cursors.isRead(group)) return
-    const isWanted = (): boolean => !this.#closed && held.phase(group) === 'ready'
+    const isWanted = (): boolean => !this.#rounds.isClosed && held.phase(group) === 'ready'
     this.#stability.abandonedIn(group) // the first look must not wait for a tombstone
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
     const retention = this.#retention(nowMs)
     for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
-      if (this.#closed) return
+      if (this.#rounds.isClosed) return
       await turns.next() // other work goes first
       const page: number[] = []
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
@@ -96,7 +90,7 @@ export class TombstoneCollector {
         if (regions?.spared.look(shard) !== true && hasWork) page.push(shard)
         await this.#tidyArchive(shard, retention, !hasWork, isWanted)
       }
-      if (this.#closed || page.length === 0) continue
+      if (this.#rounds.isClosed || page.length === 0) continue
       const seen = await this.#stability.seenByReplicas(group, page).catch((error: unknown) => {
         this.#failed(error)
         return new Map<number, StateVector>()
@@ -146,7 +140,7 @@ export class TombstoneCollector {
     const peer = peers.all().find(each => peers.groupAt(each, group)?.phase === 'ready')
     if (peer === undefined) return
     const archive = await fetchTombstones(after => client.ask(peer, 'tombstones', { shard, after }))
-    if (this.#closed || shards.at(shard).state === 'absent') return
+    if (this.#rounds.isClosed || shards.at(shard).state === 'absent') return
     await shards.visit(shard, WHOLE_SHARD, () => shards.restoreTombstones(shard, archive))
     await shards.context.persister.synced()
     shards.pageReader?.onComplete(shard)
@@ -197,7 +191,6 @@ export class TombstoneCollector {
   }
 
   close (): void {
-    this.#closed = true
-    this.#timer?.cancel()
+    this.#rounds.close()
   }
 }
