@@ -59,6 +59,8 @@ export type EngineEvent =
     readonly dropped: number,
     readonly forced: number
   }
+  /** Operations on counters, maxima or minima were replaced by one summary. */
+  | { readonly type: 'operations-compacted', readonly shard: number }
   /**
    * This replica had missed purged tombstones, so it did a full resync from another node. It
    * removed `dropped` entries that the other node no longer had.

@@ -69,6 +69,7 @@ export function* compactOperations (state: ShardState, options: CompactionOption
     }
     state.onRecord?.(key)
     written++
+    state.report({ type: 'operations-compacted', shard: state.shard })
   }
   flush(state)
   return written

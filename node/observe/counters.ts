@@ -83,6 +83,10 @@ export const COUNTERS = {
     'purged tombstones; forced means before all replicas and consumer groups had seen them',
     ['cache', 'forced']
   ],
+  millpond_operation_summaries_total: [
+    'summaries that replaced operations on counters, maxima and minima',
+    ['cache']
+  ],
   millpond_shard_resets_total: [
     'full resyncs of a shard because this replica had missed purged tombstones',
     ['cache']
@@ -286,6 +290,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
         { cache: event.cache, forced: 'yes' },
         event.forced
       )
+    case 'operations-compacted':
+      return count('millpond_operation_summaries_total', { cache: event.cache })
     case 'shard-reset':
       return count('millpond_shard_resets_total', { cache: event.cache })
     case 'shard-large':

@@ -143,6 +143,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'digest-repaired':
     case 'compacted':
     case 'tombstones-collected':
+    case 'operations-compacted':
     case 'entries-taken-over':
     case 'era-closed':
     case 'incarnations-retired':

@@ -32,6 +32,7 @@ export const REPAIR_PATHS = [
   'bit-flip',
   'reconnected',
   'tombstones-collected',
+  'operations-compacted',
   'incarnations-retired',
   'entries-taken-over',
   'era-closed',

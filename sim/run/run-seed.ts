@@ -309,10 +309,10 @@ async function quietSubjects (world: World, plan: Plan, seenMs: number): Promise
   )
 }
 
-/** How often tombstones or incarnations were dropped, or shards reset, so far. */
+/** How often maintenance has dropped or compacted something, or a shard was reset. */
 function collections ({ coverage: { counts } }: World): number {
-  return ['tombstones-collected', 'entries-taken-over', 'incarnations-retired', 'era-closed',
-    'shard-reset'].reduce(
+  return ['tombstones-collected', 'operations-compacted', 'entries-taken-over',
+    'incarnations-retired', 'era-closed', 'shard-reset'].reduce(
       (sum, path) => sum + (counts.get(path) ?? 0),
       0
     )

@@ -84,6 +84,8 @@ const EVENTS: {
     dropped: 5,
     forced: 2
   }, 'millpond_tombstones_collected_total{cache="c",forced="no"} 3'],
+  'operations-compacted': [{ type: 'operations-compacted', cache: 'c', shard: 1 },
+    'millpond_operation_summaries_total{cache="c"} 1'],
   'shard-reset': [{ type: 'shard-reset', cache: 'c', shard: 1, dropped: 2 },
     'millpond_shard_resets_total{cache="c"} 1'],
   'shard-large': [{ type: 'shard-large', cache: 'c', shard: 1, records: 200_000 },
