@@ -5,9 +5,9 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
   'sim', 'chaos', 'cli']
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
-  engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'fields', 'record',
-    'archive', 'garbage', 'table', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold',
-    'walks', 'scrub', 'split'],
+  engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'yjs', 'fields',
+    'record', 'archive', 'garbage', 'table', 'log', 'write', 'collection', 'merge', 'query',
+    'blocks', 'cold', 'walks', 'scrub', 'split'],
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start',
     'scrubbing', 'splitting'],
   replication: ['transport', 'tracing', 'messages', 'places', 'membership', 'roster', 'groups',
@@ -16,7 +16,7 @@ const ROOMS = {
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
-  connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
+  connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests', 'yjs'],
   dashboard: ['page', 'stats', 'records', 'http'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
   cli: ['terminal', 'settings', 'status', 'sizing', 'demo', 'commands']
@@ -35,8 +35,8 @@ export const SOURCES = [...PRODUCT, ...OUTSIDE]
 const CORE = '^(?:engine|storage|replication|pubsub)/'
 /** The folders in them whose very purpose is the outside world. */
 const ADAPTERS = ['^storage/stores/', '^replication/transport/nats/']
-/** Reads code of a dependency, once, as an import would. */
-const LOADER = '^engine/base/xxhash-module\\.ts$'
+/** Each reads code of a dependency, once, as an import would. */
+const LOADERS = ['^engine/base/xxhash-module\\.ts$', '^engine/yjs/load\\.ts$']
 const OUTSIDE_WORLD = [
   'child_process',
   'cluster',
@@ -130,7 +130,7 @@ export default {
         'Time, chance, disk and network come through ports, so that a simulation can take their ' +
         'place.',
       severity: 'error',
-      from: { path: CORE, pathNot: [...ADAPTERS, LOADER] },
+      from: { path: CORE, pathNot: [...ADAPTERS, ...LOADERS] },
       to: { path: `^(?:node:)?(?:${OUTSIDE_WORLD.join('|')})(?:/|$)`, dependencyTypes: ['core'] }
     },
     {

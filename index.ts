@@ -32,11 +32,11 @@ export { health, type Health } from './node/observe/health.js'
 
 // Caches: writing, reading, consuming.
 export type { CallOptions } from './engine/calls/call.js'
-export type { Cache, QueryOptions, ReadOptions } from './node/cache/cache.js'
+export type { Cache, LoadedDocument, QueryOptions, ReadOptions } from './node/cache/cache.js'
 export type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema,
   WhereOf } from './node/cache/cache-schema.js'
 export type { AckOptions, IncrementOptions, OperationOptions, PositionedPutOptions, PutOptions,
-  RepeatableOptions, WriteOptions } from './node/cache/write-options.js'
+  RepeatableOptions, UpdateOptions, WriteOptions } from './node/cache/write-options.js'
 export type { StatusOptions } from './node/caches.js'
 export type { SourcePosition } from './node/cache/source-position.js'
 export type { IfForgotten } from './node/cache/dating.js'
@@ -78,8 +78,8 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError, QueryError, RemoteError,
   ShadowedError, StoreError, TimeoutError, UnavailableError, UpdateRefusedError, ValueError,
   WriteConcernError, WritesFailedError, NameTakenError, DeletesMissedError, ShardLostError,
-  GroupInUseError, GroupPausedError, PermissionError, type Changed, type ErrorFacts,
-  type FailedWrite } from './engine/errors.js'
+  DocumentDeletedError, GroupInUseError, GroupPausedError, PermissionError, type Changed,
+  type ErrorFacts, type FailedWrite } from './engine/errors.js'
 
 // Limits, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

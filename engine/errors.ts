@@ -137,6 +137,26 @@ export class KindError extends MillpondError {
   }
 }
 
+/** An update was made for a document that has been deleted, unset or replaced since. */
+export class DocumentDeletedError extends MillpondError {
+  constructor (field: string) {
+    super(
+      'DOCUMENT_DELETED',
+      `document ${field} was deleted after this copy of it was loaded, so changes to the copy ` +
+        'cannot be merged. Load the field into a new Y.Doc',
+      REFUSED
+    )
+  }
+}
+
+/** A replica lacks what an edit was made on. The writer then sends the whole document. */
+export class DocumentBehindError extends MillpondError {
+  constructor (field: string) {
+    const message = `the replica lacks earlier updates of document ${field}, so all of it is sent`
+    super('DOCUMENT_BEHIND', message, REFUSED)
+  }
+}
+
 /** The event time of a write, or the clock of its writer, is too far in the future. */
 export class FutureVersionError extends MillpondError {
   constructor (message: string) {

@@ -65,8 +65,18 @@ const usual = Object.freeze({
    * times that with the longest keys. One with a large value counts as several.
    */
   maxRecentOperations: 65_536,
-  /** Bytes of sequenced values in one write. This leaves room for its other operations. */
+  /**
+   * Bytes of sequenced values in one write. This leaves room for its other operations. An update
+   * of a document is stored in parts of this size.
+   */
   maxSequencedBytes: 64 * KIB,
+  /**
+   * Bytes of a document, as `Y.encodeStateAsUpdate` gives it. A node does nothing else while Yjs
+   * loads one.
+   */
+  maxDocumentBytes: 4 * MIB,
+  /** Bytes of the updates of a document that wait for others. Yjs copies them for each new one. */
+  maxWaitingUpdateBytes: 512 * KIB,
   /**
    * Bytes of one write. It must fit into one delta, and a delta into one message, with room to
    * spare.
@@ -1010,6 +1020,8 @@ export function assertLimits (l: Limits): void {
       'maxPartBytes must be at least maxDeltaBytes + maxBatchOverheadBytes'],
     [l.maxUpdateBytes + l.maxDiffReplyBytes <= l.maxWholeMessageBytes,
       'maxWholeMessageBytes must be at least maxUpdateBytes + maxDiffReplyBytes'],
+    [l.maxDocumentBytes * 4 <= l.maxRecordBytes,
+      'maxRecordBytes must be at least 4 times maxDocumentBytes'],
     [l.maxEntryBytes * 4 <= l.maxRecordBytes,
       'maxRecordBytes must be at least 4 times maxEntryBytes'],
     [l.maxRecordBytes * 2 + l.maxPollReplyBytes <= l.maxWholeMessageBytes,

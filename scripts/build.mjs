@@ -14,9 +14,10 @@ const done = spawnSync(process.execPath, [tsc, '-p', 'tsconfig.build.json'], {
 })
 if (done.status !== 0) process.exit(done.status ?? 1)
 
-// The page is served as it is written.
-const page = join('dashboard', 'page')
-cpSync(join(root, page), join(root, 'dist', page), { recursive: true })
+// These are used as they are written.
+for (const path of [join('dashboard', 'page'), join('engine', 'yjs', 'module')]) {
+  cpSync(join(root, path), join(root, 'dist', path), { recursive: true })
+}
 
 const { bin } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 for (const path of Object.values(bin)) {

@@ -10,6 +10,7 @@
  * A new kind raises the envelope version, so that it never reaches a node that cannot read it.
  */
 import { counter, max, min, type CounterKind, type ExtremeKind } from './aggregates.js'
+import { document, type DocumentKind } from './document.js'
 import type { FieldKindCells } from './kind.js'
 import { sequenced, type SequencedKind } from './sequenced.js'
 import { set, type SetKind } from './set.js'
@@ -21,6 +22,7 @@ export interface Kinds {
   readonly counter: CounterKind
   readonly max: ExtremeKind<'max'>
   readonly min: ExtremeKind<'min'>
+  readonly document: DocumentKind
 }
 
 /** The field kinds other than register. */
@@ -36,4 +38,4 @@ export type ValueOfKind =
   }
 
 export const KINDS: { readonly [kind in ClaimedKind]: FieldKindCells<Kinds[kind]> } = Object
-  .freeze({ sequenced, set, counter, max, min })
+  .freeze({ sequenced, set, counter, max, min, document })

@@ -270,6 +270,9 @@ export function comparedSet (field: string): QueryError {
 export function assertKindCanMeet (kind: FieldKind, condition: Condition): void {
   const { field, values, range, element } = condition
   if (kind === 'register' || kind === 'sequenced') return
+  if (kind === 'document') {
+    throw new QueryError(`field ${field} is a document, so nothing can match; query another field`)
+  }
   if (kind === 'set') {
     if (element === undefined) throw comparedSet(field)
     if (element !== null) return

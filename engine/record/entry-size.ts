@@ -22,6 +22,8 @@ export function bytesOfClaims (claims: readonly Claim[]): number {
 export function bytesOfUse (use: Claim | Operation): number {
   const name = measuredBytes(use.field) * 2 + 8 // no less than in the row that unsets it
   if ('rows' in use) return name
+  if ('bytes' in use) return name + use.bytes.length
+  if ('update' in use) return name + use.update.length
   if ('element' in use) return use.kind === 'add' ? name + measuredBytes(use.element) : name
   return name + ('value' in use && use.value !== undefined ? measuredBytes(use.value) : 0)
 }

@@ -255,7 +255,7 @@ export function claimsMetBy (
 ): Claim[] {
   const { field } = operation
   const kind = kindOfOperation(operation.kind)
-  if (kind.name === 'set' || kind.name === 'sequenced') {
+  if (kind.name === 'set' || kind.name === 'sequenced' || kind.name === 'document') {
     return claimsBeside(head, field, kind, kind.partOf(operation))
   }
   if (identity === undefined) return []

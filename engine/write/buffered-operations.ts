@@ -7,7 +7,7 @@
  *
  *   invariants   a record has at most one pending entry with claims
  */
-import { piecesOf } from '../base/pieces.js'
+import { packed } from '../base/pieces.js'
 import type { Claim } from '../fields/kinds.js'
 import { addTo } from '../fields/claims.js'
 import { crowdOf } from '../record/crowds.js'
@@ -20,6 +20,7 @@ import { isEmpty } from '../archive/archive.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { EventTooOldError } from '../errors.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
+import { isDocumentClaim } from '../fields/document-claims.js'
 import { isRemembered, type OperationRow } from '../fields/operation-rows.js'
 import type { Operation } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
@@ -68,9 +69,10 @@ export function bufferOperations (
   if (claims.length === 0) return false
   const shared = state.pending.withClaims(key)
   if (shared !== undefined && !fitTogether(claimsOf(shared), claims, limits)) {
-    // A removal must find every pending add of the record in one entry.
     flush(state)
-    return bufferOperations(state, asked, operations, keepLoser)
+    // A removal must find every pending add of the record in one entry. The claims of a document
+    // stay valid, and are costly to make.
+    if (!claims.every(isDocumentClaim)) return bufferOperations(state, asked, operations, keepLoser)
   }
   const dated = { key, version, stamp }
   if (shared !== undefined && appendToBatch(state, shared, dated, claims)) return true
@@ -126,7 +128,8 @@ function isPurged (floor: Floor, write: Write, field: string, row: OperationRow)
 }
 
 /**
- * A removal makes a claim for each writer that added the element: more than one entry may hold.
+ * One entry may not hold them all: a removal makes a claim for each writer that added the element,
+ * and a large update of a document has many parts. They are logged in their order.
  * @returns whether any of them changed anything
  * @throws as bufferOperations
  */
@@ -136,11 +139,12 @@ export function bufferInPieces (
   claims: readonly Claim[],
   keepLoser: boolean
 ): boolean {
-  const { maxClaimsPerEntry } = state.limits
-  if (claims.length <= maxClaimsPerEntry) return bufferClaims(state, write, claims, keepLoser)
-  const changed = piecesOf(claims, maxClaimsPerEntry).map((piece, i) => {
+  if (claims.length === 1) return bufferClaims(state, write, claims, keepLoser)
+  const { maxClaimsPerEntry: maxItems, maxSequencedBytes: maxBytes } = state.limits
+  const pieces = packed(claims, claim => kindOf(claim).sizeOf(claim), { maxBytes, maxItems })
+  const changed = pieces.map(({ items }, i) => {
     if (i > 0) flush(state)
-    return bufferClaims(state, write, piece, keepLoser)
+    return bufferClaims(state, write, items, keepLoser)
   })
   return changed.includes(true)
 }

@@ -97,7 +97,7 @@ const NO_RESET: LatestReset = { epoch: 0, writtenAt: 0 }
 
 /** Whether an operation has to know the last reset. The rows of other kinds meet it later. */
 function needsLastReset ({ name }: Kind): boolean {
-  return name === 'set' || name === 'sequenced'
+  return name === 'set' || name === 'sequenced' || name === 'document'
 }
 
 function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin): KnownField {

@@ -62,6 +62,7 @@ function freedBy (write: Write, head: Entry): number {
   let bytes = 0
   for (const operation of operations ?? []) {
     const { field, kind } = operation
+    if (kind === 'edit') continue // it replaces nothing
     // A reader gets one number, however many operations the field has.
     const before = kind === 'increment' || kind === 'max' || kind === 'min'
       ? claimsAbout(head, field).slice(0, 1)

@@ -104,9 +104,10 @@ export function countsTwice ({ operations }: Pick<WriteBody, 'operations'>): boo
 
 /** Whether its effect depends on what its replica has seen, as that on a set does. */
 export function dependsOnReplica ({ operations }: Pick<WriteBody, 'operations'>): boolean {
-  return operations?.some(({ kind }) => kind === 'add' || kind === 'remove' || kind === 'sequenced')
-    === true
+  return operations?.some(({ kind }) => DEPENDING.has(kind)) === true
 }
+
+const DEPENDING: ReadonlySet<Operation['kind']> = new Set(['add', 'remove', 'sequenced', 'edit'])
 
 /** The write for the attempts after one that may have been taken. */
 export function asRetry (write: Write): Write {

@@ -25,9 +25,10 @@ import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
 import { checkPosition, partitionNumberOf } from './source-position.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-import { assertOptions, INCREMENT, POSITIONED_PUT, PUT, readPutOptions, refuse, REPEATABLE, WRITE,
-  type IncrementOptions, type OperationOptions, type PositionedPutOptions, type PutOptions,
-  type RepeatableOptions, type WriteOptions } from './write-options.js'
+import { assertOptions, INCREMENT, MUST_APPLY, POSITIONED_PUT, PUT, readPutOptions, refuse,
+  REPEATABLE, UPDATE, WRITE, type IncrementOptions, type OperationOptions,
+  type PositionedPutOptions, type PutOptions, type RepeatableOptions, type UpdateOptions,
+  type WriteOptions } from './write-options.js'
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
@@ -279,6 +280,26 @@ export class CacheWrites<S extends Schema = Schema> {
   ): Promise<void> {
     assertOptions(options, WRITE, 'lowerTo')
     return this.#operate(key, [{ kind: 'min', field, value }], options)
+  }
+
+  /**
+   * Merges a Yjs update into a document. Repeating it is harmless. If it depends on updates that
+   * have not arrived, it is stored, and shows once they have.
+   * @param update in the format V1, as a Y.Doc's 'update' event and `Y.encodeStateAsUpdate` give it
+   * @throws the errors of `put`. Rejects, with nothing changed, with the codes VALUE_REFUSED for an
+   *   invalid update, DOCUMENT_DELETED, and LIMIT_EXCEEDED if the document would exceed
+   *   `limits.maxDocumentBytes` (4 MiB) or too many of its updates would wait
+   */
+  applyUpdate (
+    key: string,
+    field: NameOf<S, 'document'>,
+    update: Uint8Array,
+    options: UpdateOptions = NONE
+  ): Promise<void> {
+    assertOptions(options, UPDATE, 'applyUpdate')
+    const { generation } = options
+    const edit = { kind: 'edit', field, update, generation, mustApply: MUST_APPLY in options }
+    return this.#operate(key, [edit as Operation], options)
   }
 
   #operate (

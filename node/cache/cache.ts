@@ -8,7 +8,7 @@ import { KindError } from '../../engine/errors.js'
 import type { Where } from '../../engine/query/query.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
-import { checkKey, type Fields } from '../../engine/base/values.js'
+import { checkKey, checkName, type Fields } from '../../engine/base/values.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
 import { checkBody } from '../../engine/write/write.js'
 import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
@@ -22,7 +22,13 @@ import type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema, WhereOf } from
 import { givenAtOnce } from '../guards/checks.js'
 import type { CacheOptions } from './cache-admin.js'
 import { CacheViews } from './reading/cache-views.js'
-import { readPutOptions, type PutOptions } from './write-options.js'
+import { ACK, assertOptions, IS_RETRIED, MUST_APPLY, readPutOptions, type AckOptions,
+  type PutOptions, type RetriedOptions } from './write-options.js'
+import { errorCodeOf } from '../../engine/base/thrown.js'
+import { DocumentEdits, type DocumentChange, type WriteChange } from './document-edits.js'
+import { documentPartsOf } from './document-parts.js'
+import { yjs, type Yjs } from '../../engine/yjs/load.js'
+import { DocumentReader } from '../../pubsub/views/document-reader.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
 import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/record/reading.js'
@@ -45,6 +51,13 @@ export interface QueryOptions extends ReadOptions {
   readonly limit?: number
 }
 
+export interface LoadedDocument {
+  /** A copy. Changes to it are not written. */
+  readonly doc: Yjs.Doc
+  /** Changes when the document is deleted and written again. Pass it to `applyUpdate`. */
+  readonly generation: number
+}
+
 const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<keyof ReadOptions>
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
@@ -53,12 +66,18 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
   readonly #gets: GetBatches
+  readonly #edits: DocumentEdits
 
   constructor (options: CacheOptions) {
     super(options)
     this.#options = options
     this.#turns = turnsOf(options.readers.ports)
     this.#gets = new GetBatches(options.readers)
+    this.#edits = new DocumentEdits(options.readers.ports, options.readers.limits)
+    documentPartsOf.set(this, {
+      readerOf: (key, field) => this.#readerOf(key, field),
+      write: (change, how) => this.#writeDocument(change, how)
+    })
   }
 
   /**
@@ -250,6 +269,102 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     const { ttlMs: _, ...rest } = options
     const written = next === null ? this.delete(key, rest) : this.put(key, next, options)
     return written.then(() => true)
+  }
+
+  /**
+   * Changes a document: `cache.edit('sku', 'page', doc => doc.getText('title').insert(0, 'New'))`.
+   * `fn` gets the current document, which is empty if there is none. Only its changes are sent, and
+   * they merge with those of other writers.
+   *
+   * A process runs the edits of one document in the order of their calls. An edit reads before it
+   * writes, so await it before you delete the record, and await a delete before you edit.
+   * @param fn must be synchronous, and must not keep the Y.Doc. If it throws, nothing is written
+   * @param given the timeout covers the read and the write, and begins after earlier edits
+   * @returns whether `fn` changed anything
+   * @throws what `get` throws; rejects with the errors of `get` and `applyUpdate`, and with what
+   *   `fn` throws
+   */
+  edit (
+    key: string,
+    field: NameOf<S, 'document'>,
+    fn: (doc: Yjs.Doc) => unknown,
+    given: AckOptions = NONE
+  ): Promise<boolean> {
+    assertOptions(given, ACK, 'edit')
+    if (typeof fn !== 'function') {
+      throw new TypeError(`edit needs a function of a Y.Doc, got ${describe(fn)}`)
+    }
+    const options = readOptions(given, ACK)
+    this.dispatcher.check(options)
+    const reader = this.#readerOf(key, field)
+    const { timeoutMs = this.dispatcher.defaultTimeoutMs, signal } = options
+    const call = this.dispatcher.begin(key)
+    let isWriting = false
+    const write: WriteChange = (change, leftMs) =>
+      this.#writeDocument(change, { ...options, timeoutMs: leftMs }, send => {
+        const written = call.write(send)
+        isWriting = true
+        return written
+      })
+    const done = this.#edits.run(reader, { timeoutMs, ...signal && { signal } }, fn, write)
+    done.then(() => {
+      call.write(() => {}) // it may have changed nothing
+      call.ended()
+    }, (error: unknown) => isWriting ? call.ended() : call.failed(error)).catch(() => {})
+    return done
+  }
+
+  /**
+   * Returns a document as a new Y.Doc, or undefined if there is none. `get` returns its JSON.
+   * @throws the errors of `get`; rejects with the code FIELD_KIND if the field is no document
+   */
+  getDocument (
+    key: string,
+    field: NameOf<S, 'document'>,
+    options: CallOptions = NONE
+  ): Promise<LoadedDocument | undefined> {
+    checkCallOptions(options, 'getDocument')
+    const reader = this.#readerOf(key, field)
+    return reader.read(options).then(({ updates }) => {
+      const { generation } = reader
+      if (generation === undefined) return undefined
+      const doc = new (yjs().Doc)()
+      for (const update of updates) yjs().applyUpdate(doc, update)
+      return { doc, generation }
+    })
+  }
+
+  #readerOf (key: string, field: string): DocumentReader {
+    this.assertOpen()
+    const { readers, readers: { limits }, local, kinds } = this.#options
+    kinds.assert(checkName(field, limits), 'document')
+    return new DocumentReader(readers, local, checkKey(key, limits), field)
+  }
+
+  /**
+   * The Y.Doc may have updates that were lost with a node before any other had them. A change that
+   * waited for those would be acknowledged and never show, so it takes the whole document along.
+   */
+  async #writeDocument (
+    { reader, doc, update }: DocumentChange,
+    options: AckOptions & RetriedOptions,
+    within = (send: () => Promise<void>) => send()
+  ): Promise<void> {
+    const generation = reader.generationToWrite(this.dispatcher.versionAt())
+    const send = (bytes: Uint8Array, more: object): Promise<void> =>
+      within(() =>
+        this.applyUpdate(reader.key, reader.field as NameOf<S, 'document'>, bytes, {
+          ...options,
+          ...more,
+          generation
+        })
+      )
+    const isBehind = (error: unknown): boolean => errorCodeOf(error) === 'DOCUMENT_BEHIND'
+    const isRetried = options[IS_RETRIED] ?? isBehind
+    await send(update, { [MUST_APPLY]: true, [IS_RETRIED]: isRetried }).catch((error: unknown) => {
+      if (!isBehind(error)) throw error
+      return send(yjs().encodeStateAsUpdate(doc), {})
+    })
   }
 
   /**

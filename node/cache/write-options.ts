@@ -117,6 +117,20 @@ export interface IncrementOptions extends RepeatableOptions {
   readonly ttlMs?: number
 }
 
+export interface UpdateOptions extends AckOptions {
+  /**
+   * The generation of the document that the update was made for, from `getDocument`. If that
+   * document was deleted since, the update is refused with the code DOCUMENT_DELETED. Default: it
+   * goes into the current document, or creates one.
+   */
+  readonly generation?: number
+}
+
+/** An option of `applyUpdate` for writers that have the whole document (fields/document.ts). */
+export const MUST_APPLY = Symbol('mustApply')
+
+export const ACK: ReadonlySet<string> = new Set(ACK_OPTIONS)
+export const UPDATE: ReadonlySet<string> = new Set([...ACK, 'generation'])
 const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
 export const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
 export const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])

@@ -12,6 +12,7 @@ import { ValueError } from '../../engine/errors.js'
 import { isAggregate } from '../../engine/fields/aggregate-claims.js'
 import { AggregateShape, counterOf, type ExportedCounter, exportedAggregates, importedAggregate,
   type ExportedAggregate } from './exported-aggregates.js'
+import { isDocumentClaim, type DocumentClaim } from '../../engine/fields/document-claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
@@ -33,13 +34,14 @@ export interface ExportHead {
 }
 
 /**
- * Part of the state of a counter, set, maximum, minimum or sequenced field. A delete, replace,
- * unset or put of the field with a version above `epoch` clears it.
+ * Part of the state of a counter, set, maximum, minimum, sequenced field or document. A delete,
+ * replace, unset or put of the field with a version above `epoch` clears it.
  */
 export type ExportedClaim =
   & { readonly field: string, readonly epoch: number }
   & (
     | ExportedAggregate
+    | DocumentClaim
     | { readonly kind: 'sequenced', readonly sequence: number, readonly value?: Value }
     | {
       readonly kind: 'add' | 'remove',
@@ -131,8 +133,18 @@ function withoutUndefined (object: object): object {
 }
 
 const about = { field: v.string(), epoch: v.count }
+const ofSeries = { ...about, origin: v.count, last: v.count, round: v.count }
 const ClaimShape = v.variant('kind', [
   AggregateShape,
+  v.strictObject({ kind: v.literal('merged'), ...ofSeries }),
+  v.strictObject({
+    kind: v.literal('update'),
+    ...ofSeries,
+    first: v.count,
+    part: v.count,
+    parts: v.count,
+    bytes: v.bytes
+  }),
   v.strictObject({
     kind: v.literal('sequenced'),
     ...about,
@@ -190,7 +202,9 @@ export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
   const names = unset === undefined ? [] : checkUnset(unset, set, limits)
   const row = rowOf({ ...set, ...Object.fromEntries(names.map(name => [name, undefined])) })
   const claims = (given.claims ?? []).map(claim =>
-    'sequence' in claim ? claim as Claim : importedAggregate(claim, version)
+    'sequence' in claim || isDocumentClaim(claim)
+      ? claim as Claim
+      : importedAggregate(claim, version)
   )
   const extra = { expires, late, claims, ...written !== undefined && { written } }
   const bytes = encodeEntry(new Entry(key, version, stamp, row, clears, 0, 0, extra))

@@ -4,6 +4,7 @@ import type { ReadRequest } from './request-protocol.js'
 /** Whether a request changes something at the node that is asked. */
 export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   get: false,
+  document: false,
   poll: false,
   seek: false,
   lag: false,

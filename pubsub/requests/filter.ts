@@ -15,6 +15,8 @@ import { EMPTY_ROW } from './change-bytes.js'
 export interface Filter {
   /** Only keys with this prefix. */
   readonly prefix?: string
+  /** Only these keys, at most `limits.maxKeysPerGet` (256). */
+  readonly keys?: readonly string[]
   /** Only this fraction of all keys, above 0 and up to 1. Every process selects the same keys. */
   readonly sample?: number
   /**
@@ -39,8 +41,8 @@ export interface Filter {
 
 /** Sampling must not go by the hash that places keys, or it would take whole shards. */
 const SAMPLE_SEED = 0x73616d70
-const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'sample', 'where', 'unmatched',
-  'fields', 'changedOnly'])
+const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'keys', 'sample', 'where',
+  'unmatched', 'fields', 'changedOnly'])
 
 export function isInSample (key: string, share: number): boolean {
   return hash32(key, SAMPLE_SEED) < share * 2 ** 32
@@ -64,9 +66,10 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
     refuse('sample', 'above 0 and at most 1')
   }
   if (unmatched !== 'skip' && unmatched !== 'deleted') refuse('unmatched', "'skip' or 'deleted'")
-  const areNames = Array.isArray(fields) && fields.length <= limits.maxItemsPerRequest &&
-    [...fields as unknown[]].every(name => typeof name === 'string')
-  if (fields !== undefined && !areNames) refuse('fields', 'a list of names')
+  if (!areTexts(fields, limits.maxItemsPerRequest)) refuse('fields', 'a list of names')
+  if (!areTexts(filter['keys'], limits.maxKeysPerGet)) {
+    refuse('keys', `a list of at most ${limits.maxKeysPerGet} keys`)
+  }
   if (typeof changedOnly !== 'boolean') refuse('changedOnly', 'true or false')
   if (changedOnly === true && where !== undefined) {
     refuse(
@@ -77,6 +80,12 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
   if (where !== undefined) parseWhere(where, limits)
   const given = Object.entries(filter).filter(([, value]) => value !== undefined)
   return structuredClone(Object.fromEntries(given))
+}
+
+/** True also if there is no list. */
+function areTexts (list: unknown = [], most: number): boolean {
+  return Array.isArray(list) && list.length <= most &&
+    [...list as unknown[]].every(item => typeof item === 'string')
 }
 
 /**
@@ -94,13 +103,14 @@ type IsSet = (key: string, field: string) => boolean
 
 /** @param filter one that was checked */
 export function filtering (
-  { prefix = '', sample = 1, where, unmatched, fields, changedOnly }: Filter,
+  { prefix = '', keys, sample = 1, where, unmatched, fields, changedOnly }: Filter,
   limits: Limits
 ): Filtering {
   const conditions = where === undefined ? [] : parseWhere(where, limits)
   const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
+  const named = keys && new Set(keys)
   const isWanted = (key: string): boolean =>
-    key.startsWith(prefix) && (sample === 1 || isInSample(key, sample))
+    key.startsWith(prefix) && named?.has(key) !== false && (sample === 1 || isInSample(key, sample))
   const shown = (change: ChangedRecord, isSet?: IsSet): ChangedRecord | [] => {
     const { key, row, changed, deleted } = change
     const meets = (): boolean =>

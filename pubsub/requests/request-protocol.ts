@@ -30,6 +30,9 @@ const maxBytes = v.optional(v.count)
 /** How long a node may take to put the keys of a large shard in order. Default: 0. */
 const waitMs = v.optional(v.count)
 
+/** For each series of a document's updates, the number up to which one has them. */
+const series = v.array(v.tuple([v.count, v.count, v.count]))
+
 const part = v.optional(v.object({
   field: v.optional(v.string()),
   element: v.optional(v.custom<Element>(it => ['string', 'number', 'boolean'].includes(typeof it)))
@@ -62,6 +65,15 @@ export function requestWithin (limits: Limits) {
   return v.variant('op', [
     /** Of a large record only `part` has to come (engine/record/reading.ts). */
     v.object({ op: v.literal('get'), cache, maxBytes, keys, part }),
+    /** The updates of a document beyond `known`. It fails if that generation was deleted. */
+    v.object({
+      op: v.literal('document'),
+      cache,
+      key,
+      field: v.string(),
+      generation: v.nullable(v.count),
+      known: series
+    }),
     /**
      * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
      * records in all, and about `maxBytes`; one at least.
@@ -302,6 +314,13 @@ export const ReadReplies = {
    * for again.
    */
   get: v.bytes,
+  /** `generation` is null if there is no document. No delete of it is later than `deletedAt`. */
+  document: v.object({
+    generation: v.nullable(v.count),
+    deletedAt: v.count,
+    updates: v.array(v.bytes),
+    known: series
+  }),
   /** A page per shard that was looked at. Shards left out did not fit and are as they were. */
   poll: v.array(PollPage),
   /** For the first of the shards. With a list, as Seek.found, the search has to go on. */

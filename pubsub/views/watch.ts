@@ -51,8 +51,13 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   const start = key === undefined ? prefix : checkKey(key, limits)
   const filter = start === undefined ? {} : { filter: { prefix: start } }
   const checked = checkOptions({ ...rest, ...filter, from, group: 'any' }, limits, at)
+  return asWatch(checked, key)
+}
+
+/** The options of a consumer, without its group. @param key the only one that it needs */
+export function asWatch (options: CheckedOptions, key?: string): CheckedOptions {
   const narrowed = key !== undefined && { onlyKey: key }
-  return { ...checked, group: WATCHING, member: undefined, ...narrowed }
+  return { ...options, group: WATCHING, member: undefined, ...narrowed }
 }
 
 /**

@@ -31,7 +31,7 @@ export const MESSAGE_KINDS = {
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
 /** Raise it with any change of a message that a process of the last release would misread. */
-const VERSION = 6
+const VERSION = 7
 /**
  * The checksums of earlier formats leave the version out. The first release has format 1, and its
  * nodes must be recognised as such, not taken for damaged messages.

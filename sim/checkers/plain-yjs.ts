@@ -3,8 +3,8 @@
  * format ends at the same state vector with the same live entries, and the way back gives the same
  * bytes. To be asked when a cluster is at rest.
  */
-import * as Y from 'yjs'
 import { sameVector } from '../../engine/base/state-vector.js'
+import { yjs } from '../../engine/yjs/load.js'
 import { ROOT, fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
@@ -43,6 +43,7 @@ export function differenceToYjs (shard: Shard, ofWorld: Limits): string | null {
 }
 
 function readByYjs (update: Uint8Array) {
+  const Y = yjs()
   const doc = new Y.Doc()
   Y.applyUpdate(doc, update)
   const { pendingStructs, pendingDs } = doc.store

@@ -10,6 +10,7 @@ const SMALL: Limits = limitsWith({
   maxElementLength: 32,
   maxClaimsPerEntry: 8,
   maxSequencedBytes: KIB,
+  maxDocumentBytes: 64 * KIB,
   retryMarginMs: 4000,
   minClaimsToCompact: 2,
   maxRowsPerSummary: 12,

@@ -11,6 +11,7 @@ import { getRecords, scanShard } from './get-and-scan.js'
 import { commitOfAny, committedCursors, consumerGroupsIn } from './committed.js'
 import { exportPage, exportTombstones, importUpdates,
   standingRecords } from './export-and-import.js'
+import { documentUpdates } from './document.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups } from '../../groups/served-groups.js'
@@ -96,6 +97,8 @@ export class RequestServer {
     switch (request.op) {
       case 'get':
         return getRecords(replicator, request, limits)
+      case 'document':
+        return documentUpdates(replicator, request)
       case 'getAfter':
         assertSeen(replicator, request, limits)
         return getRecords(replicator, request, limits)

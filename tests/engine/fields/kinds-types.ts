@@ -91,6 +91,11 @@ export function lines (): void {
 /** The unions of claims, operations and kinds follow from the one union of kinds. */
 export function unions (): void {
   same<FieldKind, 'register' | keyof Kinds>(true)
-  same<Claim['kind'], 'counter' | 'expiry' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'>(true)
-  same<Operation['kind'], 'increment' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'>(true)
+  same<
+    Claim['kind'],
+    'counter' | 'expiry' | 'add' | 'remove' | 'max' | 'min' | 'sequenced' | 'update' | 'merged'
+  >(true)
+  same<Operation['kind'], 'increment' | 'add' | 'remove' | 'max' | 'min' | 'sequenced' | 'edit'>(
+    true
+  )
 }

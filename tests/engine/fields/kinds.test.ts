@@ -22,6 +22,7 @@ const summary = <K extends 'max' | 'min'>(kind: K) => ({
 })
 
 /** Each kind of claim, its code, and the bytes of an entry that holds one such claim. */
+const SERIES = { field: 'd', epoch: 5, origin: 3, last: 7 }
 const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]> = [
   [aggregateOf({ ...headOf('counter', 'n', 3, 6), clock: 4 }, [
     { ...plainRow(5, -2), identity: 'id', writer: 9, sequence: 2, isEvent: true, expires: 9 },
@@ -51,7 +52,12 @@ const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]
   [{ kind: 'sequenced', field: 'q', epoch: 0, sequence: 12, value: ['v'] }, 5,
     '000a016b0e020d8300008185 056171000c816176'],
   [{ kind: 'sequenced', field: 'q', epoch: 0, sequence: 12, value: undefined }, 5,
-    '000a016b0e020a8300008184 056171000c']
+    '000a016b0e020a8300008184 056171000c'],
+  [{ kind: 'update', ...SERIES, first: 7, round: 0, part: 0, parts: 1, bytes: Uint8Array.of(0, 0) },
+    14, '000a016b0e020e8300008186 0e6164050307420000'],
+  [{ kind: 'update', ...SERIES, first: 7, round: 2, part: 1, parts: 3, bytes: Uint8Array.of(9) },
+    14, '000a016b0e0211830000818a 0e6164050307410907020103'],
+  [{ kind: 'merged', ...SERIES, round: 2 }, 15, '000a016b0e020c8300008186 0f616405030702']
 ]
 
 /** Entries of schema 10, and how they read. */
@@ -75,7 +81,11 @@ test('the counters, maxima and minima of schema 10 are read, and written in the 
 const RETIRED: readonly number[] = [0, 1, 2]
 
 for (const [claim, code, bytes] of CLAIMS) {
-  const what = 'value' in claim && claim.value === undefined ? 'that unsets ' : ''
+  const what = 'part' in claim
+    ? `for part ${claim.part} `
+    : 'value' in claim && claim.value === undefined
+    ? 'that unsets '
+    : ''
   test(`a claim ${what}of kind ${claim.kind} has code ${code} and the same bytes for ever`, t => {
     t.is(codeOf(claim), code)
     t.is(claimOfCode(code)?.claim, claim.kind)
@@ -101,18 +111,18 @@ test('a code that no kind has stands for nothing, whatever it looks like', t => 
 })
 
 test('the order in which kinds are read, where a field was used as several, never changes', t => {
-  t.deepEqual(Object.keys(KINDS), ['sequenced', 'set', 'counter', 'max', 'min'])
-  t.deepEqual(CLAIMS.map(([claim]) => kindOf(claim).rank), [2, 2, 1, 1, 3, 4, 0, 0])
+  t.deepEqual(Object.keys(KINDS), ['sequenced', 'set', 'counter', 'max', 'min', 'document'])
+  t.deepEqual(CLAIMS.map(([claim]) => kindOf(claim).rank), [2, 2, 1, 1, 3, 4, 0, 0, 5, 5, 5])
 })
 
 test('a schema may declare registers and every kind of the registry', t => {
-  t.deepEqual(FIELD_KINDS, ['register', 'max', 'min', 'sequenced', 'set', 'counter'])
+  t.deepEqual(FIELD_KINDS, ['register', 'max', 'min', 'sequenced', 'set', 'counter', 'document'])
   t.deepEqual([...FIELD_KINDS].sort(), ['register', ...Object.keys(KINDS)].sort())
 })
 
 test('claims and operations find their kind; names that only look like one find none', t => {
   t.deepEqual(CLAIMS.map(([claim]) => kindOf(claim).name), ['counter', 'counter', 'set', 'set',
-    'max', 'min', 'sequenced', 'sequenced'])
+    'max', 'min', 'sequenced', 'sequenced', 'document', 'document', 'document'])
   t.is(kindOfOperation('increment').name, 'counter')
   t.is(findKindOfOperation('remove'), findKindOfOperation('add'))
   for (

@@ -1,0 +1,61 @@
+/** Follows a document: each read fetches only the updates that earlier ones have not. */
+import type { CallOptions } from '../../engine/calls/call.js'
+import type { Replicator } from '../../replication/replicator.js'
+import type { ReadContext } from '../context.js'
+import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
+import type { ReadReply } from '../requests/request-protocol.js'
+
+export interface DocumentNews {
+  readonly updates: readonly Uint8Array[]
+  /** Whether the replica lacks updates of an earlier read. It is behind, or they are lost. */
+  readonly lacksEarlier: boolean
+}
+
+export class DocumentReader {
+  /** Undefined until the document was found, or was given one for its first update. */
+  generation: number | undefined
+  #known: ReadReply<'document'>['known'] = []
+  #deletedAt = 0
+
+  constructor (
+    private readonly context: ReadContext,
+    private readonly local: Replicator | undefined,
+    readonly key: string,
+    readonly field: string
+  ) {}
+
+  /** @throws DocumentDeletedError, KindError or a RemoteError with their codes; as a get does */
+  async read (options: CallOptions): Promise<DocumentNews> {
+    const { context, context: { router, requests }, key, field } = this
+    const call = requests.begin(options)
+    if (router.isUnheard) await requests.heard(router, call)
+    const group = router.topology.groupOfKey(key)
+    const place = placeToRead(context, this.local, key, group)
+    const { generation, deletedAt, updates, known } = await requests.askHolder(
+      router,
+      group,
+      'document',
+      { cache: router.cache, key, field, generation: this.generation ?? null, known: this.#known },
+      call,
+      place === HERE ? router.here : place
+    )
+    const lasts = new Map(known.map(([epoch, origin, last]) => [`${epoch} ${origin}`, last]))
+    const lacksEarlier = this.#known.some(([epoch, origin, last]) =>
+      (lasts.get(`${epoch} ${origin}`) ?? 0) < last
+    )
+    this.#known = known
+    this.#deletedAt = deletedAt
+    if (generation !== null) this.generation = Math.min(generation, this.generation ?? Infinity)
+    return { updates, lacksEarlier }
+  }
+
+  /** Makes the next read fetch the whole document. */
+  rewind (): void {
+    this.#known = []
+  }
+
+  /** The generation for an update. If the last read found no document, one begins at `now`. */
+  generationToWrite (now: number): number {
+    return this.generation ??= Math.max(now, this.#deletedAt)
+  }
+}
