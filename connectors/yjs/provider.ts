@@ -1,0 +1,189 @@
+/**
+ * Binds a Y.Doc to a document in a cache, in both directions.
+ *
+ * One loop does all the work, so requests never overlap. It reads when a watch reports a change to
+ * the record, and writes what the program has changed. In the beginning, and whenever a replica may
+ * lack something that the Y.Doc has, it compares the whole documents.
+ */
+import { retryableOf } from '../../engine/base/thrown.js'
+import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ClosedError } from '../../engine/errors.js'
+import { handlerBackoffMs, intervals } from '../../engine/timing.js'
+import { yjs, type Yjs } from '../../engine/yjs/load.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { documentPartsOf, type DocumentParts } from '../../node/cache/document-parts.js'
+import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import { IS_RETRIED } from '../../node/cache/write-options.js'
+import type { DocumentReader } from '../../pubsub/views/document-reader.js'
+import { asWatch, watchChanges } from '../../pubsub/views/watch.js'
+import { assertYjs, Binding, partsOfCache } from './binding.js'
+
+export interface ProviderOptions {
+  /**
+   * The `generation` of an earlier provider of this Y.Doc. Store it with a Y.Doc that you persist.
+   * Default: the content of the Y.Doc goes into the current document, even after a delete.
+   */
+  readonly generation?: number | undefined
+}
+
+const KNOWN: ReadonlySet<string> = new Set<keyof ProviderOptions>(['generation'])
+/** Beyond so many unsent updates, as in an outage, the whole documents are compared instead. */
+const MAX_UNSENT = 1024
+/** The pause between attempts doubles so many times. */
+const MAX_DOUBLINGS = 5
+
+export class MillpondProvider extends Binding {
+  readonly #cache: ConsumerParts
+  readonly #documents: DocumentParts
+  readonly #reader: DocumentReader
+  #unsent: Uint8Array[] = []
+  #mustCompare = true
+  #mustRead = false
+  #wake = (): void => {}
+  #flushes: Array<PromiseWithResolvers<void>> = []
+
+  /** @throws TypeError; what `getDocument` throws at once */
+  constructor (
+    cache: Cache,
+    key: string,
+    field: string,
+    doc: Yjs.Doc,
+    options: ProviderOptions = {}
+  ) {
+    const parts = partsOfCache(cache)
+    assertYjs(doc, 'Doc')
+    assertKnown(options, KNOWN, 'MillpondProvider')
+    const { generation } = options
+    if (generation !== undefined && !isCount(generation)) {
+      throw new TypeError(`generation must be that of a provider, got ${describe(generation)}`)
+    }
+    const documents = documentPartsOf.get(cache) as DocumentParts
+    const reader = documents.readerOf(key, field)
+    super(doc)
+    this.#cache = parts
+    this.#documents = documents
+    this.#reader = reader
+    reader.generation = generation
+    doc.on('update', this.#onUpdate)
+    this.stopped.addEventListener('abort', () => {
+      doc.off('update', this.#onUpdate)
+      for (const flush of this.#flushes.splice(0)) flush.reject(this.stopped.reason)
+      this.#wake()
+    })
+    // The watch begins first, so that no change falls between it and the first read.
+    this.#watch().catch((error: unknown) => this.fail(error))
+    this.#run().catch((error: unknown) => this.fail(error))
+  }
+
+  /** Of the document. Undefined until it was found, or this provider has begun to create it. */
+  get generation (): number | undefined {
+    return this.#reader.generation
+  }
+
+  /**
+   * Resolves when all changes made to the Y.Doc so far are stored. It waits through an outage, and
+   * rejects if the provider stops. Await it before `destroy`, which drops unsent changes.
+   */
+  flush (): Promise<void> {
+    if (this.stopped.aborted) return Promise.reject(this.stopped.reason as Error)
+    const flush = Promise.withResolvers<void>()
+    this.#flushes.push(flush)
+    this.#wake()
+    return flush.promise
+  }
+
+  readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
+    if (origin === this) return
+    if (this.#unsent.length < MAX_UNSENT) this.#unsent.push(update)
+    else this.#mustCompare = true
+    this.#wake()
+  }
+
+  async #watch (): Promise<void> {
+    const { readers, check, closing } = this.#cache
+    const { key } = this.#reader
+    const filter = { keys: [key], fields: [] }
+    const options = check({ group: 'provider', from: 'latest', filter, signal: this.stopped })
+    for await (const { resets } of watchChanges(readers, asWatch(options, key), closing)) {
+      this.#mustCompare ||= resets.length > 0
+      this.#mustRead = true
+      this.#wake()
+    }
+    // A program may close its client without destroying the providers.
+    if (this.#unsent.length === 0) this.destroy()
+    else throw new ClosedError('the cache of a provider with unsent changes', 'maybe')
+  }
+
+  async #run (): Promise<void> {
+    for (let failures = 0; !this.stopped.aborted;) {
+      const flushed = this.#flushes.length
+      try {
+        await this.#exchange()
+      } catch (error) {
+        if (error instanceof ClosedError) return // the watch ends too
+        if (retryableOf(error) !== true) throw error
+        this.setSynced(false)
+        const doublings = Math.min(failures++, MAX_DOUBLINGS)
+        const forMs = handlerBackoffMs(intervals.connectorBackoffMs, 1 + doublings)
+        await pauseUnlessAborted(this.#cache.ports.timers, forMs, this.stopped)
+        continue
+      }
+      failures = 0
+      for (const flush of this.#flushes.splice(0, flushed)) flush.resolve()
+      this.setSynced(true)
+      const isIdle = !this.#mustRead && !this.#mustCompare && !this.stopped.aborted &&
+        this.#unsent.length + this.#flushes.length === 0
+      if (isIdle) await new Promise<void>(resolve => this.#wake = resolve)
+    }
+  }
+
+  async #exchange (): Promise<void> {
+    // Without a generation, a read tells whether another writer has created the document.
+    const isNew = this.generation === undefined && this.#unsent.length > 0
+    if (this.#mustCompare || this.#mustRead || isNew) await this.#read()
+    if (this.#mustCompare) await this.#read()
+    const { length } = this.#unsent
+    if (length === 0) return
+    const options = { signal: this.stopped, [IS_RETRIED]: () => true }
+    const update = yjs().mergeUpdates(this.#unsent)
+    await this.#documents.write({ reader: this.#reader, doc: this.doc, update }, options)
+    this.#unsent.splice(0, length)
+  }
+
+  async #read (): Promise<void> {
+    const Y = yjs()
+    const isWhole = this.#mustCompare
+    if (isWhole) this.#reader.rewind()
+    this.#mustRead = this.#mustCompare = false
+    const news = await this.#reader.read({ signal: this.stopped }).catch((error: unknown) => {
+      this.#mustRead = true
+      this.#mustCompare ||= isWhole
+      throw error
+    })
+    this.stopped.throwIfAborted()
+    if (isWhole) this.#unsent = difference(this.doc, news.updates)
+    else this.#mustCompare ||= news.lacksEarlier
+    if (news.updates.length === 0) return
+    Y.transact(
+      this.doc,
+      () => {
+        for (const update of news.updates) Y.applyUpdate(this.doc, update, this)
+      },
+      this,
+      false
+    )
+  }
+}
+
+/** What a Y.Doc has beyond these updates. A state vector would not tell which deletions. */
+function difference (doc: Yjs.Doc, updates: readonly Uint8Array[]): Uint8Array[] {
+  const Y = yjs()
+  const [stored, missing] = [new Y.Doc(), [] as Uint8Array[]]
+  for (const update of updates) Y.applyUpdate(stored, update)
+  stored.on('update', (update: Uint8Array) => missing.push(update))
+  Y.applyUpdate(stored, Y.encodeStateAsUpdate(doc, Y.encodeStateVector(stored)))
+  return missing
+}
