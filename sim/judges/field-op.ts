@@ -66,6 +66,13 @@ export interface LoggedEvent {
   readonly value: number
 }
 
+/** An edit notes the ids of the edits that it found, and of those whose words it deletes. */
+export interface DocumentChange {
+  readonly action: 'edit' | 'delete' | 'outdated'
+  saw: readonly number[]
+  removes: readonly number[]
+}
+
 export interface Bodies {
   counter: Increment
   own: OwnIncrement
@@ -75,6 +82,7 @@ export interface Bodies {
   dated: Dated
   ended: Ended
   events: LoggedEvent
+  document: DocumentChange
 }
 export type FieldKey = keyof Bodies
 

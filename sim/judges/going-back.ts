@@ -5,6 +5,7 @@
  * themselves; of counters and sets nothing can be told.
  */
 import type { Fields } from '../../engine/base/values.js'
+import { contentOf } from './documents.js'
 import { kindOfKey } from './field-op.js'
 
 export interface Shown {
@@ -20,6 +21,10 @@ export function goneBack (key: string, before: Shown, now: Shown): string | null
     case 'own':
     case 'set':
       return null
+    case 'document': {
+      const [missing] = contentOf(before.fields).edits.difference(contentOf(now.fields).edits)
+      return missing === undefined || key.includes('.deleted.') ? null : `edit ${missing} is gone`
+    }
     case 'bound':
       if (Number(now.fields['max'] ?? -Infinity) < Number(before.fields['max'] ?? -Infinity)) {
         return `max ${String(now.fields['max'])} after ${String(before.fields['max'])}`

@@ -6,6 +6,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { judgeCounters, judgeOwnCounter } from './counters.js'
 import { judgeDated } from './dated.js'
+import { judgeDocuments } from './documents.js'
 import { judgeEnded } from './ended.js'
 import { judgeEvents } from './events.js'
 import { judgeExtremes } from './extremes.js'
@@ -21,7 +22,8 @@ const JUDGES: { readonly [K in FieldKey]: Judge<K> } = {
   sequenced: judgeSequenced,
   dated: judgeDated,
   ended: judgeEnded,
-  events: judgeEvents
+  events: judgeEvents,
+  document: judgeDocuments
 }
 
 /**

@@ -3,10 +3,29 @@ import { SecondaryIndexes } from '../../engine/query/secondary-index.js'
 import { Shard } from '../../engine/shard.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Write } from '../../engine/write/write.js'
+import { FIRST_DOCUMENT_SEED } from '../plan/fields-mix.js'
 import { patch } from '../patch.js'
 import type { Mutant } from './mutant.js'
 
 export const FIELD_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'generation-ignored',
+    breaks: 'an update of a deleted document goes into the next one',
+    seeds: 20,
+    from: FIRST_DOCUMENT_SEED,
+    plant: () =>
+      patch(
+        Shard.prototype,
+        'write',
+        original =>
+          function (this: Shard, write: Write, keepLoser = false): boolean {
+            const [operation] = write.operations ?? []
+            if (operation?.kind !== 'edit') return original.call(this, write, keepLoser)
+            const { generation: _, ...edit } = operation
+            return original.call(this, { ...write, operations: [edit] }, keepLoser)
+          }
+      )
+  },
   {
     name: 'increment-taken-twice',
     breaks: 'a replica ignores the identity of an increment, so a retry or a replay counts again',

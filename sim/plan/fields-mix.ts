@@ -10,6 +10,9 @@ import type { WritesPlan } from '../workloads/writes.js'
 const KINDS: ReadonlyArray<WritesPlan['kind']> = ['counters', 'ownCounter', 'sets', 'bounds',
   'sequenced', 'expiring', 'indexed']
 
+/** In each range of 25,000 seeds, 5,000 have documents, from this one on. */
+export const FIRST_DOCUMENT_SEED = 5001
+
 export interface FieldsMix {
   readonly writes: ReadonlyArray<Omit<WritesPlan, 'id'> & { readonly cluster: string }>
   readonly clusters: readonly ClusterPlan[]
@@ -17,7 +20,9 @@ export interface FieldsMix {
 
 export function withFields (seed: number, clusters: readonly ClusterPlan[]): FieldsMix {
   const random = new SimRandom(seed).fork('fields')
-  if (!random.chance(0.4)) return { writes: [], clusters }
+  const place = seed % 25_000 - FIRST_DOCUMENT_SEED
+  const hasDocuments = place >= 0 && place < 5000
+  if (!random.chance(0.4) && !hasDocuments) return { writes: [], clusters }
   const writes = clusters.flatMap(({ name: cluster, nodes, clients, caches }) => {
     const cache = random.pick(Object.keys(caches))
     const hosts = [...nodes, ...nodes, ...clients]
@@ -41,7 +46,12 @@ export function withFields (seed: number, clusters: readonly ClusterPlan[]): Fie
     const logs = Array.from({ length: ofEvents.pick([0, 2, 3]) }, () => (
       { kind: 'events' as const, cluster, cache, host: ofEvents.pick(hosts), pauseMs: 60, keys: 2 }
     ))
-    return [...loops, ...logs, {
+    const ofEdits = random.fork(`documents ${cluster}`)
+    const [kind, keys] = ['documents' as const, ofEdits.pick([1, 3])]
+    const editors = Array.from({ length: hasDocuments ? ofEdits.int(2, 3) : 0 }, () => (
+      { kind, cluster, cache, host: ofEdits.pick(hosts), pauseMs: ofEdits.pick([40, 150]), keys }
+    ))
+    return [...loops, ...logs, ...editors, {
       kind: 'reads' as const,
       cluster,
       cache,

@@ -6,6 +6,7 @@
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { counters, ownCounter } from './fields/counters.js'
 import { expiring, indexed } from './fields/dated.js'
+import { documents } from './fields/documents.js'
 import { ended } from './fields/ended.js'
 import { events } from './fields/events.js'
 import { bounds, sequenced } from './fields/ordered.js'
@@ -184,6 +185,7 @@ const FIELDS = {
   indexed,
   ended,
   events,
+  documents,
   reads
 }
 
