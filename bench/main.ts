@@ -5,6 +5,7 @@
 import { Argument, Command, Option } from 'commander'
 import { callsTable, runCalls } from './calls/calls.js'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
+import { documentsTable, runDocuments } from './documents/documents.js'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
@@ -46,6 +47,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   dashboard: async ({ quick }) => {
     const report = await runDashboard(quick)
     return { report, text: dashboardTable(report) }
+  },
+  documents: async ({ quick }) => {
+    const report = await runDocuments(quick)
+    return { report, text: documentsTable(report) }
   },
   engine: async ({ quick }) => {
     const report = await runEngine(quick)

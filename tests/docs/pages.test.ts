@@ -40,6 +40,7 @@ test('each recipe is its example, with the imports of a user (SPEC U9)', t => {
     const [, path = ''] = /^This is \[(examples\/.+?)\]/m.exec(recipe) ?? []
     const example = readSource(path)
       .replace(/'[./]+connectors\/index\.js'(?: \/\/ .*)?/, "'millpond/connectors'")
+      .replace(/'[./]+connectors\/yjs\/index\.js'/, "'millpond/yjs'")
       .replace(/'[./]+index\.js'/, "'millpond'")
     t.deepEqual(blocksOf(new Map([[path, recipe]]), 'ts').map(({ code }) => code), [example])
   }

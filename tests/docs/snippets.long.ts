@@ -22,6 +22,7 @@ const ENTRIES = {
   './adapters': 'adapters',
   './testing': 'testing/index',
   './connectors': 'connectors/index',
+  './yjs': 'connectors/yjs/index',
   './dashboard': 'dashboard/index'
 }
 /** A fragment may use these without declaring them. A whole program that does so fails to run. */
@@ -65,7 +66,7 @@ test.before('the project is written', () => {
   write('node_modules/millpond/package.json', {
     exports: Object.fromEntries(entries.map(([entry, file]) => [entry, `./${file}.mjs`]))
   })
-  for (const name of ['better-sqlite3', '@types', '@opentelemetry']) {
+  for (const name of ['better-sqlite3', 'yjs', '@types', '@opentelemetry']) {
     symlinkSync(join(checkout, 'node_modules', name), join(project, 'node_modules', name))
   }
   write('tsconfig.json', {

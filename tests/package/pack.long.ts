@@ -103,6 +103,65 @@ test.serial('a program opens a node, puts a record and gets it back', t => {
   t.regex(record, /"title":"Mill"/)
 })
 
+const USES_DOCUMENTS = `
+  async function main () {
+    const node = await openNode({ cluster: 'pack-test', caches: { pages: { shards: 4 } } })
+    const [pages, doc] = [node.cache('pages'), new Y.Doc()]
+    await pages.edit('k', 'page', page => page.getMap('m').set('text', new Y.Text('a')))
+    const provider = new MillpondProvider(pages, 'k', 'page', doc)
+    await provider.whenSynced
+    console.log(doc.getMap('m').get('text') instanceof Y.Text)
+    await node.close()
+  }
+  console.error = console.log // Yjs warns there of a second copy
+  main()
+`
+
+test.serial('a program shares its Yjs with Millpond, by import or by require (SPEC E35)', t => {
+  t.timeout(60_000)
+  const programs = {
+    'documents.mjs': `
+      import { openNode } from 'millpond'
+      import { MillpondProvider } from 'millpond/yjs'
+      import * as Y from 'yjs'`,
+    'documents.cjs': `
+      const { openNode } = require('millpond')
+      const { MillpondProvider } = require('millpond/yjs')
+      const Y = require('yjs')`
+  }
+  for (const [name, imports] of Object.entries(programs)) {
+    writeFileSync(join(directory, name), imports + USES_DOCUMENTS)
+    t.is(mustRun(t, process.execPath, [name], directory), 'true\n', name)
+  }
+})
+
+test.serial('a program loads Yjs only when it uses a document (SPEC E35)', t => {
+  t.timeout(60_000)
+  writeFileSync(
+    join(directory, 'lazy.mjs'),
+    `
+    import { registerHooks } from 'node:module'
+    let isLoaded = false
+    registerHooks({
+      load: (url, context, next) => {
+        isLoaded ||= url.includes('/node_modules/yjs/')
+        return next(url, context)
+      }
+    })
+    const { openNode } = await import('millpond')
+    await import('millpond/connectors')
+    const node = await openNode({ cluster: 'pack-test', caches: { pages: { shards: 4 } } })
+    await node.cache('pages').put('k', { n: 1 })
+    await node.cache('pages').get('k')
+    console.log(isLoaded)
+    await node.cache('pages').edit('k', 'page', doc => doc.getText('t').insert(0, 'a'))
+    console.log(isLoaded)
+    await node.close()
+  `
+  )
+  t.is(mustRun(t, process.execPath, ['lazy.mjs'], directory), 'false\ntrue\n')
+})
+
 test.serial('a program serves the dashboard with all its files (SPEC W1)', t => {
   t.timeout(60_000)
   writeFileSync(

@@ -29,8 +29,8 @@ async function start (
       time.wait(on.edit('k', 'page', doc => {
         doc.getText('text').insert(doc.getText('text').length, text)
       })),
-    apply: (update: Uint8Array, options = {}) =>
-      time.wait(cache.applyUpdate('k', 'page', update, options)),
+    apply: (update: Uint8Array, how = {}) =>
+      time.wait(cache.applyUpdate('k', 'page', update, how)),
     exported: () => time.wait(Array.fromAsync(cache.export()))
   }
 }
@@ -97,7 +97,7 @@ test('edits that are not awaited take effect in order, under one client id', asy
     void cache.edit('k', 'page', doc => doc.getArray('list').push([letter]))
   }
   await time.wait(cache.flush())
-  t.deepEqual(await get(), { list: [...'abcdef'] })
+  t.deepEqual(await get(), { list: 'abcdef'.split('') })
   const { doc } = await time.wait(cache.getDocument('k', 'page')) ?? t.fail()
   t.is(Y.decodeStateVector(Y.encodeStateVector(doc)).size, 1)
 })
