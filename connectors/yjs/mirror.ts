@@ -1,6 +1,6 @@
 /** Keeps a Y.Map equal to some records of a cache, so that Yjs bindings can show them. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Fields } from '../../engine/base/values.js'
+import type { Fields, Value } from '../../engine/base/values.js'
 import { retryableOf } from '../../engine/base/thrown.js'
 import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
 import { assertKnown } from '../../engine/checks/known.js'
@@ -26,7 +26,7 @@ const KNOWN: ReadonlySet<string> = new Set<keyof MirrorOptions>(['keys', 'prefix
 
 /**
  * Each record is an entry of the map, with its fields as a plain object. The map belongs to the
- * mirror: other entries are removed, and changes to it are not written to the cache.
+ * mirror: other entries are removed at the start, and changes to it are not written to the cache.
  */
 export class Mirror extends Binding {
   /** Keys in the map that are removed unless the cache turns out to have them. */
@@ -64,7 +64,7 @@ export class Mirror extends Binding {
       const { changes, resets, numbering, isCaughtUp } = batch
       for (const { key } of changes) toFetch.delete(key)
       const fetched = isCaughtUp && toFetch.size > 0
-        ? await this.#fetch(cache, parts, [...toFetch], options.filter?.fields)
+        ? await this.#fetch(cache, parts, batch.cursor, [...toFetch], options.filter?.fields)
         : []
       if (isCaughtUp) toFetch.clear()
       if (this.stopped.aborted) return
@@ -84,16 +84,17 @@ export class Mirror extends Binding {
     }
   }
 
-  /** Waits through an outage, as the watch does. */
+  /** Reads at least the state at the cursor of the watch, and waits through an outage. */
   async #fetch (
     cache: Cache,
     { ports }: ConsumerParts,
+    cursor: string,
     keys: readonly string[],
     names: readonly string[] | undefined
   ): Promise<Array<readonly [string, Fields | undefined]>> {
     for (;;) {
       try {
-        const records = await cache.getMany(keys, { signal: this.stopped })
+        const records = await cache.getAfter(cursor, keys, { signal: this.stopped })
         return records.map((fields, i) => [keys[i] as string, fields && only(fields, names)])
       } catch (error) {
         if (this.stopped.aborted || retryableOf(error) !== true) throw error
@@ -104,7 +105,8 @@ export class Mirror extends Binding {
 
   #show (key: string, fields: Fields | undefined): void {
     this.#unconfirmed.delete(key)
-    const copy = fields && { ...fields }
+    const copy: Record<string, Value> | undefined = fields && { ...fields }
+    if (copy !== undefined) Reflect.deleteProperty(copy, 'constructor') // Yjs tells types by it
     // Yjs keeps a trace of each value that is replaced.
     if (isDeepStrictEqual(this.map.get(key), copy)) return
     if (copy === undefined) this.map.delete(key)

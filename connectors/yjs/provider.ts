@@ -4,6 +4,9 @@
  * One loop does all the work, so requests never overlap. It reads when a watch reports a change to
  * the record, and writes what the program has changed. In the beginning, and whenever a replica may
  * lack something that the Y.Doc has, it compares the whole documents.
+ *
+ * It also reads when it has been idle for a while. The watch and the read may ask different
+ * replicas, and a write that was under way at the start may escape both.
  */
 import { retryableOf } from '../../engine/base/thrown.js'
 import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
@@ -14,6 +17,7 @@ import { ClosedError } from '../../engine/errors.js'
 import { handlerBackoffMs, intervals } from '../../engine/timing.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
 import type { Cache } from '../../node/cache/cache.js'
+import type { NameOf, Schema } from '../../node/cache/cache-schema.js'
 import { documentPartsOf, type DocumentParts } from '../../node/cache/document-parts.js'
 import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 import { IS_RETRIED } from '../../node/cache/write-options.js'
@@ -30,16 +34,23 @@ export interface ProviderOptions {
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ProviderOptions>(['generation'])
-/** Beyond so many unsent updates, as in an outage, the whole documents are compared instead. */
-const MAX_UNSENT = 1024
+/**
+ * Beyond this, as in an outage, the whole documents are compared instead. Updates keep content that
+ * was overwritten since, so they can be far larger than the document.
+ */
+const MAX_UNSENT_BYTES = 64 * 1024
+/** The idle time before a read doubles from the first to the second of these. */
+const IDLE_MS = [250, 16_000] as const
 /** The pause between attempts doubles so many times. */
 const MAX_DOUBLINGS = 5
 
-export class MillpondProvider extends Binding {
+export class MillpondProvider<S extends Schema = Schema> extends Binding {
   readonly #cache: ConsumerParts
   readonly #documents: DocumentParts
   readonly #reader: DocumentReader
   #unsent: Uint8Array[] = []
+  #unsentBytes = 0
+  #idleMs: number = IDLE_MS[0]
   #mustCompare = true
   #mustRead = false
   #wake = (): void => {}
@@ -47,9 +58,9 @@ export class MillpondProvider extends Binding {
 
   /** @throws TypeError; what `getDocument` throws at once */
   constructor (
-    cache: Cache,
+    cache: Cache<S>,
     key: string,
-    field: string,
+    field: NameOf<NoInfer<S>, 'document'>,
     doc: Yjs.Doc,
     options: ProviderOptions = {}
   ) {
@@ -73,7 +84,6 @@ export class MillpondProvider extends Binding {
       for (const flush of this.#flushes.splice(0)) flush.reject(this.stopped.reason)
       this.#wake()
     })
-    // The watch begins first, so that no change falls between it and the first read.
     this.#watch().catch((error: unknown) => this.fail(error))
     this.#run().catch((error: unknown) => this.fail(error))
   }
@@ -97,7 +107,8 @@ export class MillpondProvider extends Binding {
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
     if (origin === this) return
-    if (this.#unsent.length < MAX_UNSENT) this.#unsent.push(update)
+    this.#unsentBytes += update.length
+    if (this.#unsentBytes <= MAX_UNSENT_BYTES) this.#unsent.push(update)
     else this.#mustCompare = true
     this.#wake()
   }
@@ -110,10 +121,11 @@ export class MillpondProvider extends Binding {
     for await (const { resets } of watchChanges(readers, asWatch(options, key), closing)) {
       this.#mustCompare ||= resets.length > 0
       this.#mustRead = true
+      this.#idleMs = IDLE_MS[0]
       this.#wake()
     }
     // A program may close its client without destroying the providers.
-    if (this.#unsent.length === 0) this.destroy()
+    if (this.#unsentBytes === 0) this.destroy()
     else throw new ClosedError('the cache of a provider with unsent changes', 'maybe')
   }
 
@@ -136,8 +148,20 @@ export class MillpondProvider extends Binding {
       this.setSynced(true)
       const isIdle = !this.#mustRead && !this.#mustCompare && !this.stopped.aborted &&
         this.#unsent.length + this.#flushes.length === 0
-      if (isIdle) await new Promise<void>(resolve => this.#wake = resolve)
+      if (isIdle) await this.#sleep()
     }
+  }
+
+  async #sleep (): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const timer = this.#cache.ports.timers.after(this.#idleMs, () => {
+      this.#idleMs = Math.min(this.#idleMs * 2, IDLE_MS[1])
+      this.#mustRead = true
+      resolve()
+    })
+    this.#wake = resolve
+    await promise
+    timer.cancel()
   }
 
   async #exchange (): Promise<void> {
@@ -150,7 +174,12 @@ export class MillpondProvider extends Binding {
     const options = { signal: this.stopped, [IS_RETRIED]: () => true }
     const update = yjs().mergeUpdates(this.#unsent)
     await this.#documents.write({ reader: this.#reader, doc: this.doc, update }, options)
-    this.#unsent.splice(0, length)
+    this.#setUnsent(this.#unsent.slice(length))
+  }
+
+  #setUnsent (updates: Uint8Array[]): void {
+    this.#unsent = updates
+    this.#unsentBytes = updates.reduce((sum, { length }) => sum + length, 0)
   }
 
   async #read (): Promise<void> {
@@ -164,8 +193,8 @@ export class MillpondProvider extends Binding {
       throw error
     })
     this.stopped.throwIfAborted()
-    if (isWhole) this.#unsent = difference(this.doc, news.updates)
-    else this.#mustCompare ||= news.lacksEarlier
+    if (isWhole) this.#setUnsent(difference(this.doc, news.updates))
+    this.#mustCompare = !isWhole && (this.#mustCompare || news.lacksEarlier)
     if (news.updates.length === 0) return
     Y.transact(
       this.doc,

@@ -12,7 +12,7 @@ import type { Limits } from '../limits.js'
 import { yjs } from '../yjs/load.js'
 import { bytesOfUpdate, seriesOf, type DocumentClaim, type MergedClaim, type Series,
   type StoredUpdate, type UpdateClaim } from './document-claims.js'
-import type { LoadedDocument } from './loaded-documents.js'
+import type { CachedDocument } from './loaded-documents.js'
 
 const RANGE = 32
 /** About what a claim and its entry take beside the update. */
@@ -30,7 +30,7 @@ export function claimsOfUpdate (
   update: Uint8Array,
   head: UpdateHead,
   before: readonly DocumentClaim[],
-  document: LoadedDocument,
+  document: CachedDocument,
   limits: Limits
 ): DocumentClaim[] {
   const Y = yjs()

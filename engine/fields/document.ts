@@ -150,7 +150,7 @@ function orRefused<T> (field: string, use: () => T): T {
   }
 }
 
-function storedBytes (claims: readonly DocumentClaim[]): number {
+export function storedBytes (claims: readonly DocumentClaim[]): number {
   return claims.reduce((sum, claim) => sum + document.sizeOf(claim), 0)
 }
 

@@ -5,7 +5,6 @@
  * the document for that, because a later update may give it other content.
  */
 import type { Value } from '../base/values.js'
-import { isPlainObject } from '../checks/plain.js'
 import { yjs, type Yjs } from './load.js'
 
 /** Levels of objects and arrays, the document's own included. It is that of all values. */
@@ -65,7 +64,7 @@ function valueOf (value: unknown, depth: number): Value {
   }
   if (value instanceof Y.Map) return objectOf([...value.entries()], depth)
   if (value instanceof Y.Doc) return objectOf([['guid', value.guid]], depth)
-  return isPlainObject(value) ? objectOf(Object.entries(value), depth) : null
+  return typeof value === 'object' && value !== null ? objectOf(Object.entries(value), depth) : null
 }
 
 /** Sorted, because the order of a map depends on the order in which its updates arrived. */

@@ -1,5 +1,4 @@
 /** What a replica checks before it accepts a Yjs update. */
-import { isPlainObject } from '../checks/plain.js'
 import { isXml, MAX_JSON_DEPTH } from './json.js'
 import { yjs, type Yjs } from './load.js'
 
@@ -77,6 +76,7 @@ export function isTooDeep ({ structs }: DecodedUpdate, { store }: Yjs.Doc): bool
 function levelsOf (value: unknown): number {
   const Y = yjs()
   if (value instanceof Y.AbstractType) return isXml(value) || value instanceof Y.Text ? 0 : 1
-  if (!Array.isArray(value) && !isPlainObject(value)) return 0
+  if (value instanceof Y.Doc) return 1
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return 0
   return 1 + Object.values(value).reduce<number>((most, it) => Math.max(most, levelsOf(it)), 0)
 }

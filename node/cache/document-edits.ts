@@ -13,7 +13,7 @@ import { EMPTY_DOC_BYTES, MAX_LOADED_BYTES } from '../../engine/fields/loaded-do
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
-import type { DocumentReader } from '../../pubsub/views/document-reader.js'
+import type { DocumentNews, DocumentReader } from '../../pubsub/views/document-reader.js'
 import { givenAtOnce } from '../guards/checks.js'
 import { drawIncarnation } from '../incarnation.js'
 
@@ -65,7 +65,7 @@ export class DocumentEdits {
         await this.#load(reader, { ...options, timeoutMs: leftMs() })
       const update = updateOf(kept.doc, change)
       if (update !== undefined) await write({ ...kept, update }, leftMs())
-      this.#kept.put(name, kept, EMPTY_DOC_BYTES + kept.bytes)
+      this.#kept.put(name, kept, EMPTY_DOC_BYTES + kept.bytes + (update?.length ?? 0))
       return update !== undefined
     }
     const done = this.#queues.get(name)?.then(start) ?? start()
@@ -81,7 +81,7 @@ export class DocumentEdits {
   async #load (reader: DocumentReader, options: CallOptions): Promise<Kept> {
     const kept = { reader, doc: new (yjs().Doc)(), bytes: 0 }
     kept.doc.clientID = drawIncarnation(this.ports)
-    apply(kept, (await reader.read(options)).updates)
+    apply(kept, await reader.read(options))
     return kept
   }
 }
@@ -93,7 +93,7 @@ async function refreshed (kept: Kept | undefined, options: CallOptions): Promise
     if (errorCodeOf(error) !== 'DOCUMENT_DELETED') throw error
   })
   if (news === undefined || news.lacksEarlier) return undefined
-  apply(kept, news.updates)
+  apply(kept, news)
   return kept
 }
 
@@ -106,11 +106,7 @@ function updateOf (doc: Yjs.Doc, change: Change): Uint8Array | undefined {
   return updates.length === 0 ? undefined : yjs().mergeUpdates(updates)
 }
 
-function apply (kept: Kept, updates: readonly Uint8Array[]): void {
-  const Y = yjs()
-  for (const update of updates) {
-    Y.applyUpdate(kept.doc, update)
-    // An update of about the size of all before it is most likely a snapshot of them.
-    kept.bytes = update.length * 2 > kept.bytes ? update.length : kept.bytes + update.length
-  }
+function apply (kept: Kept, { updates, bytes }: DocumentNews): void {
+  for (const update of updates) yjs().applyUpdate(kept.doc, update)
+  kept.bytes = bytes
 }

@@ -123,7 +123,7 @@ export interface UpdateOptions extends AckOptions {
    * document was deleted since, the update is refused with the code DOCUMENT_DELETED. Default: it
    * goes into the current document, or creates one.
    */
-  readonly generation?: number
+  readonly generation?: number | undefined
 }
 
 /** An option of `applyUpdate` for writers that have the whole document (fields/document.ts). */

@@ -319,6 +319,8 @@ export const ReadReplies = {
     generation: v.nullable(v.count),
     deletedAt: v.count,
     updates: v.array(v.bytes),
+    /** Of all its updates. */
+    bytes: v.count,
     known: series
   }),
   /** A page per shard that was looked at. Shards left out did not fit and are as they were. */

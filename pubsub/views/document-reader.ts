@@ -7,12 +7,14 @@ import type { ReadReply } from '../requests/request-protocol.js'
 
 export interface DocumentNews {
   readonly updates: readonly Uint8Array[]
+  /** The stored size of the whole document. */
+  readonly bytes: number
   /** Whether the replica lacks updates of an earlier read. It is behind, or they are lost. */
   readonly lacksEarlier: boolean
 }
 
 export class DocumentReader {
-  /** Undefined until the document was found, or was given one for its first update. */
+  /** Undefined until a read has found the document, or this process has begun to create it. */
   generation: number | undefined
   #known: ReadReply<'document'>['known'] = []
   #deletedAt = 0
@@ -31,7 +33,7 @@ export class DocumentReader {
     if (router.isUnheard) await requests.heard(router, call)
     const group = router.topology.groupOfKey(key)
     const place = placeToRead(context, this.local, key, group)
-    const { generation, deletedAt, updates, known } = await requests.askHolder(
+    const { generation, deletedAt, updates, bytes, known } = await requests.askHolder(
       router,
       group,
       'document',
@@ -46,7 +48,7 @@ export class DocumentReader {
     this.#known = known
     this.#deletedAt = deletedAt
     if (generation !== null) this.generation = Math.min(generation, this.generation ?? Infinity)
-    return { updates, lacksEarlier }
+    return { updates, bytes, lacksEarlier }
   }
 
   /** Makes the next read fetch the whole document. */

@@ -2,7 +2,7 @@
 import { KindError } from '../../../engine/errors.js'
 import { bytesOfUpdate, generationOf, isDocumentClaim, seriesName,
   seriesOf } from '../../../engine/fields/document-claims.js'
-import { assertNotDeleted } from '../../../engine/fields/document.js'
+import { assertNotDeleted, storedBytes } from '../../../engine/fields/document.js'
 import { assertTombstonesReadable, lastDropped, NO_FLOOR } from '../../../engine/garbage/floor.js'
 import { kindIn } from '../../../engine/record/reading.js'
 import { claimsAbout } from '../../../engine/record/record.js'
@@ -47,6 +47,7 @@ export function documentUpdates (
       deletedAt,
       // Snapshots first: other updates would wait for them.
       updates: updates.sort(([a], [b]) => b.round - a.round).map(bytesOfUpdate),
+      bytes: storedBytes(claims),
       known: all.map(({ epoch, origin, complete }) => [epoch, origin, complete])
     }
   })

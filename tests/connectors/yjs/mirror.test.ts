@@ -63,6 +63,12 @@ for (const options of [{ prefix: 'k' }, { keys: ['k1', 'k2', 'k3'] }]) {
   })
 }
 
+test('a mirror leaves out a field that Yjs cannot hold, and goes on', async t => {
+  const { cache, shown } = await start(t, { prefix: 'c' })
+  void cache.put('car', { price: 1, constructor: 'Ferrari' } as Fields)
+  t.deepEqual(await shown(), { car: { price: 1 } })
+})
+
 test('a mirror refuses a map without a document, and keys beside a filter', async t => {
   const { cache, map } = await start(t, {})
   t.throws(() => new Mirror(cache, new Y.Map()), { message: /part of a Y\.Doc/ })

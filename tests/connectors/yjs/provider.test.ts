@@ -97,6 +97,35 @@ test('a provider stops at a change that is refused, and its flush says why', asy
   t.like(provider.error, { code: 'LIMIT_EXCEEDED' })
 })
 
+test('a provider stores a small document that was overwritten with much', async t => {
+  const { cluster, time, bind, stored } = await start(t)
+  const { provider, doc } = await bind(await cluster.client('w'))
+  for (let i = 0; i < 500; i++) doc.getMap('m').set('v', String(i).padEnd(10_000))
+  await time.wait(provider.flush())
+  t.deepEqual(await stored(), { m: { v: '499'.padEnd(10_000) } })
+})
+
+for (const [cut, at] of [['a', 'b'], ['b', 'a']] as const) {
+  test(`a provider gets an edit at ${at} that its watch reported and ${cut} lacked`, async t => {
+    const { cluster, time, bind } = await start(t)
+    const push = (name: string) =>
+      time.wait(cluster.cache(name).edit('k', 'page', it => it.getText('text').insert(0, 'x')))
+    await push('a')
+    const { text } = await bind(await cluster.client('p'))
+    cluster.network.partition('p', cut)
+    cluster.network.partition('a', 'b')
+    await time.advance(10_000)
+    cluster.network.heal()
+    cluster.network.partition('a', 'b')
+    await time.advance(3000)
+    await push(at)
+    await time.advance(3000)
+    cluster.network.heal()
+    await time.advance(30_000)
+    t.is(text.toJSON(), 'xx')
+  })
+}
+
 test('a provider writes the document again after the nodes have lost it', async t => {
   const { cluster, time, bind, stored } = await start(t, { inMemory: true })
   const { provider, text } = await bind(await cluster.client('w'))

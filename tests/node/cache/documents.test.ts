@@ -29,8 +29,7 @@ async function start (
       time.wait(on.edit('k', 'page', doc => {
         doc.getText('text').insert(doc.getText('text').length, text)
       })),
-    apply: (update: Uint8Array, how = {}) =>
-      time.wait(cache.applyUpdate('k', 'page', update, how)),
+    apply: (update: Uint8Array, how = {}) => time.wait(cache.applyUpdate('k', 'page', update, how)),
     exported: () => time.wait(Array.fromAsync(cache.export()))
   }
 }
@@ -274,6 +273,33 @@ test('the stored size follows the document, as it grows and as it shrinks', asyn
   }
   await time.wait(cache.edit('k', 'page', doc => doc.getText('text').delete(0, 1_000_000)))
   await assertFollows()
+  await time.wait(cache.edit('k', 'page', doc => doc.getMap('m').set('image', new Uint8Array(1e6))))
+  await time.wait(cache.edit('k', 'page', doc => doc.getMap('m').delete('image')))
+  await assertFollows()
+})
+
+test('a reader that changes the bytes of a document changes nothing for others', async t => {
+  const { cluster, time, cache, get } = await start(t, ['a'])
+  await time.wait(cache.edit('k', 'page', doc => doc.getArray('all').push([Uint8Array.of(1)])))
+  const { all: [bytes] } = await get(cluster.cache('a')) as unknown as { all: [Uint8Array] }
+  bytes.fill(7)
+  t.deepEqual(await get(), { all: [Uint8Array.of(1)] })
+})
+
+test('a process does not keep all the large documents that it has edited', async t => {
+  const { time, cache } = await start(t, ['a'])
+  const clientOf = async (key: string, text: string) => {
+    let id = 0
+    await time.wait(cache.edit(key, 'page', doc => {
+      id = doc.clientID
+      insert(text)(doc)
+    }))
+    return id
+  }
+  const first = await clientOf('k', 'a')
+  t.is(await clientOf('k', 'b'), first)
+  for (const key of ['x', 'y', 'z']) await clientOf(key, 'x'.repeat(3e6))
+  t.not(await clientOf('k', 'c'), first)
 })
 
 test('an export brings a document to another cluster, where edits merge with it', async t => {
