@@ -41,6 +41,11 @@ export interface RunResult {
 }
 
 const CHECK_EVERY_MS = 250
+/**
+ * Each check for convergence waits 1 ms longer than the last, in a cycle of this length. At a fixed
+ * interval the checks can stay in phase with the scrub, and always find its request in flight.
+ */
+const CHECK_DELAYS = 50
 /** By then a healed cluster has sent all the messages it has to send ... */
 const REST_MS = 3000
 /** ... and none of them is under way any more: the slowest takes 5 s. */
@@ -139,8 +144,8 @@ function runUntil (world: World, atMs: number): Promise<void> {
  */
 async function settle (world: World, plan: Plan): Promise<void> {
   const [fromMs, copiedBefore] = [world.scheduler.nowMs, world.coverage.takeovers]
-  for (;;) {
-    await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
+  for (let checks = 0;; checks++) {
+    await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS + checks % CHECK_DELAYS)
     if (world.scheduler.nowMs >= fromMs + OPERATOR_MS) {
       for (const { name } of plan.clusters) giveUpDestroyed(world.nodesOf(name))
     }
