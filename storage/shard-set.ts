@@ -16,6 +16,7 @@ import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardRemains } from '../engine/blocks/salvage.js'
 import { takeOver } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
+import { StoreError } from '../engine/errors.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
@@ -211,7 +212,17 @@ export class ShardSet extends ShardTable {
   }
 
   override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
-    return this.isSplit(shard) ? this.births.mergeLate(shard, delta) : this.merge(shard, delta)
+    return this.isSplit(shard) ? this.births.mergeLate(shard, delta) : this.mergeLive(shard, delta)
+  }
+
+  /** If the parents of the shard cannot be read now, a repair brings the delta later. */
+  protected mergeLive (shard: number, delta: Uint8Array): MergeResult {
+    try {
+      return this.merge(shard, delta)
+    } catch (error) {
+      if (error instanceof StoreError && this.isInSplit(shard)) return { outcome: 'gap' }
+      throw error
+    }
   }
 
   /** Merges a peer's update and stores it. During a long merge each is behind a gap. */

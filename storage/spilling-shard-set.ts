@@ -285,7 +285,7 @@ export class SpillingShardSet extends ShardSet {
     if (this.cold.spills.isStuck) return GAP
     if (this.isSplit(shard)) return super.mergeSoon(shard, delta)
     this.cold.use(shard)
-    if (!this.mustWait(shard) && !this.births.waits.has(shard)) return this.merge(shard, delta)
+    if (!this.mustWait(shard) && !this.births.waits.has(shard)) return this.mergeLive(shard, delta)
     const { premise, update } = plainParts(delta, limits)
     const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined

@@ -16,6 +16,7 @@ import { type FoldedShard, ShardFold } from '../blocks/fold.js'
 import { LogError } from '../errors.js'
 import type { Floor } from '../garbage/floor.js'
 import type { Shard } from '../shard.js'
+import { finish } from '../steps.js'
 import type { Route } from '../topology/generations.js'
 import type { Topology } from '../topology/topology.js'
 import { isOfShard, partedRuns } from './parting.js'
@@ -51,6 +52,7 @@ export class ShardSplit {
   /**
    * @param heirs empty shards, one at the end of each way
    * @param isFolded whether a store needs them
+   * @throws StoreError if the tombstone pages of a parent cannot be read now. The parent stays
    */
   constructor (
     bequests: readonly Bequest[],
@@ -58,7 +60,7 @@ export class ShardSplit {
     private readonly topology: Topology,
     private readonly isFolded: boolean
   ) {
-    for (const { parent } of bequests) parent.loadArchive()
+    for (const { parent } of bequests) finish(parent.loadingArchive())
     this.#parents = bequests.map(it => ({
       ...it,
       copied: new Map(),

@@ -18,10 +18,12 @@ import { ColdShardError, onlyIfResident } from '../residency/residency.js'
 import type { LongMerges } from '../residency/long-merges.js'
 import type { ShardTable } from '../residency/shard-table.js'
 import type { ShardSetContext } from '../shard-set-context.js'
+import type { TombstonePageReader } from '../tombstone-pages.js'
 
 type BirthTable = ShardTable & {
   readonly context: ShardSetContext,
-  readonly longMerges: LongMerges
+  readonly longMerges: LongMerges,
+  readonly pageReader: TombstonePageReader | undefined
 }
 
 export interface BirthParts {
@@ -70,7 +72,8 @@ export class Births {
 
   /**
    * @returns whether the parent is gone
-   * @throws ColdShardError where it or its kin is cold, or visits wait for them
+   * @throws ColdShardError where it or its kin is cold, or visits wait for them; StoreError if
+   *   their tombstone pages cannot be read now
    */
   step (parent: number): boolean {
     const { lineage } = this.shards
@@ -90,6 +93,7 @@ export class Births {
         return false
       }
       this.#settle(split)
+      this.#inheritDamage(bequests)
     }
     for (const [each] of kin) {
       this.#underWay.delete(each)
@@ -129,6 +133,15 @@ export class Births {
       shards.warm(found)
       folded?.blocks.forEach((block, index) => persister.block(found.shard, index, block))
       if (folded !== null) persister.snapshot(found.shard, folded.snapshot)
+    }
+  }
+
+  /** The children of a parent with damaged tombstone pages have to fetch those in its place. */
+  #inheritDamage (bequests: readonly Bequest[]): void {
+    const { pageReader } = this.shards
+    for (const { parent, routes } of bequests) {
+      if (pageReader?.isIncomplete(parent.shard) !== true) continue
+      for (const [child] of routes) pageReader.onLost(child)
     }
   }
 

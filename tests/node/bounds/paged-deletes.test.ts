@@ -95,6 +95,12 @@ const withSyncReads = (store: Store, readBlockSync: Store['readBlockSync']): Sto
   readBlockSync
 })
 
+const withFailingReads = (store: Store, isFailing: () => boolean): Store =>
+  withSyncReads(store, (shard, index) => {
+    if (isFailing()) throw new StoreError('the disk is unplugged', undefined, { changed: 'no' })
+    return store.readBlockSync?.(shard, index)
+  })
+
 test('a store that stops offering readBlockSync keeps them in memory', async t => {
   const { cluster, assertExact, archivesOf } = await withDeletes(t, ['a'], { replicas: 1 })
   await cluster.close('a')
@@ -111,11 +117,7 @@ test('an old event is refused while its page cannot be read', async t => {
     t,
     ['a'],
     { replicas: 1 },
-    store =>
-      withSyncReads(store, (shard, index) => {
-        if (isFailing) throw new StoreError('the disk is unplugged', undefined, { changed: 'no' })
-        return store.readBlockSync?.(shard, index)
-      })
+    store => withFailingReads(store, () => isFailing)
   )
   isFailing = true
   const outcomes = await time.wait(
@@ -125,6 +127,78 @@ test('an old event is refused while its page cannot be read', async t => {
   await time.wait(cache.put('k0', { new: 1 }, { at: 3000 }).then(() => cache.delete('k0')))
   await t.throwsAsync(time.wait(cache.flush()))
   isFailing = false
+  await assertExact()
+})
+
+for (const kind of ['with', 'without']) {
+  const failing = (store: Store, isFailing: () => boolean): Store => ({
+    ...withFailingReads(store, isFailing),
+    ...kind === 'with' && store.cold && { cold: store.cold }
+  })
+
+  test(`a split waits until the pages can be read, ${kind} cold reads`, async t => {
+    let isFailing = false
+    const { cluster, time, client, cache, assertExact, archivesOf } = await withDeletes(
+      t,
+      ['a'],
+      { replicas: 1, expect: ['upkeep-failed'] },
+      store => failing(store, () => isFailing)
+    )
+    isFailing = true
+    await time.wait(client.split(CACHE, 2))
+    await time.advance(3000)
+    await time.wait(cache.put('live', { n: 1 }))
+    t.deepEqual(await time.wait(cache.get('live')), { n: 1 })
+    isFailing = false
+    await time.advance(10_000)
+    await assertExact()
+    t.is(archivesOf('a').reduce((sum, { pages }) => sum + (pages?.size ?? 0), 0), KEYS.length)
+    t.like(cluster.eventsOf('upkeep-failed')[0], {
+      work: 'split',
+      error: { message: 'the disk is unplugged' }
+    })
+  })
+
+  test(`a replica whose split has waited catches up, ${kind} cold reads`, async t => {
+    let isFailing = false
+    const { cluster, time, client, assertExact } = await withDeletes(
+      t,
+      ['a', 'b'],
+      { expect: ['upkeep-failed', 'repair-failed'] },
+      (store, node) => failing(store, () => isFailing && node === 'a')
+    )
+    isFailing = true
+    await time.wait(client.split(CACHE, 2))
+    await time.advance(3000)
+    await time.wait(cluster.cache('b').put('live', { n: 1 }, { ack: 'buffered' }))
+    await time.advance(3000)
+    isFailing = false
+    await time.advance(10_000)
+    await cluster.close('b')
+    await cluster.untilSettled()
+    t.deepEqual(await time.wait(cluster.cache('a').get('live')), { n: 1 })
+    await assertExact()
+  })
+}
+
+test('pages that a split finds damaged are fetched again for the children', async t => {
+  let isDamaged = false
+  const { cluster, time, client, assertExact } = await withDeletes(
+    t,
+    ['a', 'b'],
+    { expect: ['tombstones-damaged'] },
+    (store, node) =>
+      withSyncReads(
+        store,
+        (shard, index) =>
+          isDamaged && node === 'a' && shard === 0 ? undefined : store.readBlockSync?.(shard, index)
+      )
+  )
+  isDamaged = true
+  await time.wait(client.split(CACHE, 2))
+  await time.advance(10_000)
+  await cluster.close('b')
+  await cluster.untilSettled()
   await assertExact()
 })
 
