@@ -21,6 +21,7 @@ import type { EngineEvent } from './events.js'
 import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
+import { unsetValues } from './record/meeting.js'
 import { admit, claimsOf, takeOut, type AdmitSinks } from './record/record.js'
 import type { Run } from './log/run.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
@@ -209,17 +210,23 @@ export class ShardState implements AdmitSinks, PartSink {
     this.onRecord?.(entry.key)
   }
 
-  /** Takes from an object the fields and claims not to be kept. @returns whether any is left */
+  /**
+   * Takes from an object the fields and claims not to be kept.
+   * @param values the fields that keep their values. Other kept fields become unsets
+   * @returns whether anything is left
+   */
   keepOnly (
     entry: Entry,
     keepsField: (name: string) => boolean,
+    values: ReadonlySet<string>,
     leftOfClaim: (claim: Claim) => Claim | undefined
   ): boolean {
     const { extra, row } = entry
     const kept = keepOf(row, keepsField)
     const claims = changeClaims(claimsOf(entry), leftOfClaim)
-    const isWhole = kept === row && claims === claimsOf(entry)
     entry.row = kept
+    unsetValues(entry, name => !values.has(name))
+    const isWhole = entry.shape === row.shape && claims === claimsOf(entry)
     if (extra !== null) extra.claims = claims
     if (!isWhole) this.onRecord?.(entry.key)
     return entry.clears || kept.shape.names.length > 0 || claims.length > 0

@@ -155,7 +155,7 @@ function tombstonesIn (block: Uint8Array): TombstoneTable | undefined {
 function partsOf (entry: Entry): number {
   const partsIn = (claim: Claim): number =>
     isAggregate(claim) ? claim.count + operationsOf(claim).filter(row => !row.isEnded).length : 1
-  return entry.shape.names.length + Number(entry.clears) +
+  return entry.shape.names.length + entry.shape.set + Number(entry.clears) +
     claimsOf(entry).reduce((sum, claim) => sum + partsIn(claim), 0)
 }
 

@@ -98,11 +98,16 @@ function nextOriginals ({ log, index }: Shard, lives: Left, limits: Limits): Ent
 
 export function premiseOf (originals: readonly Entry[]): Map<number, number> {
   const premise = new Map<number, number>()
-  const later = originals.flatMap(entry => entry.clears ? entriesOf(entry) : [])
+  const later = originals.flatMap(entry => mayHaveLost(entry) ? entriesOf(entry) : [])
   for (const { incarnation, clock } of originals.concat(later.filter(it => !it.hasClaims))) {
     premise.set(incarnation, Math.max(clock + 1, premise.get(incarnation) ?? 0))
   }
   return premise
+}
+
+/** Whether it may be a tombstone only because later entries have won its values. */
+function mayHaveLost ({ clears, shape }: Entry): boolean {
+  return clears || shape.set < shape.names.length
 }
 
 export function copyOf (original: Entry): Entry {

@@ -176,6 +176,11 @@ export function purgedDateOf ({ archive }: Floor, key: string, field?: string): 
   return { version, stamp }
 }
 
+/** Whether the compacted tombstone of a record is that of an expiry, and will be forgotten. */
+export function hasOnlyExpired ({ archive }: Floor, key: string): boolean {
+  return findTombstone(archive, hashOf(key))?.isExpiry === true
+}
+
 function dateOfName (archive: TombstoneArchive, key: string, field?: string): Dated {
   const found = findTombstone(archive, hashOf(key, field)) ?? NO_DATE
   if (!hasShortHashes(archive)) return found

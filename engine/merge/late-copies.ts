@@ -68,11 +68,12 @@ export function trimCopy (state: ShardState, copy: Entry, counts: EntryContent):
 }
 
 /** The parts that only hide stay: a reader may have yet to meet them. @returns whether any does */
-function trim (state: ShardState, copy: Entry, { fields, claims }: EntryContent): boolean {
+function trim (state: ShardState, copy: Entry, { fields, values, claims }: EntryContent): boolean {
   const { shape } = copy
   return state.keepOnly(
     copy,
     name => fields.has(name) || !shape.sets(name),
+    values,
     claim => kindOf(claim).isMute(claim) ? claim : leftWithin(claim, claims.get(nameOfClaim(claim)))
   )
 }

@@ -129,10 +129,11 @@ function forgetRetired (state: ShardState, { eras }: Floor): void {
 /** Leaves an entry no more than the peer has of it. @returns whether anything is left */
 function keepAs (state: ShardState, entry: Entry, theirs: Entry): boolean {
   if (entry.shape === theirs.shape && !entry.hasClaims) return true
-  const { fields, claims } = contentOf([theirs])
+  const { fields, values, claims } = contentOf([theirs])
   return state.keepOnly(
     state.index.objectOf(entry),
     name => fields.has(name),
+    values,
     claim => leftWithin(claim, claims.get(nameOfClaim(claim)))
   )
 }

@@ -1,14 +1,14 @@
 /**
  * Finds the entries of a large record (crowds.ts) that a write has to do with:
  *
- *   field --> the entry that has its register
+ *   field --> the entries that have its register: one that expires, and one that does not
  *   field --> kind of claim --> place, such as an element (claim-places.ts) --> entries
  *
  * An entry loses names and claims without telling the index. Its slot is given up when the next
  * entry is noted there. So a record that is only overwritten never needs a new index.
  *
  *   invariants   the index has every live entry with such a name or claim, and may have others
- *                an entry is noted once it has met the others, so no other has a name of its row
+ *                an entry is noted once it has met the others, so it can take over their slots
  */
 import type { Claim } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
@@ -20,28 +20,34 @@ import { LazyMap } from '../lazy-collections.js'
 type Some = Entry | Entry[]
 type Parts = Map<unknown, Some>
 
+interface PlainEntries {
+  readonly registers: Map<string, Entry>
+  clear?: Entry
+}
+
 const NO_KINDS: ReadonlyMap<Kind, Parts> = new Map()
 
 export class CrowdIndex {
   /** The live entries whose version was raised (write/late-writes.ts). */
   readonly raised = new Set<Entry>()
-  readonly #registers = new Map<string, Entry>()
+  readonly #permanent: PlainEntries = { registers: new Map() }
+  readonly #expiring: PlainEntries = { registers: new Map() }
   readonly #claims = new Map<string, Map<Kind, Parts>>()
   /** By field, a claim whose epoch no undated one exceeds. It may be gone. */
   readonly #latest = new LazyMap<string, { readonly entry: Entry, readonly claim: Claim }>()
-  #clear: Entry | undefined
   #claimSlots = 0
 
   /** How often it refers to an entry, those that have lost their reason included. */
   get slots (): number {
-    return this.#registers.size + this.#claimSlots
+    return this.#permanent.registers.size + this.#expiring.registers.size + this.#claimSlots
   }
 
   /** @param claims those of the entry that are not noted yet */
   note (entry: Entry, claims: readonly Claim[]): void {
-    if (entry.clears) this.#clear = entry
+    const plain = entry.isExpiring ? this.#expiring : this.#permanent
+    if (entry.clears) plain.clear = entry
     if ((entry.extra?.late ?? 0) > 0) this.raised.add(entry)
-    for (const name of entry.shape.names) this.#registers.set(name, entry)
+    for (const name of entry.shape.names) plain.registers.set(name, entry)
     for (const claim of claims) {
       const kind = kindOf(claim)
       const parts = childOf(childOf(this.#claims, claim.field), kind)
@@ -62,11 +68,10 @@ export class CrowdIndex {
     }
   }
 
-  /** Adds the entry that clears, and the one that sets or unsets the field. */
+  /** Adds the entries that clear, and those that set or unset the field. */
   findPlain (found: Entry[], field: string): void {
-    if (this.#clear?.live === true) found.push(this.#clear)
-    const entry = this.#registers.get(field)
-    if (entry?.live === true) found.push(entry)
+    addPlain(found, this.#permanent, field)
+    addPlain(found, this.#expiring, field)
   }
 
   /** Adds the entries that may have claims of such kinds about a field, or about a part of it. */
@@ -107,8 +112,15 @@ export class CrowdIndex {
   isOnly (field: string, kind: Kind): boolean {
     const kinds = this.#claims.get(field)
     return kinds?.size === 1 && kinds.has(kind) &&
-      this.#registers.get(field)?.shape.sets(field) !== true
+      this.#permanent.registers.get(field)?.shape.sets(field) !== true &&
+      this.#expiring.registers.get(field)?.shape.sets(field) !== true
   }
+}
+
+function addPlain (found: Entry[], { clear, registers }: PlainEntries, field: string): void {
+  if (clear?.live === true) found.push(clear)
+  const entry = registers.get(field)
+  if (entry?.live === true) found.push(entry)
 }
 
 function listOf (some: Some | undefined): Entry[] {

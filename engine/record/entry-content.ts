@@ -6,6 +6,8 @@ import type { Entry } from './entry.js'
 
 export interface EntryContent {
   readonly fields: ReadonlySet<string>
+  /** Those of the fields that are not unset. */
+  readonly values: ReadonlySet<string>
   /** By nameOfClaim. */
   readonly claims: ReadonlyMap<string, Claim>
 }
@@ -13,6 +15,7 @@ export interface EntryContent {
 export function contentOf (entries: readonly Entry[]): EntryContent {
   return {
     fields: new Set(entries.flatMap(({ shape }) => shape.names)),
+    values: new Set(entries.flatMap(({ shape }) => shape.names.slice(0, shape.set))),
     claims: new Map(entries.flatMap(claimsOf).map(claim => [nameOfClaim(claim), claim]))
   }
 }

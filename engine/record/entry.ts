@@ -208,8 +208,8 @@ export class Entry {
   }
 
   /**
-   * The next live entry of the same record, in ascending order of `isLaterThan`. Entries of a
-   * record share no field.
+   * The next live entry of the same record, in ascending order of `isLaterThan`. No two
+   * have a value for the same field.
    */
   get next (): Entry | null {
     if ((this.highs & HAS_NEXT) === 0) return null
@@ -239,6 +239,11 @@ export class Entry {
 
   get lineage (): Lineage {
     return this.copied ?? { of: this.incarnation, clock: this.clock, copies: 0 }
+  }
+
+  /** Whether it was written with a time to live, or is the unset that ends such a write. */
+  get isExpiring (): boolean {
+    return (this.highs & HAS_EXTRA) !== 0 && (this.extra as Extra).expires > 0
   }
 
   /** Whether it has claims about fields that are more than registers. */

@@ -1,9 +1,15 @@
-/** Two entries of one record meet: each loses the names and claims that the other wins. */
-import { changeClaims, leftByReset } from '../fields/claims.js'
+/**
+ * Two entries of one record meet: each loses the names and claims that the other wins.
+ *
+ * The tombstone of an expiry is forgotten in the end, so it cannot stand in for a delete. An entry
+ * without an expiry therefore loses only its values to an expiring one. It keeps its clear, and
+ * the names as unsets, and so leaves a permanent tombstone (SPEC E28).
+ */
+import { changeClaims, leftByReset, NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import { keepOf, NO_ROW } from '../row/row.js'
-import type { Shape } from '../row/shape.js'
+import { shapeOf } from '../row/shape.js'
 import { claimsOf } from './crowds.js'
 import type { Entry } from './entry.js'
 import { rivalsOf } from './rivals.js'
@@ -19,11 +25,13 @@ export function meetEntries (entry: Entry, other: Entry, sinks: ConflictSink): v
     if (other.hasClaims) meetClaims(entry, other, sinks)
     else endClaims(entry, other, sinks)
   } else if (other.hasClaims) endClaims(other, entry, sinks)
-  else if (!entry.isLaterThan(other)) takeFrom(entry, other.shape)
-  else if (entry.clears) {
-    other.row = NO_ROW
-    other.clears = false
-  } else takeFrom(other, entry.shape)
+  else if (!entry.isLaterThan(other)) takeFrom(entry, other)
+  else takeFrom(other, entry)
+}
+
+/** Whether an entry remains as a tombstone where a later one wins its fields. */
+export function outlasts (older: Entry, later: Pick<Entry, 'isExpiring'>): boolean {
+  return later.isExpiring && !older.isExpiring
 }
 
 function meetClaims (a: Entry, b: Entry, sinks: ConflictSink): void {
@@ -77,8 +85,24 @@ function change ({ extra }: Entry, leftOf: (claim: Claim) => Claim | undefined):
   if (extra !== null) extra.claims = changeClaims(extra.claims, leftOf)
 }
 
-/** Takes the names that another entry has won. */
-function takeFrom (loser: Entry, won: Shape): void {
-  if (loser.shape === won) loser.row = NO_ROW
+function takeFrom (loser: Entry, winner: Entry): void {
+  const { clears, shape: won } = winner
+  const remains = outlasts(loser, winner)
+  if (remains && !loser.clears) unsetValues(loser, name => clears || won.has(name))
+  else if (clears) {
+    loser.row = NO_ROW
+    loser.clears &&= remains
+  } else if (loser.shape === won) loser.row = NO_ROW
   else if (won.meets(loser.shape)) loser.row = keepOf(loser.row, name => !won.has(name))
+}
+
+/** Turns some values of an entry into unsets. */
+export function unsetValues (entry: Entry, isLost: (name: string) => boolean): void {
+  const { names, set } = entry.shape
+  if (!names.some((name, i) => i < set && isLost(name))) return
+  const { shape, bytes } = keepOf(entry.row, name => entry.shape.sets(name) && !isLost(name))
+  // Sorted, because replicas lose the values in different orders and must encode the same bytes.
+  const unset = names.filter(name => !shape.has(name)).sort()
+  entry.row = { shape: shapeOf([...shape.names, ...unset], shape.set), bytes }
+  entry.extra ??= { expires: 0, late: 0, claims: NO_CLAIMS }
 }

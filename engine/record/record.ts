@@ -8,9 +8,10 @@
  *   entry with fields    takes each field from older entries; when it clears, everything older
  *   entry with claims    is held against the claims, registers and clears of the others (claims.ts)
  *
- *   invariants   entries of a record share no field name, unless as register and as claim; an entry
- *                is live iff it wins a field, has a live claim, or is the latest clear; at most one
- *                entry of a record clears; the outcome depends only on the set of entries admitted
+ *   invariants   entries of a record share no register name, and at most one clears, except that a
+ *                tombstone stays below an expiring entry (meeting.ts); an entry is live iff it has
+ *                a name, a claim or a clear; the outcome depends only on the set of entries
+ *                admitted
  */
 import { ownText } from '../base/own-text.js'
 import type { Claim, Operation } from '../fields/kinds.js'
@@ -20,7 +21,7 @@ import { NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { claimsOf, Crowd, crowdOf, lastOf, LEAST_OF_CROWD } from './crowds.js'
 import type { Entry, Extra } from './entry.js'
-import { meetEntries, type ConflictSink } from './meeting.js'
+import { meetEntries, outlasts, type ConflictSink } from './meeting.js'
 
 export { claimsOf } from './crowds.js'
 
@@ -49,7 +50,8 @@ export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
   }
   entry.key = head.key // so that its own, equal string can be collected while it is young
   if (
-    !entry.hasClaims && entry.isLaterThan(head) && replacesAll(head, entry.shape, entry.clears)
+    !entry.hasClaims && entry.isLaterThan(head) && replacesAll(head, entry.shape, entry.clears) &&
+    !outlasts(head, entry)
   ) {
     index.set(entry.key, entry)
     bury(head, sinks)
@@ -101,19 +103,22 @@ function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
  */
 export function replacedBy (
   head: Entry,
-  date: Pick<Entry, 'version' | 'stamp'>,
+  date: Pick<Entry, 'version' | 'stamp'> & { readonly expires?: number },
   shape: Shape,
   clears: boolean
 ): Entry | undefined {
+  const write = { isExpiring: (date.expires ?? 0) > 0 }
   if (head.next === null) {
-    return isBefore(head, date) && replacesAll(head, shape, clears) ? head : undefined
+    const isReplaced = isBefore(head, date) && replacesAll(head, shape, clears)
+    return isReplaced && !outlasts(head, write) ? head : undefined
   }
   if (clears || crowdOf(head) !== undefined) return undefined
   let replaced: Entry | undefined
   let last = head
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     if (entry.hasClaims) return undefined
-    if (entry.shape === shape && !entry.clears) replaced = entry
+    const isSame = entry.shape === shape && !entry.clears && !outlasts(entry, write)
+    if (isSame && replaced === undefined) replaced = entry
     else if (shape.meets(entry.shape)) return undefined
     last = entry
   }
@@ -144,7 +149,9 @@ function admitSlowly (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks
   const crowd = membersOf(head)
   const others = crowd.meeting(entry)
   // A pending delete and its retry tie, so neither is later: the retry is buried too.
-  if (!entry.hasClaims && others.some(other => other.clears && !entry.isLaterThan(other))) {
+  const hides = (other: Entry): boolean =>
+    other.clears && !entry.isLaterThan(other) && !outlasts(entry, other)
+  if (!entry.hasClaims && others.some(hides)) {
     bury(entry, sinks)
     return
   }

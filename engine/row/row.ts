@@ -42,7 +42,8 @@ export function rowOf (fields: EntryFields): Row {
     }
   }
   const set = names.length
-  if (unset !== undefined) names.push(...unset)
+  // A value may become an unset later, and needs one place among them (record/meeting.ts).
+  if (unset !== undefined) names.push(...set > 0 ? unset.sort() : unset)
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names, set), bytes: encodeValues(values) }
 }
 

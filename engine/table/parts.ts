@@ -56,6 +56,10 @@ export function headAt ({ view }: Page, at: number): number {
   return view.getInt32(at, true)
 }
 
+export function isExpiring (head: number): boolean {
+  return (head & EXPIRES) !== 0
+}
+
 export function lengthOf (head: number): number {
   return valuesOffset(head) + (head & LENGTH_MASK)
 }

@@ -21,8 +21,9 @@ import { bytesOfRow } from '../record/entry-size.js'
 import { cutOf, NO_NAMES, type Shape } from '../row/shape.js'
 import { KeyIndex } from './key-index.js'
 import { CELL_HEADER_BYTES, MAX_CELL_BYTES, offsetOf, Pages, type Page } from './pages.js'
-import { clears, clockAt, cutPart, headAt, incarnationAt, isPackable, lengthOf, orderAgainst,
-  readPart, setDot, shapeNumberOf, sizeOfPart, writePart, type PageText } from './parts.js'
+import { clears, clockAt, cutPart, headAt, incarnationAt, isExpiring, isPackable, lengthOf,
+  orderAgainst, readPart, setDot, shapeNumberOf, sizeOfPart, writePart,
+  type PageText } from './parts.js'
 import { ShapeNumbers } from './shape-numbers.js'
 
 /** Each write looks at all parts of its record. */
@@ -238,6 +239,8 @@ export class RecordTable implements Records {
       if (order < 0) {
         if (clears(head) || cutOf(other, shape).shape !== other) return -1
         laterBytes += lengthOf(head)
+      } else if (entry.isExpiring && !isExpiring(head) && (entry.clears || shape.meets(other))) {
+        return -1 // the part remains as a tombstone
       } else if (clears(head) && !entry.clears && cutOf(other, shape).shape === NO_NAMES) {
         return -1 // a replacement without fields is a tombstone
       }

@@ -14,7 +14,7 @@ import { bufferFields } from './buffered-fields.js'
 import type { Entry } from '../record/entry.js'
 import { keepOf, NO_ROW } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
-import { forgottenOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { forgottenOf, graveOf, hasOnlyExpired, isBuried, type Floor } from '../garbage/floor.js'
 import { crowdOf } from '../record/crowds.js'
 import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
@@ -76,14 +76,16 @@ function bufferLatePut (
 
 /**
  * A delete that is older than a dropped one changes nothing: the dropped delete hid everything that
- * this one hides. If replicas have to confirm it, it is logged with a version just below that of
- * the dropped delete. It cannot have the same version: a write of that version may have come
- * after the dropped delete.
+ * this one hides. If replicas have to confirm it, or the dropped one was an expiry that will be
+ * forgotten, it is logged with a version just below that of the dropped one. It cannot have the
+ * same version: a write of that version may have come after the dropped delete.
  */
 function bufferLateDelete (state: ShardState, write: Write, keepLoser: boolean): boolean {
   const grave = graveOf(state.floor, write.key)
   if (grave > write.version) {
-    if (keepLoser) bufferFields(state, { ...write, version: Math.max(0, grave - 1) }, false)
+    if (keepLoser || hasOnlyExpired(state.floor, write.key)) {
+      bufferFields(state, { ...write, version: Math.max(0, grave - 1) }, false)
+    }
     return false
   }
   const raised = unsetsOfRaised(state.index.get(write.key), write)
@@ -122,10 +124,16 @@ export function mayRevive (
   const entries = plainEntriesOf(head, shape.names)
   if (isCleared(entries, write)) return undefined
   return shape.names.slice(0, shape.set).find(name => {
-    const winner = entries.find(entry => entry.shape.has(name))
+    const winner = winnerOf(entries, name)
     const isDecided = winner !== undefined && (winner.shape.sets(name) || !isLater(write, winner))
     return !isDecided && version <= forgottenOf(floor, key, name) && !isBuried(floor, write, name)
   })
+}
+
+/** An expiring entry is later than the tombstone that stays below it (record/meeting.ts). */
+function winnerOf (entries: readonly Entry[], name: string): Entry | undefined {
+  return entries.find(entry => entry.isExpiring && entry.shape.has(name)) ??
+    entries.find(entry => entry.shape.has(name))
 }
 
 /** Whether the record has a newer clear: it hides the write on every replica. */
@@ -147,7 +155,7 @@ function cutLate (
   const buried = new Map<number, string[]>()
   let raisedTo = floor.forgotten + 1
   for (const name of row.shape.names) {
-    const winner = entries.find(entry => entry.shape.has(name))
+    const winner = winnerOf(entries, name)
     const grave = graveOf(floor, key, name)
     const isUnset = !row.shape.sets(name)
     const isRaised = winner !== undefined && lateOf(winner) > 0 && isLater(write, winner)

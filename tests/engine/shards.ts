@@ -84,15 +84,23 @@ export function dump (shard: Shard): Record<string, Fields> {
 export function recordProblems (key: string, head: Entry): string[] {
   const problems: string[] = []
   const entries = entriesOf(head)
-  const names = entries.flatMap(entry => entry.shape.names)
-  if (new Set(names).size !== names.length) problems.push(`${key}: two entries share a field`)
-  if (entries.filter(entry => entry.clears).length > 1) problems.push(`${key}: two entries clear`)
+  const byName = new Map<string, Entry>()
   entries.forEach((entry, i) => {
+    const mayStay = (older: Entry): boolean => entry.isExpiring && !older.isExpiring
+    for (const name of entry.shape.names) {
+      const older = byName.get(name)
+      if (older !== undefined && (!mayStay(older) || older.shape.sets(name))) {
+        problems.push(`${key}: two entries share a field`)
+      }
+      byName.set(name, entry)
+    }
+    const isHidden = (older: Entry): boolean =>
+      older.hasClaims || (mayStay(older) && older.shape.set === 0)
     const before = entries[i - 1]
     if (before !== undefined && !entry.isLaterThan(before)) {
       problems.push(`${key}: entries out of order`)
     }
-    if (entry.clears && entries.slice(0, i).some(older => !older.hasClaims)) {
+    if (entry.clears && !entries.slice(0, i).every(isHidden)) {
       problems.push(`${key}: a clear does not hide what is older`)
     }
     if (entry.key !== key) problems.push(`${key}: holds an entry of ${entry.key}`)
