@@ -54,17 +54,6 @@ const usual = Object.freeze({
   minClaimsToCompact: 4,
   /** Operations in one summary. It is unpacked whole, when a delete or an expiry ends some. */
   maxRowsPerSummary: 2048,
-  /**
-   * A replica remembers a sequenced value for at least half of this time, in case an older delete
-   * or unset of its field arrives. Half of it exceeds the message delay between connected nodes. A
-   * longer time preserves more operations after a partition, and costs memory.
-   */
-  recentOperationsMs: 10_000,
-  /**
-   * Operations that one cache remembers, over all its shards: about 256 bytes each, and several
-   * times that with the longest keys. One with a large value counts as several.
-   */
-  maxRecentOperations: 65_536,
   /** Bytes of sequenced values in one write. This leaves room for its other operations. */
   maxSequencedBytes: 64 * KIB,
   /**

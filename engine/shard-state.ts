@@ -27,7 +27,6 @@ import type { Run } from './log/run.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
 import { RecordTable, type PartSink } from './table/record-table.js'
 import { PendingEntries } from './write/pending.js'
-import { RecentOperations } from './write/recent-operations.js'
 import { KeyOrder } from './query/key-order.js'
 import { ShardRecords } from './write/shard-records.js'
 
@@ -45,13 +44,6 @@ export interface ShardOptions {
   /** Takes each delta in the order of the log. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly onEvent: (event: EngineEvent) => void
-  /**
-   * The operations that are remembered. The shards of a cache share one object, so that
-   * limits.maxRecentOperations bounds the whole cache. Default: an object of the shard's own.
-   */
-  readonly recent?: RecentOperations
-  /** Whether a key belongs into a shard. Give it with `recent`. Default: each key does. */
-  readonly belongs?: (key: string, shard: number) => boolean
   /** A record may have changed, by a write that is perhaps still pending, a merge or an expiry. */
   readonly onRecord?: ((key: string) => void) | undefined
   /** The shard has its first entry that expires. */
@@ -61,7 +53,6 @@ export interface ShardOptions {
 }
 
 const NEVER = (): number => 0
-const ALWAYS = (): boolean => true
 
 export class ShardState implements AdmitSinks, PartSink {
   readonly limits: Limits
@@ -78,8 +69,6 @@ export class ShardState implements AdmitSinks, PartSink {
   /** For the merge rules, which change the objects. */
   readonly index: ShardRecords
   readonly pending: PendingEntries
-  readonly recent: RecentOperations
-  readonly belongs: (key: string, shard: number) => boolean
   readonly log: ShardLog
   /** Whether it has ever had an entry that expires. */
   hasExpiring = false
@@ -100,7 +89,7 @@ export class ShardState implements AdmitSinks, PartSink {
   #hasReplacedPending = false
 
   constructor (options: ShardOptions) {
-    const { limits, shard, incarnation, now, onDelta, onEvent, onRecord, recent } = options
+    const { limits, shard, incarnation, now, onDelta, onEvent, onRecord } = options
     this.limits = limits
     this.shard = shard
     this.incarnation = incarnation
@@ -114,8 +103,6 @@ export class ShardState implements AdmitSinks, PartSink {
     this.log = new ShardLog(limits, this.table)
     this.pending = new PendingEntries(limits)
     this.index = new ShardRecords(this.table, this.log, this.pending)
-    this.recent = recent ?? new RecentOperations(limits)
-    this.belongs = options.belongs ?? ALWAYS
     this.#onExpiring = options.onExpiring
     this.#onBlocked = options.onBlocked
     this.#largeAt = limits.warnRecordsPerShard

@@ -1,7 +1,6 @@
 /** Everything a ShardSet is given, and the listener that it tells of changes. */
 import { Shard } from '../engine/shard.js'
 import type { ShardOptions } from '../engine/shard-state.js'
-import type { RecentOperations } from '../engine/write/recent-operations.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import type { EngineEvent } from '../engine/events.js'
 import type { Limits } from '../engine/limits.js'
@@ -68,9 +67,7 @@ export interface ShardSetListener {
 }
 
 /** The options that all shards of a cache have in common. */
-export type SharedShardOptions = Omit<ShardOptions, 'shard' | 'incarnation'> & {
-  readonly recent: RecentOperations
-}
+export type SharedShardOptions = Omit<ShardOptions, 'shard' | 'incarnation'>
 
 /** Without a spread, for which V8 would make hidden classes anew with each excerpt. */
 export function makeShard (

@@ -20,7 +20,6 @@ import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { GroupSketch } from '../engine/sketch/group-sketch.js'
-import { RecentOperations } from '../engine/write/recent-operations.js'
 import type { Write } from '../engine/write/write.js'
 import { ClockFollowing } from './clock-following.js'
 import { CommittedCursors } from './committed-cursors.js'
@@ -98,9 +97,7 @@ export class ShardSet extends ShardTable {
       tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
       onDelta: (shard, delta) => this.ownDelta(shard, delta),
       onExpiring: shard => this.expiring.add(shard),
-      onBlocked: shard => this.mayBeBlocked.add(shard),
-      recent: new RecentOperations(limits),
-      belongs: (key, shard) => topology.generations.belongs(key, shard)
+      onBlocked: shard => this.mayBeBlocked.add(shard)
     }
     const { onPending } = listener
     this.folds = new Folds({
@@ -274,7 +271,7 @@ export class ShardSet extends ShardTable {
    */
   salvage (shard: number, remains: ShardRemains): MergeResult {
     const found = this.open(shard)
-    const result = this.#merge(shard, remains.diff(found.index), false)
+    const result = this.#merge(shard, remains.diff(), false)
     if (result.outcome !== 'merged') return result
     const below = new Map([[this.context.drawIncarnation(), 1]])
     // The date of the latest tombstone was lost with the snapshot.

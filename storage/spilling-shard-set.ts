@@ -195,7 +195,7 @@ export class SpillingShardSet extends ShardSet {
   #isBlind (shard: number, write: Write): boolean {
     const row = this.#openRow(shard)
     return row !== undefined &&
-      (this.#blind?.get(shard) ?? new BlindWrites(row)).takes(write, this.shared)
+      (this.#blind?.get(shard) ?? new BlindWrites(row)).takes(write, this.shared.limits)
   }
 
   override takesAtOnce (shard: number, write: Write): boolean {
@@ -244,14 +244,14 @@ export class SpillingShardSet extends ShardSet {
 
   /** @returns the new runs; null behind a gap; undefined where the row alone will not do */
   #blindRuns (shard: number, update: UpdateOrRuns): Run[] | null | undefined {
-    const { recent, limits } = this.shared
+    const { limits } = this.shared
     const row = this.#openRow(shard)
     if (row === undefined || Array.isArray(update)) return undefined
     const runs = plainRuns(row.floor, update, limits)
     if (runs === null) return undefined
     const fresh = freshRuns(row, runs)
     const incarnation = this.incarnationOf(shard)
-    return fresh === null || isBlindMerge(row, fresh, { recent, limits, incarnation })
+    return fresh === null || isBlindMerge(row, fresh, { limits, incarnation })
       ? fresh
       : undefined
   }

@@ -5,7 +5,6 @@ import type { Operation } from '../../engine/fields/kinds.js'
 import { limits } from '../../engine/limits.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
-import { RecentOperations } from '../../engine/write/recent-operations.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { takeOver } from '../../engine/blocks/takeover.js'
 import type { Collected } from '../../engine/collection/collecting.js'
@@ -13,8 +12,6 @@ import { nextEra } from '../../engine/merge/closing-eras.js'
 import { finish, type Steps } from '../../engine/steps.js'
 
 const versions = new HybridClock(systemPorts.clock, limits)
-/** The shards of a cache share these. */
-const shared = { limits, recent: new RecentOperations(limits) }
 let lastHeir = 1e9
 
 export class LoneShard {
@@ -24,7 +21,7 @@ export class LoneShard {
 
   constructor (incarnation = 1) {
     this.shard = new Shard({
-      ...shared,
+      limits,
       shard: 0,
       incarnation,
       now: () => versions.now(),

@@ -30,6 +30,8 @@ export interface SequencedEvent {
   readonly key: string
   readonly fields: Readonly<Record<string, Value | undefined>>
   readonly sequence: number
+  /** The event time, which only decides which deletes end the values. */
+  readonly at?: Date | number | undefined
 }
 
 /**
@@ -73,7 +75,7 @@ export interface CheckedEvent {
 
 const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
 const OF_OTHERS = Object.entries({
-  sequence: ['fields'],
+  sequence: ['fields', 'at'],
   deleted: ['at'],
   increment: ['by', 'id', 'position', 'at'],
   addTo: ['elements', 'at'],
@@ -137,7 +139,7 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
     const event = structuredClone(named) as OtherEvent
     return { ...base, row: NO_ROW, version: undefined, other: { event, slot: event } }
   }
-  const { fields, sequence } = given as SequencedEvent
+  const { fields, sequence, at } = given as SequencedEvent
   if (!isCount(sequence)) {
     throw new TypeError(`sequence must be an integer from 0 up, got ${describe(sequence)}`)
   }
@@ -146,7 +148,12 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
   }
   const set = Object.entries(fields).filter(([, value]) => value !== undefined)
   const row = set.length === 0 ? NO_ROW : checkedRow(Object.fromEntries(set), limits)
-  const event = { key: base.key, sequence, fields: { ...fields, ...fieldsIn(row) } }
+  const event = {
+    key: base.key,
+    sequence,
+    fields: { ...fields, ...fieldsIn(row) },
+    ...at !== undefined && { at: structuredClone(at) }
+  }
   const slot = `sequenced ${JSON.stringify(Object.keys(fields))}`
   return { ...base, row, version: sequence, other: { event, slot } }
 }
@@ -159,10 +166,10 @@ export function sendOther (
 ): Promise<void> {
   if ('changed' in event) return sendCopied(cache, event, given)
   const { ifForgotten = 'refuse', ...options } = given
-  const { key } = event
+  const { key, at } = event
+  const dated = { ifForgotten, ...at !== undefined && { at } }
   if (!('sequence' in event)) {
-    const [{ ttlMs: _, ...rest }, { at }] = [options, event]
-    const dated = { ifForgotten, ...at !== undefined && { at } }
+    const { ttlMs: _, ...rest } = options
     if ('increment' in event) {
       const { increment, by, id, position } = event
       const identity = { ...id !== undefined && { id }, ...position !== undefined && { position } }
@@ -176,7 +183,7 @@ export function sendOther (
   }
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)
-  return cache.patch(key, Object.fromEntries(patch), options)
+  return cache.patch(key, Object.fromEntries(patch), { ...options, ...dated })
 }
 
 /** The source has the record now, so no forgotten delete of another key may keep it out. */

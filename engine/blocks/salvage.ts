@@ -7,8 +7,7 @@
  * A state vector cannot say "all but these", so the clocks that are given up stand as superseded.
  * Entries keep their dots: a counter tells its totals apart by them.
  *
- *   invariants   the diff has no entry that any of the blobs calls superseded or retired; it
- *                ends no later operation that the shard has
+ *   invariants   the diff has no entry that any of the blobs calls superseded or retired
  */
 import { archiveOf, EMPTY_ARCHIVE, joinArchives } from '../archive/archive.js'
 import { readTable, type TombstoneTable } from '../archive/table.js'
@@ -16,18 +15,15 @@ import { groupedBy } from '../base/grouped.js'
 import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
 import { isAggregate, rowsOf as operationsOf } from '../fields/aggregate-claims.js'
-import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
-import { kindOf } from '../fields/lookup.js'
 import type { Limits } from '../limits.js'
 import { decodeImported } from '../log/imported-tombstones.js'
 import { partsOfDelta, isDelta } from '../log/premise.js'
 import { runFrom, runsOf, type Run } from '../log/run.js'
 import { decodeUpdate } from '../log/update.js'
 import { ANY_SIZE } from '../merge/merging.js'
-import { Entry, twinOf } from '../record/entry.js'
-import { admit, claimsOf, entriesOf, UNHEARD, type Index } from '../record/record.js'
-import { keepOf } from '../row/row.js'
+import { Entry } from '../record/entry.js'
+import { claimsOf } from '../record/record.js'
 import { decodeBlock } from './block.js'
 import { mayBeKeyPage } from './key-pages.js'
 
@@ -104,43 +100,15 @@ export class ShardRemains {
     return [...this.#lives.values()].every(({ entries }) => entries.size === 0)
   }
 
-  /**
-   * To be called once, and merged in the same turn.
-   * @param index of the shard
-   */
-  diff (index: Iterable<[string, Entry]>): Run[] {
+  /** To be called once, and merged in the same turn. */
+  diff (): Run[] {
     const all = [...this.#lives.values()].flatMap(liveIn)
       .filter(({ incarnation, clock }) => clock >= (this.#retired.get(incarnation) ?? 0))
-    const kept = groupedBy(sparingClaims(all, index), ({ incarnation }) => incarnation)
+    const kept = groupedBy(all, ({ incarnation }) => incarnation)
     return [...this.#lives].flatMap(([life, { end }]) =>
       runsOf(life, this.#known.get(life) ?? 0, end, kept.get(life) ?? [])
     )
   }
-}
-
-/**
- * A reset ends the sequenced values that had not seen it (SPEC E18), as all since the damage. Where
- * the shard has such operations, a reset first meets the other salvaged entries. Then it loses its
- * clear, and the fields of these operations.
- */
-function sparingClaims (entries: readonly Entry[], index: Iterable<[string, Entry]>): Entry[] {
-  const claiming = new Map<string, Entry[]>()
-  for (const [key, head] of index) {
-    if (!head.isPlain) claiming.set(key, entriesOf(head).filter(({ hasClaims }) => hasClaims))
-  }
-  const amongThemselves: Index = new Map()
-  for (const entry of entries) if (claiming.has(entry.key)) admit(amongThemselves, entry, UNHEARD)
-  return entries.filter(({ live }) => live).flatMap(entry => {
-    const others = claiming.get(entry.key)
-    if (others === undefined) return entry
-    const twin = twinOf(entry)
-    if (twin.hasClaims) return twin
-    const ended = others.filter(other => other.isLaterThan(twin)).flatMap(claimsOf)
-      .filter(claim => !kindOf(claim).isDated && isEndedBy(claim, twin.version))
-    if (ended.length > 0) twin.clears = false
-    twin.row = keepOf(twin.row, name => ended.every(({ field }) => field !== name))
-    return twin.clears || twin.shape.names.length > 0 ? twin : []
-  })
 }
 
 function tombstonesIn (block: Uint8Array): TombstoneTable | undefined {

@@ -10,15 +10,12 @@ import { EMPTY_VECTOR, type StateVector } from '../base/state-vector.js'
 import { partsOfDelta } from '../log/premise.js'
 import type { Entry } from '../record/entry.js'
 import { deltasOf } from '../write/flushing.js'
-import type { RecentOperations } from '../write/recent-operations.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { isClearing, type Write } from '../write/write.js'
 import { bytesOfRow } from '../record/entry-size.js'
 import { decodeUpdate } from '../log/update.js'
 import { endInRow, type ColdRow } from './shard-row.js'
 import { entryOfWrite } from '../write/buffered-fields.js'
-
-type Recent = Pick<RecentOperations, 'has'>
 
 /** Blind writes to one shard that are logged together. */
 export class BlindWrites {
@@ -34,10 +31,9 @@ export class BlindWrites {
   }
 
   /** Whether a write can follow them without a look at its record. */
-  takes (write: Write, { recent, limits }: { recent: Recent, limits: Limits }): boolean {
-    const [{ key, version, operations, row }, { floor, facts: { claimedFields } }] = [write,
-      this.#row]
-    if (operations !== undefined || claimedFields === null || recent.has(key)) return false
+  takes (write: Write, limits: Limits): boolean {
+    const [{ version, operations, row }, { floor, facts: { claimedFields } }] = [write, this.#row]
+    if (operations !== undefined || claimedFields === null) return false
     if (version <= this.#newestVersion || version <= floor.newest) return false
     if (isClearing(write)) return claimedFields.length === 0
     return !claimedFields.some(field => row.shape.has(field)) &&
@@ -100,13 +96,11 @@ function hasCopies (runs: readonly Run[]): boolean {
 export function isBlindMerge (
   { stateVector, floor }: ColdRow,
   fresh: readonly Run[],
-  { recent, limits, incarnation }: { recent: Recent, limits: Limits, incarnation: number }
+  { limits, incarnation }: { limits: Limits, incarnation: number }
 ): boolean {
   const lives = new Set(fresh.map(run => run.incarnation))
   if (lives.has(incarnation) || stateVector.size + lives.size >= limits.maxIncarnationsPerShard) {
     return false
   }
-  return entriesIn(fresh).every(({ key, version, hasClaims }) =>
-    !hasClaims && version > floor.newest && !recent.has(key)
-  )
+  return entriesIn(fresh).every(({ version, hasClaims }) => !hasClaims && version > floor.newest)
 }

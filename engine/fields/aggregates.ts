@@ -58,7 +58,6 @@ type Mutable<T> = { -readonly [name in keyof T]: T[name] }
 const COUNTS_OF_INCREMENT = ['at', 'expires', 'partition', 'retryUntil'] as const
 
 const shared = {
-  isDated: true,
   read,
   isMute,
   staysUntil: () => 0,

@@ -6,11 +6,8 @@
  *
  * A reset (a delete, a replacement, an unset, or a register written to the field) must end the
  * same claims on every replica. So each claim carries an `epoch`, and a reset ends what has an
- * epoch less than its version. That is the date of the operation, except in a sequenced field.
- * There it is the version of the last reset that was known where the claim was made (0 for none): a
- * claim that was made without having seen the reset goes with it. Two claims never end each other
- * for their epochs alone. A writer that has dropped tombstones does not know which reset was the
- * last one, and may give its claims an epoch later than it had to be.
+ * epoch less than its version. That is the date of the operation. Two claims never end each other
+ * for their epochs alone.
  *
  *   invariants   the live claims of a field have epochs no older than the record's clear and than
  *                the field's register; which claims live depends only on the set of entries

@@ -14,9 +14,8 @@ export interface ClaimBase {
   readonly kind: string
   readonly field: string
   /**
-   * A reset of a greater version ends the claim, or a part of it. Where `isDated`, it is the date
-   * of its earliest operation. Otherwise it is the version of the last reset that was known where
-   * the claim was made, 0 for none.
+   * A reset of a greater version ends the claim, or a part of it. It is the date of its earliest
+   * operation.
    */
   readonly epoch: number
 }
@@ -95,12 +94,6 @@ export interface ClaimOrigin {
 /** The cells. */
 export interface FieldKindCells<T extends KindTypes> {
   /**
-   * Whether its claims have the dates of their operations. Then a reset ends these by their dates
-   * alone, on every replica. Otherwise the operations are taken again where a reset comes late
-   * (write/recent-operations.ts).
-   */
-  readonly isDated: boolean
-  /**
    * The code number of each kind of claim in encoded entries. Numbers are part of the format: one
    * that was released never changes, and is never used for anything else. A claim whose shape
    * changes gets a new number. The first number is written, and the others are only read.
@@ -138,7 +131,7 @@ export interface FieldKindCells<T extends KindTypes> {
   /**
    * The claims an operation turns into where it enters.
    * @param before the live claims that it has to do with (claimsMetBy in record/record.ts)
-   * @param epoch the epoch of a claim that has seen every reset this replica knows of
+   * @param epoch the version of the latest reset that this replica knows of; 0 for none
    * @throws LimitError when the outcome cannot be stored
    */
   make(

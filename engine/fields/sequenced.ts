@@ -2,6 +2,12 @@
  * Sequenced registers: the value with the greatest sequence number of its source is read, whatever
  * the clocks say.
  *
+ * A smaller number with a later date stays, hidden behind the greater one, because a reset that is
+ * dated between them may still arrive. Compaction ends that (write/compacting.ts).
+ *
+ * Stores of schema 1 and 10 have the last known reset as the epoch. It counts as the date, so the
+ * same resets end those claims as before.
+ *
  * A claim without a value, a removal, unsets the field. Only its number tells a late event of its
  * source from a new one, so its compacted tombstone keeps that number (SPEC E31).
  */
@@ -10,8 +16,10 @@ import { isCount } from '../checks/decoded-values.js'
 import { adoptValue, own } from '../base/adopting.js'
 import { describe } from '../checks/plain.js'
 import { measuredBytes, checkOneValue, type Value } from '../base/values.js'
+import { copyCounts } from './arguments.js'
 import { contestBest } from './deciding.js'
 import type { ClaimBase, FieldKindCells } from './kind.js'
+import { plainRow } from './operation-rows.js'
 
 export interface SequencedClaim extends ClaimBase {
   readonly kind: 'sequenced'
@@ -26,13 +34,14 @@ export interface SequencedKind {
     readonly field: string,
     readonly sequence: number,
     /** Without a value it unsets the field. */
-    readonly value?: Value
+    readonly value?: Value,
+    /** Its event time, as a version-time. */
+    readonly at?: number
   }
   readonly value: Value
 }
 
 export const sequenced: FieldKindCells<SequencedKind> = {
-  isDated: false,
   codes: { sequenced: [5] },
   operations: ['sequenced'],
 
@@ -49,7 +58,8 @@ export const sequenced: FieldKindCells<SequencedKind> = {
       : { kind, field, epoch, sequence, value }
   },
 
-  check: (kind, field, { sequence, value }, limits) => {
+  check: (kind, field, raw, limits) => {
+    const { sequence, value } = raw
     if (!isCount(sequence)) {
       throw new TypeError(
         `the sequence number of field ${field} must be an integer from 0 up, got ${
@@ -57,12 +67,16 @@ export const sequenced: FieldKindCells<SequencedKind> = {
         }`
       )
     }
+    const unset = copyCounts(raw, ['at'], { kind, field, sequence })
     return value === undefined
-      ? { kind, field, sequence }
-      : { kind, field, sequence, value: own(checkOneValue(value, field, limits), ownText) }
+      ? unset
+      : { ...unset, value: own(checkOneValue(value, field, limits), ownText) }
   },
 
-  make: ({ kind, field, sequence, value }, _, epoch) => [{ kind, field, epoch, sequence, value }],
+  make: ({ kind, field, sequence, value, at }, _before, _epoch, origin) =>
+    at !== undefined && origin.isPurged(field, { ...plainRow(at, 0), isEvent: true })
+      ? []
+      : [{ kind, field, epoch: at ?? origin.version, sequence, value }],
 
   read,
 
@@ -70,7 +84,7 @@ export const sequenced: FieldKindCells<SequencedKind> = {
   staysUntil: () => 0,
   isThere: claims => read(claims) !== undefined,
   partOf: () => undefined,
-  nameOf: () => '',
+  nameOf: ({ sequence }) => `${sequence}`,
   sizeOf: ({ value }) => measuredBytes(value ?? null)
 }
 
@@ -88,5 +102,15 @@ function decide (a: SequencedClaim, b: SequencedClaim, aIsLater: boolean): numbe
 }
 
 function read (claims: readonly SequencedClaim[]): Value | undefined {
-  return claims.reduce((best, claim) => claim.sequence > best.sequence ? claim : best).value
+  return winnerOf(claims).value
+}
+
+function winnerOf (claims: readonly SequencedClaim[]): SequencedClaim {
+  return claims.reduce((best, claim) => claim.sequence > best.sequence ? claim : best)
+}
+
+/** The claim that reads as these do, and takes the place of them all. */
+export function compacted (claims: readonly SequencedClaim[]): SequencedClaim {
+  const epoch = claims.reduce((latest, claim) => Math.max(latest, claim.epoch), 0)
+  return { ...winnerOf(claims), epoch }
 }

@@ -75,7 +75,6 @@ const MARGIN = intervals.removalMarginMs * VERSION_UNITS_PER_MS
 const AGE_ANEW = intervals.maxAgeAnewMs * VERSION_UNITS_PER_MS
 
 export const set: FieldKindCells<SetKind> = {
-  isDated: true,
   codes: { add: [6], remove: [7] }, // 1 and 2 told an add by the log of its owner
   operations: ['add', 'remove'],
 

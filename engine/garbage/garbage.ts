@@ -57,12 +57,13 @@ export function isMute (entry: Entry): boolean {
  * so a dropped reset has to end it like a value.
  */
 export function removesSequenced (entry: Entry): boolean {
-  return claimsOf(entry).some(claim => !kindOf(claim).isDated)
+  return claimsOf(entry).some(({ kind }) => kind === 'sequenced')
 }
 
 /**
  * Whether a logged entry is mute, is old enough and hides nothing in its record. A removal from a
- * set may hide a copy of its add that is dated later, and both live (fields/set.ts).
+ * set may hide a copy of its add that is dated later, and both live (fields/set.ts). That of a
+ * sequenced field waits until it is alone, because the archive has one row for the field.
  * @returns the check. It remembers what it saw, so it is exact only until the index changes
  */
 export function idleCheck (
@@ -75,6 +76,9 @@ export function idleCheck (
   const hides = (key: string, claim: Claim): boolean => {
     const kind = kindOf(claim)
     if (kind.name === 'counter') return false // the rows that it hid are gone
+    if (kind.name === 'sequenced') {
+      return claimsBeside(index.get(key), claim.field, kind, undefined).length > 1
+    }
     const place = JSON.stringify([key, claim.field, kind.name, kind.partOf(claim)])
     let shown = shownAt.get(place)
     if (shown === undefined) {

@@ -6,7 +6,9 @@
  *   removal from a set    version: the sequence number of the add    stamp: the epoch
  *   of a sequenced field  version: the epoch                         stamp: the sequence number
  *
- * In both, the greater row takes back all that the smaller one did.
+ * In both, the greater row takes back all that the smaller one did. For a sequenced field that is
+ * because a purged removal is also written again beside a removal that does not supersede it, and
+ * the two are compacted into one before the next purge.
  */
 import { findTombstone, isEmpty, type TombstoneArchive } from '../archive/archive.js'
 import type { CompactedTombstone } from '../archive/table.js'
@@ -40,14 +42,14 @@ export function purgedRemovalOf (
   return takesBack(removal, add) ? removal : undefined
 }
 
-/** The purged removal of a sequenced field, if there is one with a greater sequence number. */
+/** The purged removal of a sequenced field, if it has a greater number or a later date. */
 export function purgedRemovalAbove (
   archive: TombstoneArchive,
   key: string,
-  { field, sequence }: Pick<SequencedClaim, 'field' | 'sequence'>
+  { field, sequence, epoch }: Pick<SequencedClaim, 'field' | 'sequence' | 'epoch'>
 ): SequencedClaim | undefined {
   const row = isEmpty(archive) ? undefined : findTombstone(archive, hashOfSequenced(key, field))
-  return row === undefined || row.stamp <= sequence
+  return row === undefined || (row.stamp <= sequence && row.version <= epoch)
     ? undefined
     : { kind: 'sequenced', field, epoch: row.version, sequence: row.stamp, value: undefined }
 }

@@ -8,12 +8,10 @@ import { claimsOf } from '../record/crowds.js'
 import type { Entry } from '../record/entry.js'
 import { claimsAbout, fieldsClaimed } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
-import type { TakenOnField } from '../write/recent-operations.js'
 import type { OldRemovals } from './old-removals.js'
 
 /** As the parameters of mergeRuns. */
 interface Findings {
-  readonly ended: TakenOnField[]
   readonly removals: OldRemovals | undefined
   readonly late: Map<Entry, ReadonlySet<string>>
 }
@@ -39,9 +37,8 @@ export class Admission {
   /** @returns whether it was the last */
   step (): boolean {
     const state = this.#state
-    const { ended, removals, late } = this.#findings
+    const { removals, late } = this.#findings
     const { onRecord, floor: { newest } } = state
-    const now = state.now()
     let left = state.limits.maxItemsPerStep
     for (; this.#run < this.#runs.length; this.#run++, this.#place = 0) {
       const { entries } = this.#runs[this.#run] as Run
@@ -51,10 +48,6 @@ export class Admission {
       for (; place < entries.length && left > 0; place++, left--) {
         const entry = entries[place] as Entry
         const { hasClaims } = entry
-        if (hasClaims) hear(state, entry, now)
-        else if (removals !== undefined && state.recent.has(entry.key)) {
-          ended.push(...state.recent.endedBy(entry, now)) // one from the store has done so before
-        }
         if (newest > 0 && (entry.version <= newest || hasClaims)) {
           late.set(entry, hasClaims ? sparedIn(state, entry, this.#spared) : NONE)
         }
@@ -118,11 +111,4 @@ function sparedIn (
     if (isSpared) spared.add(field)
   }
   return spared
-}
-
-function hear ({ recent }: ShardState, entry: Entry, now: number): void {
-  for (const claim of claimsOf(entry)) {
-    // A set's claims live until their own reset: none of them can leave no trace.
-    if (!kindOf(claim).isDated) recent.heard(entry.key, claim.field, entry.version, now)
-  }
 }

@@ -15,8 +15,6 @@ import { runFrom, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { flush } from '../write/flushing.js'
 import { buryAgain, mayBeBuried } from '../write/ending-writes.js'
-import type { TakenOnField } from '../write/recent-operations.js'
-import { takeAgain } from '../write/taking.js'
 import { closeEra } from './closing-eras.js'
 import { partsOfDelta } from '../log/premise.js'
 import { trimArriving } from './late-copies.js'
@@ -121,8 +119,7 @@ function mergeImported (
 
 /**
  * Merges an update, and lets the shard write what follows from it: it unsets new entries that
- * tombstones dropped here would have hidden, takes operations again that are dated later, and
- * repeats old removals (old-removals.ts).
+ * tombstones dropped here would have hidden, and repeats old removals (old-removals.ts).
  * @param isFromStore whether such entries were unset when the update first came
  */
 export function* mergeUpdate (
@@ -130,27 +127,20 @@ export function* mergeUpdate (
   runs: readonly Run[],
   isFromStore: boolean
 ): Steps<MergeResult> {
-  const ended: TakenOnField[] = []
   const late = new Map<Entry, ReadonlySet<string>>()
   const removals = isFromStore ? undefined : new OldRemovals(state)
-  const result = yield* mergeRuns(state, runs, ended, removals, late)
-  try {
-    removals?.writeAgain()
-    if (isFromStore || late.size === 0) return result
-    yield* eachInSteps(late, state.limits, ([entry, spared]) => {
-      // An earlier unset may have taken the object of this entry: then it is live, and mute.
-      if (mayBeBuried(entry)) buryAgain(state, entry, state.floor, spared)
-    })
-  } finally {
-    for (const taken of ended) takeAgain(state, taken)
-  }
+  const result = yield* mergeRuns(state, runs, removals, late)
+  removals?.writeAgain()
+  if (isFromStore || late.size === 0) return result
+  yield* eachInSteps(late, state.limits, ([entry, spared]) => {
+    // An earlier unset may have taken the object of this entry: then it is live, and mute.
+    if (mayBeBuried(entry)) buryAgain(state, entry, state.floor, spared)
+  })
   return result
 }
 
 /**
  * Merges an update, and writes nothing.
- * @param ended is given the operations that were ended although they are dated later: the caller
- *   has to take them again
  * @param removals is shown each new entry with claims; undefined for an update from our own store
  * @param late is given new entries that tombstones dropped here may have hidden, each with the
  *   fields of which it is known that none has
@@ -158,7 +148,6 @@ export function* mergeUpdate (
 export function* mergeRuns (
   state: ShardState,
   runs: readonly Run[],
-  ended: TakenOnField[],
   removals: OldRemovals | undefined,
   late = new Map<Entry, ReadonlySet<string>>()
 ): Steps<MergeResult> {
@@ -199,7 +188,7 @@ export function* mergeRuns (
   }
   const trimmed = trimArriving(state, fresh)
   state.log.append(trimmed)
-  const admission = new Admission(state, trimmed, { ended, removals, late })
+  const admission = new Admission(state, trimmed, { removals, late })
   while (!admission.step()) yield
   state.moved()
   state.settle()

@@ -22,7 +22,7 @@ import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { hides, type SequencedKind } from '../fields/sequenced.js'
+import { hides, type SequencedClaim } from '../fields/sequenced.js'
 import { takesBack } from '../fields/set.js'
 import { graveOf, lastDropped, type Floor } from '../garbage/floor.js'
 import { isMute, writtenAt } from '../garbage/garbage.js'
@@ -38,12 +38,13 @@ import type { ShardState } from '../shard-state.js'
 import { logAgain } from '../write/buffered-fields.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush } from '../write/flushing.js'
-import { latestReset } from '../write/operations.js'
 import type { Write } from '../write/write.js'
 import { originalOf } from './late-copies.js'
 import { LazyMap, LazySet } from '../lazy-collections.js'
 
 const KINDS: ReadonlyArray<Claim['kind']> = ['add', 'remove', 'sequenced']
+
+type SequencedOrder = Pick<SequencedClaim, 'field' | 'sequence' | 'epoch'>
 
 interface KeptRemoval {
   readonly claim: Claim
@@ -60,7 +61,8 @@ export function renewRemovalsAbove (state: ShardState, write: Write, keepLoser: 
   if (!operations.some(({ kind }) => kind === 'sequenced')) return
   const removals = new OldRemovals(state)
   for (const operation of operations) {
-    if (operation.kind === 'sequenced') removals.above(key, operation, keepLoser)
+    if (operation.kind !== 'sequenced') continue
+    removals.above(key, { ...operation, epoch: operation.at ?? write.version }, keepLoser)
   }
   if (removals.isEmpty) return
   removals.writeAgain()
@@ -86,19 +88,19 @@ export class OldRemovals {
   }
 
   /** Notes the old removals with a greater number, beside which an operation would be logged. */
-  above (key: string, { field, sequence }: SequencedKind['operation'], keepLoser: boolean): void {
+  above (key: string, made: SequencedOrder, keepLoser: boolean): void {
+    const { field, sequence, epoch } = made
     const { index, floor } = this.#state
     const head = index.get(key)
-    // A claim of a later epoch lives on behind the removal.
-    const epoch = () => latestReset(head, field, lastDropped(floor, key, field)).epoch
     for (const entry of entriesTouchedBy(head, shapeOf([field]), false)) {
       for (const claim of entry.stamp < this.#before ? claimsOf(entry) : []) {
         if (claim.kind !== 'sequenced' || claim.field !== field) continue
         if (claim.value !== undefined || claim.sequence <= sequence) continue
-        if (keepLoser || claim.epoch < epoch()) this.#keep(entry, claim)
+        // A claim with a later date lives on behind the removal.
+        if (keepLoser || claim.epoch < epoch) this.#keep(entry, claim)
       }
     }
-    this.#keepPurged(key, { field, sequence }, floor)
+    this.#keepPurged(key, made, floor)
   }
 
   /** Notes the old tombstones that hide a part of an entry. Call it before that is admitted. */
@@ -131,9 +133,7 @@ export class OldRemovals {
   /** Call it with an entry that the replica of this floor has not seen. */
   meets (entry: Entry, floor: Floor): void {
     for (const claim of claimsOf(entry)) {
-      if (claim.kind === 'sequenced' && claim.value !== undefined) {
-        this.#keepPurged(entry.key, claim, floor)
-      }
+      if (claim.kind === 'sequenced') this.#keepPurged(entry.key, claim, floor)
       const removal = claim.kind === 'add' && purgedRemovalOf(floor.archive, entry.key, claim)
       if (removal) this.#keep(entry, removal)
       if (claim.kind === 'counter') this.#keepIdentities(entry, claim, floor)
@@ -152,9 +152,9 @@ export class OldRemovals {
     for (const copy of copies) this.#keep({ key }, idsOf(batch.field, incarnation, [copy]))
   }
 
-  /** Notes the purged removal that hides a sequenced value, unless a purged reset has ended it. */
-  #keepPurged (key: string, value: { field: string, sequence: number }, floor: Floor): void {
-    const removal = purgedRemovalAbove(floor.archive, key, value)
+  /** Notes the purged removal that a claim does not supersede, unless a purged reset ended it. */
+  #keepPurged (key: string, claim: SequencedOrder, floor: Floor): void {
+    const removal = purgedRemovalAbove(floor.archive, key, claim)
     if (removal === undefined) return
     const resets = [floor, this.#state.floor].map(each => graveOf(each, key, removal.field))
     if (!isEndedBy(removal, Math.max(...resets))) this.#keep({ key }, removal)

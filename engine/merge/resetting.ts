@@ -4,20 +4,16 @@
  * finds out by comparing: of every entry that the peer has seen, it drops the fields and claims
  * that the peer no longer has, and the entry when nothing is left.
  */
-import { isEmpty } from '../archive/archive.js'
-import { isEndedBy, leftWithin } from '../fields/claims.js'
-import { kindOf } from '../fields/lookup.js'
+import { leftWithin } from '../fields/claims.js'
 import type { Entry } from '../record/entry.js'
 import { spelledOut, withoutMembers } from '../garbage/eras.js'
-import { purgedDateOf, joinFloors, type Floor } from '../garbage/floor.js'
+import { joinFloors, type Floor } from '../garbage/floor.js'
 import { mergeRuns, type MergeResult } from './merging.js'
 import { contentOf, nameOfClaim } from '../record/entry-content.js'
 import { trimCopy, unseenCopies } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { buryAgain, mayBeBuried } from '../write/ending-writes.js'
-import type { TakenOnField } from '../write/recent-operations.js'
-import { takeAgain, takeAgainAfter } from '../write/taking.js'
-import { claimsAbout, claimsOf } from '../record/record.js'
+import { claimsOf } from '../record/record.js'
 import { entryAt, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { covers } from '../base/state-vector.js'
@@ -43,10 +39,9 @@ export function* resetTo (
     seen.set(run.incarnation, run.clock + run.length)
     if (byLife.get(run.incarnation)?.push(run) === undefined) byLife.set(run.incarnation, [run])
   })
-  const ended: TakenOnField[] = []
   const removals = new OldRemovals(state)
   const copies = unseenCopies(state, runs, seen)
-  const result = yield* mergeRuns(state, runs, ended, removals)
+  const result = yield* mergeRuns(state, runs, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
   for (const [copy, counts] of copies.filter(([{ live }]) => live)) {
     const had = claimsOf(copy)
@@ -83,31 +78,11 @@ export function* resetTo (
   state.floor = joinFloors(state.floor, floor, state.limits)
   forgetRetired(state, floor)
   removals.writeAgain()
-  for (const taken of ended) takeAgain(state, taken)
-  takeAgainAfterGraves(state, floor)
   state.report({ type: 'shard-reset', shard: state.shard, dropped })
   return {
     outcome: 'merged',
     entries: result.outcome === 'merged' ? result.entries : 0,
     maxStamp: result.outcome === 'merged' ? result.maxStamp : 0
-  }
-}
-
-/**
- * Takes operations again that are dated after a delete of which only the grave came (SPEC E18).
- * Their claims went with the peer's state, or they had left none, as a lower sequence number.
- */
-function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
-  if (isEmpty(floor.archive)) return
-  for (const [key, field] of state.recent.fields()) {
-    // The operations are those of all shards.
-    if (!state.belongs(key, state.shard)) continue
-    const date = purgedDateOf(floor, key, field)
-    // Where older claims still show something, the grave is that of another name.
-    const isSpared = claimsAbout(state.index.get(key), field).some(claim =>
-      !kindOf(claim).isMute(claim) && isEndedBy(claim, date.version)
-    )
-    if (!isSpared) takeAgainAfter(state, { key, ...date, shape: { names: [field] }, clears: false })
   }
 }
 

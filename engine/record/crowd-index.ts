@@ -14,7 +14,6 @@ import type { Claim } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
 import { placeOf } from './claim-places.js'
 import type { Entry } from './entry.js'
-import { LazyMap } from '../lazy-collections.js'
 
 /** Nearly every element of a set is in one entry: an array for each would double the index. */
 type Some = Entry | Entry[]
@@ -33,8 +32,6 @@ export class CrowdIndex {
   readonly #permanent: PlainEntries = { registers: new Map() }
   readonly #expiring: PlainEntries = { registers: new Map() }
   readonly #claims = new Map<string, Map<Kind, Parts>>()
-  /** By field, a claim whose epoch no undated one exceeds. It may be gone. */
-  readonly #latest = new LazyMap<string, { readonly entry: Entry, readonly claim: Claim }>()
   #claimSlots = 0
 
   /** How often it refers to an entry, those that have lost their reason included. */
@@ -52,11 +49,6 @@ export class CrowdIndex {
       const kind = kindOf(claim)
       const parts = childOf(childOf(this.#claims, claim.field), kind)
       const part = placeOf(claim)
-      if (
-        !kind.isDated && claim.epoch >= (this.#latest.get(claim.field)?.claim.epoch ?? Infinity)
-      ) {
-        this.#latest.set(claim.field, { entry, claim })
-      }
       const known = listOf(parts.get(part))
       if (known.at(-1) === entry) continue
       // There may be thousands, as of batches: they are looked at only at powers of two.
@@ -86,26 +78,6 @@ export class CrowdIndex {
       if (part !== undefined) addLive(found, parts.get(part))
       else for (const some of parts.values()) addLive(found, some)
     }
-  }
-
-  /** The greatest epoch of a claim about the field that is not dated; 0 for none. */
-  latestEpoch (field: string): number {
-    let latest = this.#latest.get(field)
-    if (latest?.entry.live === true && latest.entry.extra?.claims.includes(latest.claim) === true) {
-      return latest.claim.epoch
-    }
-    latest = undefined
-    const found: Entry[] = []
-    this.findClaiming(found, field, kind => !kind.isDated)
-    if (found.length === 0) return 0
-    for (const entry of new Set(found)) {
-      for (const claim of entry.extra?.claims ?? []) {
-        if (claim.field !== field || kindOf(claim).isDated) continue
-        if (claim.epoch >= (latest?.claim.epoch ?? 0)) latest = { entry, claim }
-      }
-    }
-    if (latest !== undefined && found.length > 1) this.#latest.set(field, latest)
-    return latest?.claim.epoch ?? 0
   }
 
   /** Whether claims of this kind are all that there is about the field, as far as is known. */

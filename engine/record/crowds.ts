@@ -166,11 +166,6 @@ export class Crowd {
     return found
   }
 
-  /** As CrowdIndex.latestEpoch; undefined where it has no index. */
-  latestEpoch (field: string): number | undefined {
-    return this.#indexed()?.latestEpoch(field)
-  }
-
   /** As CrowdIndex.isOnly. */
   isOnly (field: string, kind: Kind): boolean {
     return this.#indexed()?.isOnly(field, kind) === true

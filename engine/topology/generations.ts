@@ -83,11 +83,6 @@ export class Generations {
     return least + pathOf(key, this.first, level)
   }
 
-  /** Whether a key is one of a shard, or was one of a parent. */
-  belongs (key: string, shard: number): boolean {
-    return this.shardAfter(this.ageOf(shard), key) === shard
-  }
-
   /** The first shard that it descends from. A number that no change has given stays as it is. */
   firstOf (shard: number): number {
     if (shard < this.first || shard >= this.numbers) return shard

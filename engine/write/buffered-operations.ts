@@ -74,9 +74,7 @@ export function bufferOperations (
   }
   const dated = { key, version, stamp }
   if (shared !== undefined && appendToBatch(state, shared, dated, claims)) return true
-  const changed = bufferInPieces(state, dated, claims, keepLoser)
-  remember(state, asked, operations, claims, now)
-  return changed
+  return bufferInPieces(state, dated, claims, keepLoser)
 }
 
 /**
@@ -143,26 +141,6 @@ export function bufferInPieces (
     return bufferClaims(state, write, piece, keepLoser)
   })
   return changed.includes(true)
-}
-
-/** Operations that are taken again stay as they were, each with its own date. */
-function remember (
-  state: ShardState,
-  write: Write,
-  operations: readonly Operation[],
-  made: readonly Claim[],
-  now: number
-): void {
-  const summedUp = made.filter(claim => !kindOf(claim).isDated)
-  if (summedUp.length === 0) return
-  const { key } = state.index.get(write.key) ?? write
-  const kept = { ...write, key }
-  for (const name of new Set(summedUp.map(({ field }) => field))) {
-    const claims = summedUp.filter(({ field }) => field === name)
-    const taken = write.again?.map(each => ({ ...each, claims })) ??
-      [{ write: kept, operations: operations.filter(({ field }) => field === name), claims }]
-    state.recent.add({ key, field: name, taken }, now)
-  }
 }
 
 /** Buffers claims that fit into one entry, with those of the pending entry if there is one. */

@@ -1,8 +1,13 @@
-/** How a shard compacts the operations on its counters, maxima and minima (fields/summaries.ts). */
+/**
+ * How a shard compacts the operations on its counters, maxima and minima (fields/summaries.ts), and
+ * the values that are hidden in its sequenced fields (fields/sequenced.ts).
+ */
 import type { StateVector } from '../base/state-vector.js'
 import { isAggregate, type AggregateClaim } from '../fields/aggregate-claims.js'
-import { coveredBy, groupsToCompact, isWorthIt, summarize, type CompactionTimes,
-  type Group } from '../fields/summaries.js'
+import type { Claim } from '../fields/kinds.js'
+import { compacted, type SequencedClaim } from '../fields/sequenced.js'
+import { coveredBy, groupsToCompact, isWorthIt, summarize,
+  type CompactionTimes } from '../fields/summaries.js'
 import { isBelow, isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { eachLogged } from '../log/walking.js'
@@ -22,9 +27,12 @@ export interface CompactionOptions extends CompactionTimes {
 }
 
 interface Planned {
-  readonly group: Group
+  readonly claims: readonly Claim[]
   /** Of its claims, in their order. */
   readonly entries: readonly Entry[]
+  readonly rows: number
+  /** Makes the claims that take their place. */
+  readonly compact: () => readonly Claim[]
 }
 
 /** Whether `compactOperations` would do anything. */
@@ -46,22 +54,22 @@ export function* compactOperations (state: ShardState, options: CompactionOption
     return true
   })
   let [written, left] = [0, 0]
-  for (const { group, entries } of planned) {
-    if ((left -= group.rows + group.claims.length) < 0) {
+  for (const { claims, entries, rows, compact } of planned) {
+    if ((left -= rows + claims.length) < 0) {
       flush(state)
       yield
       flush(state)
       left = state.limits.maxItemsPerStep
     }
     // A claim that has lost rows since would bring them back. The next round takes it.
-    const isCurrent = group.claims.every((claim, i) =>
+    const isCurrent = claims.every((claim, i) =>
       entries[i]?.live === true && claimsOf(entries[i]).includes(claim)
     )
     if (!isCurrent) continue
     const { key } = entries[0] as Entry
     const version = entries.reduce((latest, entry) => Math.max(latest, entry.version), 0)
     // Both entries get into one delta, since a flush never separates those of a record.
-    for (const claim of summarize(group, state.incarnation, options)) {
+    for (const claim of compact()) {
       const extra = { expires: 0, late: 0, claims: [claim] }
       const entry = new Entry(key, version, state.now(), NO_ROW, false, 0, 0, extra)
       state.pending.add(entry)
@@ -87,7 +95,41 @@ function eachRecord (state: ShardState, visit: (head: Entry) => boolean): Steps 
   }, 'objects')
 }
 
-function planFor ({ limits }: ShardState, head: Entry, options: CompactionOptions): Planned[] {
+function planFor (state: ShardState, head: Entry, options: CompactionOptions): Planned[] {
+  const summaries = planSummaries(state, head, options)
+  return head.next === null && claimsOf(head).length < 2
+    ? summaries
+    : summaries.concat(planSequenced(head, options))
+}
+
+/** A delete that is dated between the claims of a field has had `minAge` to arrive. */
+function planSequenced (head: Entry, options: CompactionOptions): Planned[] {
+  const { stable, now, replayWindow, minAge } = options
+  const found: Array<{ readonly claim: SequencedClaim, readonly entry: Entry }> = []
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    if (entry.incarnation === 0 || entry.stamp + minAge > now) continue
+    if (stable !== undefined && !isBelow(entry, stable) && entry.stamp + replayWindow > now) {
+      continue
+    }
+    for (const claim of claimsOf(entry)) {
+      if (claim.kind === 'sequenced') found.push({ claim, entry })
+    }
+  }
+  if (found.length < 2) return []
+  return [...Map.groupBy(found, ({ claim }) => claim.field).values()]
+    .filter(({ length }) => length > 1)
+    .map(ofField => {
+      const claims = ofField.map(({ claim }) => claim)
+      const entries = ofField.map(({ entry }) => entry)
+      return { claims, entries, rows: 0, compact: () => [compacted(claims)] }
+    })
+}
+
+function planSummaries (
+  { limits, incarnation }: ShardState,
+  head: Entry,
+  options: CompactionOptions
+): Planned[] {
   const { stable, now, replayWindow } = options
   if (!mayBeWorthIt(head, limits)) return []
   const entryOf = new Map<AggregateClaim, Entry>()
@@ -107,7 +149,11 @@ function planFor ({ limits }: ShardState, head: Entry, options: CompactionOption
     groupsToCompact(claims, { isReady, isUrgent }, options, limits)
   )
     .filter(({ claims }) => claims.some(claim => claim.value !== undefined || isUrgent(claim)))
-    .map(group => ({ group, entries: group.claims.map(claim => entryOf.get(claim) as Entry) }))
+    .map(group => ({
+      ...group,
+      entries: group.claims.map(claim => entryOf.get(claim) as Entry),
+      compact: () => summarize(group, incarnation, options)
+    }))
 }
 
 /** Most records have too few operations, and are passed without any allocation. */

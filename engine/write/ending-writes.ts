@@ -7,7 +7,6 @@ import { bufferInPieces } from './buffered-operations.js'
 import { versionOf } from '../record/reading.js'
 import { flush } from './flushing.js'
 import { bufferWrite } from './write-buffer.js'
-import { takeAgainAfter } from './taking.js'
 import { unsetting, type Write } from './write.js'
 import { isEndedBy, nextExpiryIn } from '../fields/claims.js'
 import { purgedDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
@@ -85,12 +84,9 @@ export function buryAgain (
     const { version: grave, stamp: written } = purgedDateOf(floor, key, name)
     const row = unsetting([name])
     // Just above the entry: a value of the tombstone's version may have come after the tombstone.
-    // With a stamp after the entry, the write would pass for a reset that had seen its operations.
     const date = claimed.includes(name)
       ? { version: grave, stamp: Math.min(grave, written) }
       : { version: Math.max(version, grave - 1), stamp: rightAfter(stamp) }
     bufferWrite(state, { key, ...date, row })
-    const { shape } = row
-    takeAgainAfter(state, { key, version: grave, stamp: grave, shape, clears: false })
   }
 }

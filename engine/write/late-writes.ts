@@ -211,11 +211,6 @@ function isLater (write: Write, winner: Entry): boolean {
   return late === write.version ? winner.stamp < write.stamp : late < write.version
 }
 
-/** The time of the event, also where its entry was raised. */
-export function eventTimeOf (entry: Entry): number {
-  return lateOf(entry) || entry.version
-}
-
 function lateOf (entry: Entry): number {
   return entry.extra?.late ?? 0
 }

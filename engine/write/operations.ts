@@ -11,7 +11,7 @@ import type { Limits } from '../limits.js'
 import { crowdOf } from '../record/crowds.js'
 import type { Entry } from '../record/entry.js'
 import { kindIn } from '../record/reading.js'
-import { claimsAbout, claimsBeside, claimsMetBy, plainEntriesOf } from '../record/record.js'
+import { claimsBeside, claimsMetBy, plainEntriesOf } from '../record/record.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
 import { identityOf } from '../fields/aggregates.js'
 import { addTo, changeClaims, leftBy } from '../fields/claims.js'
@@ -59,11 +59,11 @@ function withClaimsOf (
   // An aggregate keeps the identity of an increment that is ended, and an event is never restamped.
   const isDropped = needsLastReset(kind) &&
     !isEventOperation(operation)
-  if (isDropped && endsOperation(endOf(known.reset, kind), origin.version)) return made
+  if (isDropped && endsOperation(known.reset, origin.version)) return made
   const identity = operation.kind === 'increment' ? identityOf(operation, origin) : undefined
   const before = claimsMetBy(head, operation, identity)
   for (const claim of made) if (claim.field === field && kindOf(claim) === kind) before.push(claim)
-  const next = kind.make(operation, before, known.reset.epoch, origin)
+  const next = kind.make(operation, before, known.reset, origin)
   return made.length === 0 && next.length < 2
     ? next
     : next.reduce((all, claim) => mergeClaims(all, [claim]), made)
@@ -71,11 +71,6 @@ function withClaimsOf (
 
 export function isEventOperation (operation: Operation): boolean {
   return 'at' in operation
-}
-
-/** The time before which a reset ends the operations of a kind. */
-export function endOf ({ epoch, writtenAt }: LatestReset, { isDated }: Kind): number {
-  return isDated ? epoch : writtenAt
 }
 
 /** Whether adding this would take a counter out of the safe integers. */
@@ -90,10 +85,8 @@ export function isOutOfRange (head: Entry | undefined, field: string, by: number
 /** A field as it is before the call: several operations of one call may be about it. */
 interface KnownField {
   readonly kind: FieldKind | undefined
-  readonly reset: LatestReset
+  readonly reset: number
 }
-
-const NO_RESET: LatestReset = { epoch: 0, writtenAt: 0 }
 
 /** Whether an operation has to know the last reset. The rows of other kinds meet it later. */
 function needsLastReset ({ name }: Kind): boolean {
@@ -109,7 +102,7 @@ function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin
       : crowdOf(head)?.isOnly(field, kind) === true
       ? kind.name
       : kindIn(head, field, origin.now),
-    reset: needsLastReset(kind) ? latestReset(head, field, origin.lastDropped(field)) : NO_RESET
+    reset: needsLastReset(kind) ? latestReset(head, field, origin.lastDropped(field)) : 0
   }
 }
 
@@ -117,41 +110,22 @@ function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin
  * Whether a reset ends an operation that is dated so (SPEC E18). Its writer is told beforehand, and
  * dates it anew (engine/write/standing.ts): an operation that is taken all the same is dropped here
  * without a word.
- * @param reset when it was written
  */
 export function endsOperation (reset: number, version: number): boolean {
   return reset > version
 }
 
-/** Of the deletes, replacements, unsets and registers that end claims about a field; 0 for none. */
-export interface LatestReset {
-  /** Its version. Claims are made in this epoch, unless they are dated. */
-  readonly epoch: number
-  /**
-   * A sequenced value that was dated before this is ended (SPEC E18). The reset of an event was
-   * written later than its version says, and had seen what was taken until then.
-   */
-  readonly writtenAt: number
-}
-
 /**
- * As far as is known here.
+ * The version of the latest delete, replacement, unset or register that ends claims about a field,
+ * as far as is known here; 0 for none.
  * @param dropped a version that no dropped tombstone of the field exceeds
  */
-export function latestReset (head: Entry | undefined, field: string, dropped: number): LatestReset {
-  let version = dropped
-  let stamp = 0
+export function latestReset (head: Entry | undefined, field: string, dropped: number): number {
+  let latest = dropped
   for (const entry of plainEntriesOf(head, [field])) {
-    // A reset that is older than another one, dropped or not, has ended nothing.
-    if (entry.version < version || !(entry.clears || entry.shape.has(field))) continue
-    stamp = entry.version > version ? entry.stamp : Math.max(stamp, entry.stamp)
-    version = entry.version
+    if (entry.clears || entry.shape.has(field)) latest = Math.max(latest, entry.version)
   }
-  const claimed = crowdOf(head)?.latestEpoch(field) ??
-    claimsAbout(head, field, kind => !kind.isDated)
-      .reduce((latest, { epoch }) => Math.max(latest, epoch), 0)
-  const epoch = Math.max(claimed, version)
-  return { epoch, writtenAt: Math.max(epoch, stamp) }
+  return latest
 }
 
 function assertKind (known: FieldKind | undefined, field: string, { name }: Kind): void {

@@ -6,10 +6,9 @@
  * (SPEC E9).
  */
 import { isAggregate } from '../fields/aggregate-claims.js'
-import { kindOfOperation } from '../fields/lookup.js'
 import type { Operation } from '../fields/kinds.js'
 import { isLaterCall, tooOldToTake } from '../fields/set.js'
-import { endOf, endsOperation, isEventOperation, latestReset } from './operations.js'
+import { endsOperation, isEventOperation, latestReset } from './operations.js'
 import { graveOf, lastBuried, lastDropped, type Floor } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
 import { crowdOf } from '../record/crowds.js'
@@ -24,7 +23,7 @@ import { isClearing, type Write } from './write.js'
  *   the write itself, taken before, takes nothing from it
  */
 export function standingAbove (state: ShardState, write: Write): number {
-  const { index, floor, recent } = state
+  const { index, floor } = state
   const { key, version, stamp, operations } = write
   const isUsual = operations === undefined && isUnaffected(state, write)
   if (isUsual && state.table.isLatest(key, version, stamp)) return 0
@@ -45,10 +44,8 @@ export function standingAbove (state: ShardState, write: Write): number {
   const { row: { shape } } = write
   const clears = isClearing(write)
   const touches = (name: string): boolean => clears || shape.has(name)
-  // An operation may have left no claim, where a better one or a reset has taken its place.
-  const operated = recent.has(key) ? recent.newestOn(key, touches) : 0
-  let above = operated >= version ? operated : 0
-  if (isOnTop && version > floor.newest) return above
+  if (isOnTop && version > floor.newest) return 0
+  let above = 0
   for (const entry of entriesTouchedBy(head, shape, clears)) {
     if (entry.hasClaims) above = Math.max(above, claimsAbove(entry, write, touches))
     else if (takesFrom(entry, write, touches)) above = Math.max(above, entry.version)
@@ -94,11 +91,10 @@ function resetAbove (
   operations: readonly Operation[]
 ): number {
   let latest = 0
-  for (const { field, kind } of operations) {
+  for (const { field } of operations) {
     const dropped = version > floor.newest ? 0 : lastDropped(floor, key, field)
     const reset = latestReset(head, field, dropped)
-    const end = endOf(reset, kindOfOperation(kind))
-    if (endsOperation(end, version)) latest = Math.max(latest, end)
+    if (endsOperation(reset, version)) latest = Math.max(latest, reset)
   }
   return latest
 }
@@ -155,8 +151,7 @@ function isOf ({ version, stamp, clears, extra, row }: Entry, write: Write): boo
 
 /**
  * The version that a reset has to exceed because of these claims: the epochs that it would not end,
- * and the version of their entry. So a reset is dated after every operation that it had seen, and
- * recent-operations.ts relies on that.
+ * and the version of their entry. So a reset is dated after every operation that it had seen.
  */
 function claimsAbove (
   entry: Entry,

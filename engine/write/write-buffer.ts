@@ -41,12 +41,9 @@ export function bufferWrite (state: ShardState, write: Write, keepLoser = false)
   return changed
 }
 
-/** Whether neither a purged tombstone nor a recent operation can concern a write. */
-export function isUnaffected (
-  { floor, recent }: ShardState,
-  { key, version }: Pick<Write, 'key' | 'version'>
-): boolean {
-  return version > floor.newest && version > floor.forgotten && !recent.has(key)
+/** Whether no purged tombstone can concern a write. */
+export function isUnaffected ({ floor }: ShardState, { version }: Pick<Write, 'version'>): boolean {
+  return version > floor.newest && version > floor.forgotten
 }
 
 /** Buffers the usual put without unpacking its record. @returns false if it is another write */

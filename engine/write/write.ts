@@ -8,7 +8,7 @@ import { hash32, hash53 } from '../base/hash.js'
 import { LimitError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import type { RawOperation } from '../fields/kind.js'
-import type { Claim, Operation } from '../fields/kinds.js'
+import type { Operation } from '../fields/kinds.js'
 import { findKindOfOperation, kindOfOperation } from '../fields/lookup.js'
 import { describe } from '../checks/plain.js'
 import { checkFields, checkName, checkUnset } from '../base/values.js'
@@ -56,18 +56,8 @@ export interface Write extends WriteBody {
   readonly takesForgotten?: boolean
   /** Whether the key is known to be no part of a longer text (base/own-text.ts). */
   readonly hasOwnKey?: boolean
-  /** The operations that this write takes again (recent-operations.ts). */
-  readonly again?: readonly Taken[]
   /** The context of its span, where that is sampled. No entry has it (SPEC O4). */
   readonly traceparent?: string
-}
-
-/** The operations of a write on one field, as a shard has taken them. */
-export interface Taken {
-  readonly write: Write
-  readonly operations: readonly Operation[]
-  /** The claims that they made. */
-  readonly claims: readonly Claim[]
 }
 
 /**

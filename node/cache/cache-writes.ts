@@ -15,10 +15,10 @@ import { NONE } from '../../engine/calls/call.js'
 import { checkId, checkKey } from '../../engine/base/values.js'
 import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
 import { LimitError } from '../../engine/errors.js'
-import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset,
+import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset, type Entered,
   type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
-import { assertIfForgotten, eventVersion } from './dating.js'
+import { assertIfForgotten, eventVersion, type Dating } from './dating.js'
 import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
@@ -135,11 +135,11 @@ export class CacheWrites<S extends Schema = Schema> {
    *
    * A field without a value is unset. A field without a time gets `at` of the options, or the
    * current time. In a sequenced field the greatest sequence number wins regardless of clocks, and
-   * writes without a sequence number are refused.
+   * the time only decides which deletes end the value. Writes without a number are refused.
    *
-   * The call is not atomic. It makes one write for each distinct time, and one for all sequenced
-   * fields. If one fails, the promise rejects after all have finished, and the others may have been
-   * applied. Repeating the patch is harmless. Otherwise it fails as `put` does.
+   * The call is not atomic. It makes one write for the registers of each time, and one for its
+   * sequenced fields. If one fails, the promise rejects after all have finished, and the others
+   * may have been applied. Repeating the patch is harmless. Otherwise it fails as `put` does.
    */
   patch (key: string, fields: Patch<S>, options: WriteOptions = NONE): Promise<void> {
     refuse(options, 'ttlMs', 'patch. Write fields that expire with put')
@@ -147,14 +147,11 @@ export class CacheWrites<S extends Schema = Schema> {
     const checked = checkKey(key, this.#limits)
     const parts = cutPatch(fields, this.#kinds, this.#limits)
     const { ifForgotten } = options
-    assertIfForgotten(ifForgotten) // a patch of sequenced fields alone is not stamped
-    const writes = parts.map(({ body, at = options.at }): Write => ({
-      key: checked,
-      ...body,
-      ...body.operations === undefined
-        ? this.dispatcher.stamped(checked, body.row, { at, ifForgotten })
-        : this.dispatcher.mark(checked)
-    }))
+    const writes = parts.map(({ body: { row, operations }, at = options.at }): Write =>
+      operations === undefined
+        ? this.dispatcher.stamped(checked, row, { at, ifForgotten })
+        : this.#dated(checked, operations, { at, ifForgotten })
+    )
     return this.dispatcher.sendAll(writes, options)
   }
 
@@ -289,17 +286,24 @@ export class CacheWrites<S extends Schema = Schema> {
   ): Promise<void> {
     const checked = checkKey(key, this.#limits)
     for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
-    assertIfForgotten(options.ifForgotten)
     const operations = checkOperations(given, this.#limits)
-    const isRemoval = given[0]?.kind === 'remove'
-    const { version, stamp, entered } = this.dispatcher.mark(checked, identity, isRemoval)
-    const times = this.dispatcher.timesOf(checked, version, options)
+    return this.dispatcher.send(this.#dated(checked, operations, options, identity), options)
+  }
+
+  /** @param operations checked copies, which are given their times */
+  #dated (
+    key: string,
+    operations: readonly Operation[],
+    dating: Dating,
+    identity?: Entered
+  ): Write {
+    assertIfForgotten(dating.ifForgotten)
+    const isRemoval = operations[0]?.kind === 'remove'
+    const { version, stamp, entered } = this.dispatcher.mark(key, identity, isRemoval)
+    const times = this.dispatcher.timesOf(key, version, dating)
     for (const operation of operations) Object.assign(operation, times)
-    const write = { key: checked, row: NO_ROW, operations, version, stamp, entered }
-    return this.dispatcher.send(
-      options.ifForgotten === 'take' ? { ...write, takesForgotten: true } : write,
-      options
-    )
+    const write = { key, row: NO_ROW, operations, version, stamp, entered }
+    return dating.ifForgotten === 'take' ? { ...write, takesForgotten: true } : write
   }
 
   #putOf (key: string, fields: unknown, options: PutOptions): Write {

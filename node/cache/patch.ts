@@ -1,7 +1,7 @@
 /**
  * A patch, cut into the writes it takes: a write has one event time for all it sets, and either
- * sets registers or operates. So registers of one event time share a write, and fields that are
- * ordered by sequence numbers have one of their own.
+ * sets registers or operates. So the registers of one event time share a write, and so do its
+ * sequenced fields.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Value } from '../../engine/base/values.js'
@@ -28,6 +28,8 @@ export interface SequencedPatch {
   readonly value?: Value | undefined
   /** The position in the source's log, an integer from 0 up. The greatest wins. */
   readonly sequence: number
+  /** As for a register. It only decides which deletes end the value. */
+  readonly at?: Date | number
 }
 
 /** The fields that `patch` takes. */
@@ -51,8 +53,7 @@ export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): Pa
   if (typeof patch !== 'object' || patch === null || Array.isArray(patch) || isNameless(patch)) {
     throw new TypeError(`a patch must be an object of fields, got ${describe(patch)}`)
   }
-  const operations: Array<{ kind: 'sequenced', field: string, sequence: unknown, value: unknown }> =
-    []
+  const sequenced = new Map<number | undefined, { at: PatchPart['at'], operations: unknown[] }>()
   const byTime = new Map<
     number | undefined,
     { at: Date | number | undefined, fields: Record<string, unknown>, unset: string[] }
@@ -60,17 +61,18 @@ export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): Pa
   for (const [name, how] of Object.entries(patch as Record<string, unknown>)) {
     const { value, at, sequence } = partsOf(checkName(name, limits), how)
     kinds.assert(name, sequence === undefined ? 'register' : 'sequenced')
+    const time = at instanceof Date ? at.getTime() : at
     if (sequence !== undefined) {
-      operations.push({ kind: 'sequenced', field: name, sequence, value })
+      sequenced.getOrInsert(time, { at, operations: [] }).operations
+        .push({ kind: 'sequenced', field: name, sequence, value })
       continue
     }
-    const time = at instanceof Date ? at.getTime() : at
     const part = byTime.get(time) ?? { at, fields: {}, unset: [] }
     byTime.set(time, part)
     if (value === undefined) part.unset.push(name)
     else part.fields[name] = value
   }
-  if (operations.length + byTime.size === 0) throw new TypeError('a patch needs at least one field')
+  if (sequenced.size + byTime.size === 0) throw new TypeError('a patch needs at least one field')
   const parts = [...byTime.values()].map(({ at, fields, unset }): PatchPart => ({
     at,
     body: checkBody({
@@ -78,9 +80,10 @@ export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): Pa
       ...unset.length === 0 ? {} : { unset }
     }, limits)
   }))
-  return operations.length === 0
-    ? parts
-    : [...parts, { at: undefined, body: checkBody({ operations }, limits) }]
+  for (const { at, operations } of sequenced.values()) {
+    parts.push({ at, body: checkBody({ operations }, limits) })
+  }
+  return parts
 }
 
 /** A Date, a Map or a promise has no names, and is not an object that was left empty. */
@@ -92,7 +95,7 @@ function partsOf (
   name: string,
   how: unknown
 ): { value?: unknown, at?: Date | number, sequence?: unknown } {
-  const shape = '{ value, at } or { value, sequence }'
+  const shape = '{ value, at } or { value, sequence, at }'
   if (typeof how !== 'object' || how === null || Array.isArray(how) || isNameless(how)) {
     throw new TypeError(`field ${name} of a patch must be ${shape}, got ${describe(how)}`)
   }
@@ -101,11 +104,5 @@ function partsOf (
       throw new TypeError(`field ${name} of a patch must be ${shape}, and has ${describe(part)}`)
     }
   }
-  const parts = how as { value?: unknown, at?: Date | number, sequence?: unknown }
-  if (parts.at !== undefined && parts.sequence !== undefined) {
-    throw new TypeError(
-      `field ${name} of a patch has both \`at\` and \`sequence\`. Pass only one of them`
-    )
-  }
-  return parts
+  return how
 }

@@ -177,7 +177,7 @@ export interface EntryToImport {
  * Checks the entry by the rule of every decoder.
  * @throws TypeError, ValueError, LimitError naming what is wrong
  */
-export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
+export function entryOf (given: ExportedEntry, limits: Limits, form = EXPORT_FORM): EntryToImport {
   const parsed = v.safeParse(EntryShape, given)
   if (!parsed.success) {
     const [{ path = [], message }] = parsed.issues
@@ -189,9 +189,12 @@ export function entryOf (given: ExportedEntry, limits: Limits): EntryToImport {
   const set = given.fields === undefined ? {} : checkFields(given.fields, limits)
   const names = unset === undefined ? [] : checkUnset(unset, set, limits)
   const row = rowOf({ ...set, ...Object.fromEntries(names.map(name => [name, undefined])) })
-  const claims = (given.claims ?? []).map(claim =>
-    'sequence' in claim ? claim as Claim : importedAggregate(claim, version)
-  )
+  const claims = (given.claims ?? []).map(claim => {
+    if (!('sequence' in claim)) return importedAggregate(claim, version)
+    // Form 1 has no dates of sequenced values, so any delete in the target would end them.
+    const isUndated = form === 1 && claim.kind === 'sequenced'
+    return (isUndated ? { ...claim, epoch: Math.max(claim.epoch, version) } : claim) as Claim
+  })
   const extra = { expires, late, claims, ...written !== undefined && { written } }
   const bytes = encodeEntry(new Entry(key, version, stamp, row, clears, 0, 0, extra))
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)

@@ -156,7 +156,7 @@ export class ImportBatches {
           const forgotten = this.#parts.takesForgotten ? -1 : dropped.forgotten || -1
           records.set(
             key,
-            new StandingRecord(entriesSent(entries, limits), { ...dropped, forgotten })
+            new StandingRecord(entriesSent(entries, limits), forgotten)
           )
         })
       }

@@ -217,7 +217,7 @@ export class Import {
     if (item.key === this.#options.after && this.#passing !== undefined) this.#passing = 'within'
     else if (this.#passing === 'within') this.#passing = undefined
     if (this.#passing !== undefined) return undefined
-    const checked = entryOf(item, this.#context.limits)
+    const checked = entryOf(item, this.#context.limits, this.#head?.millpondExport)
     const { entry } = checked
     const epochs = (item.claims ?? []).map(({ epoch }) => epoch)
     this.#parts.dateOf(Math.max(entry.version, entry.writtenAt, ...epochs) / VERSION_UNITS_PER_MS)

@@ -1,53 +1,41 @@
 /**
  * A record of the cache that an import goes into, and how an imported entry fits to it.
  *
- * Most fields merge by their dates. A sequenced value is ended by any reset that it had not seen
- * (SPEC E18), and none has seen the resets of another cache. So dates decide here too:
+ * Fields merge by their dates, with two exceptions:
  *
- *   an imported claim, after a reset here     gets that reset as its epoch
- *   an imported reset, before a claim here    is left out: the claim cannot be given another epoch
  *   an imported counter, beside one here      is left out: the two may be the same increments
  *   an entry that a forgotten delete may hide is left out, as such an event is refused (SPEC E28)
  */
 import { counter } from '../../engine/fields/aggregates.js'
 import type { EntryToImport } from './exported.js'
 import { isPartOf, type ExportedCounter } from './exported-aggregates.js'
-import { isEndedBy } from '../../engine/fields/claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import { kindOf } from '../../engine/fields/lookup.js'
 import { tupleOf } from '../../engine/record/claim-tuples.js'
 import { crowdOf } from '../../engine/record/crowds.js'
 import { twinOf, type Entry } from '../../engine/record/entry.js'
-import { admit, claimsAbout, claimsOf, entriesOf, entriesTouchedBy, plainEntriesOf, UNHEARD,
+import { admit, claimsAbout, claimsOf, entriesOf, plainEntriesOf, UNHEARD,
   type Index } from '../../engine/record/record.js'
 
 export type OnLeftOut = (key: string, why: string) => void
 
-/** Of the tombstones of the record that were dropped; -1 for none. */
-export interface DroppedVersions {
-  /** A version that none of them exceeds, and the stamp of the last one that has a grave. */
-  readonly buried: number
-  readonly stamp: number
-  /** A write up to this version may have been deleted or removed. */
-  readonly forgotten: number
-}
-
 export class StandingRecord {
   readonly #index: Index = new Map()
-  readonly #dropped: DroppedVersions
+  readonly #forgotten: number
   /** By field, whether the counter of the export is left out. */
   readonly #keptCounters = new Map<string, boolean>()
 
-  constructor (entries: readonly Entry[], dropped: DroppedVersions) {
-    this.#dropped = dropped
+  /** @param forgotten a write up to this version may have been deleted or removed; -1 for none */
+  constructor (entries: readonly Entry[], forgotten: number) {
+    this.#forgotten = forgotten
     for (const entry of entries) admit(this.#index, entry, UNHEARD)
   }
 
-  /** Changes the claims of an entry so that they fit. @returns whether anything is left of it */
+  /** Takes from an entry the claims that do not fit. @returns whether anything is left of it */
   fit ({ entry, counters }: EntryToImport, onLeftOut: OnLeftOut): boolean {
-    const { key, version, extra } = entry
+    const { key, extra } = entry
     const head = this.#index.get(key)
-    const problem = this.#mayRevive(head, entry) ?? endsLaterClaim(head, entry)
+    const problem = this.#mayRevive(head, entry)
     if (problem !== undefined) {
       onLeftOut(key, problem)
       return false
@@ -58,10 +46,10 @@ export class StandingRecord {
         if (exported !== undefined && this.#keepsCounter(key, claim.field, exported, onLeftOut)) {
           return false
         }
-        if (!this.#isInDoubt(claim, version)) return true
+        if (!this.#isInDoubt(claim)) return true
         if (!stands(head, claim)) onLeftOut(key, inDoubt(claim.field))
         return false
-      }).map(claim => this.#withEpoch(head, claim, version))
+      })
       if (extra.claims.length === 0) return false
     }
     admit(this.#index, twinOf(entry), UNHEARD)
@@ -93,31 +81,15 @@ export class StandingRecord {
 
   /** A register that has a value is later than every delete of it, and wins or loses by itself. */
   #mayRevive (head: Entry | undefined, { version, shape }: Entry): string | undefined {
-    if (version > this.#dropped.forgotten) return undefined
+    if (version > this.#forgotten) return undefined
     const others = [...plainEntriesOf(head, shape.names)]
     const absent = shape.names.slice(0, shape.set)
       .find(name => !others.some(other => other.shape.sets(name)))
     return absent && inDoubt(absent)
   }
 
-  #isInDoubt (claim: Claim, version: number): boolean {
-    const kind = kindOf(claim)
-    return !kind.isMute(claim) && (kind.isDated ? claim.epoch : version) <= this.#dropped.forgotten
-  }
-
-  /** The reset of an event counts from when it was written: one written later ends the claim. */
-  #withEpoch (head: Entry | undefined, claim: Claim, version: number): Claim {
-    if (kindOf(claim).isDated) return claim
-    const { buried, stamp } = this.#dropped
-    const resets = [...plainEntriesOf(head, [claim.field])].filter(({ clears, shape }) =>
-      clears || shape.has(claim.field)
-    )
-    let epoch = claim.epoch
-    for (const reset of [{ version: buried, stamp }, ...resets]) {
-      if (reset.version <= version && version < reset.stamp) continue
-      epoch = Math.max(epoch, Math.min(reset.version, version))
-    }
-    return { ...claim, epoch }
+  #isInDoubt (claim: Claim): boolean {
+    return !kindOf(claim).isMute(claim) && claim.epoch <= this.#forgotten
   }
 }
 
@@ -133,17 +105,4 @@ function stands (head: Entry | undefined, claim: Claim): boolean {
   const [text, part] = [textOf(claim), kind.partOf(claim)]
   const found = crowdOf(head)?.claiming(claim.field, each => each === kind, part) ?? entriesOf(head)
   return [...found].flatMap(claimsOf).some(other => textOf(other) === text)
-}
-
-function endsLaterClaim (head: Entry | undefined, reset: Entry): string | undefined {
-  const { shape, clears, version } = reset
-  if (head === undefined || reset.hasClaims) return undefined
-  const ended = entriesTouchedBy(head, shape, clears).filter(other => other.version > version)
-    .flatMap(claimsOf)
-    .find(claim =>
-      (clears || shape.has(claim.field)) && isEndedBy(claim, version) && !kindOf(claim).isDated
-    )
-  return ended &&
-    `an earlier ${clears ? 'delete or replacement' : 'write'} in the export would clear the ` +
-      `newer field ${JSON.stringify(ended.field)}, which is kept`
 }

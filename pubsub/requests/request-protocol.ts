@@ -355,14 +355,13 @@ export const ReadReplies = {
   tombstones: TombstonePiece,
   /**
    * For the first of the keys. No dropped tombstone of the record exceeds `buried`, and no
-   * forgotten one `forgotten`. `stamp` is that of its compacted tombstone. 0 for none.
+   * forgotten one `forgotten`. 0 for none.
    */
   standing: v.pipe(
     v.array(
       v.object({
         entries: SentEntries,
         buried: v.count,
-        stamp: v.count,
         forgotten: v.count
       })
     ),

@@ -135,10 +135,7 @@ export class Salvage {
     return { entries: result.entries, ...unconfirmed.length === 0 ? {} : { unconfirmed } }
   }
 
-  /**
-   * Has a holder fetch the shard now: it takes operations again after a salvaged reset only while
-   * they are recent (SPEC E18). @returns whether it has the shard
-   */
+  /** Has a replica fetch the salvaged shard now. @returns whether it has the shard */
   async #passOn (shard: number, peer: string): Promise<boolean> {
     const { ports: { clock, timers }, timing, self } = this.#context
     const { shards, client } = this.#parts

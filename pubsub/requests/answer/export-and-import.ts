@@ -4,7 +4,7 @@ import { IMPORTED_TOMBSTONES_FORM } from '../../../engine/log/imported-tombstone
 import { pageWithoutLog } from '../../../engine/changes.js'
 import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
-import { floorOf, purgedDateOf, lastBuried, lastForgotten, NO_FLOOR,
+import { floorOf, lastBuried, lastForgotten, NO_FLOOR,
   type Floor } from '../../../engine/garbage/floor.js'
 import { isMute } from '../../../engine/garbage/garbage.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -139,7 +139,6 @@ export function standingRecords (
     records.push({
       entries: sent,
       buried: lastBuried(floor, key),
-      stamp: Math.max(0, purgedDateOf(floor, key).stamp),
       forgotten: Math.max(0, lastForgotten(floor, key))
     })
     return bytes < maxDeltaBytes

@@ -76,6 +76,17 @@ test('rows are ordered by a column of times, or of sequence numbers', async t =>
   t.like(numbered.sink.counts, { written: 2, failed: 1 })
 })
 
+test('a delete ends the sequenced events before its time, in any order (SPEC E18)', async t => {
+  const { run, get } = await open(t, {})
+  const events = (key: string) => [
+    { key, fields: { old: 1 }, sequence: 1, at: 1000 },
+    { key, deleted: true, at: 2000 },
+    { key, fields: { later: 2 }, sequence: 2, at: new Date(3000) }
+  ]
+  await run([...events('a'), ...events('b').toReversed()])
+  t.deepEqual([await get('a'), await get('b')], [{ later: 2 }, { later: 2 }])
+})
+
 test('each event that is refused becomes a dead letter, and the others go on', async t => {
   const letters: Fields[] = []
   const { run, get } = await open(t, {

@@ -20,7 +20,7 @@ function salvaged (blocks: readonly Uint8Array[]) {
   const remains = new ShardRemains(new Map(), TINY)
   for (const block of blocks) remains.block(block)
   const shard = openShard(2)
-  shard.merge(remains.diff(shard.index))
+  shard.merge(remains.diff())
   return shard
 }
 
@@ -66,7 +66,7 @@ test('nor does it where the life that wrote it was retired since (SPEC S11)', t 
     const remains = new ShardRemains(new Map(), bounds)
     for (const block of blocks) remains.block(block)
     remains.delta(first.encode())
-    t.false(entriesIn(remains.diff(new Map())).some(({ key }) => key === 'a'))
+    t.false(entriesIn(remains.diff()).some(({ key }) => key === 'a'))
   }
 })
 

@@ -35,6 +35,8 @@ const events = fc.array(
       'add',
       'remove',
       'put',
+      'sequenced',
+      'sequenced',
       'delete',
       'unset'
     ),
@@ -101,6 +103,9 @@ function writeOf (event: Event, offset: number, now: number): Write {
     case 'add':
     case 'remove':
       return operate({ kind, field: 'tags', element: (value + 9) % 3 })
+    case 'sequenced':
+      // The numbers do not follow the times. A fifth of them remove the field.
+      return operate({ kind, field: 'stock', sequence: value + 9, ...value % 5 !== 0 && { value } })
     case 'put':
       // Version and stamp must differ, so the offsets begin above all event times.
       return {
@@ -136,11 +141,13 @@ function expected (log: readonly Event[], now: number) {
     return last('add') >= Math.max(0, last('remove'))
   })
   const price = since(deleted + 1, 'put').toSorted((a, b) => a.at - b.at).at(-1)?.value
+  const stock = Math.max(...valuesOf(since(deleted, 'sequenced')))
   return {
     ...highs.length > 0 && { max: Math.max(...highs) },
     ...lows.length > 0 && { min: Math.min(...lows) },
     ...sold.length > 0 && { n: sold.reduce((sum, value) => sum + value) },
     ...price !== undefined && { price },
+    ...Number.isFinite(stock) && stock % 5 !== 0 && { stock },
     ...tags.length > 0 && { tags }
   }
 }
@@ -204,7 +211,7 @@ for (
             for (const [each, stable] of both) {
               // Without a window, nothing would wait for the other replicas.
               if (replayWindow === 0 && !covers(stable, each.known)) continue
-              finish(each.compacting({ stable, now, replayWindow, minAge: 0 }))
+              finish(each.compacting({ stable, now, replayWindow, minAge: replayWindow }))
             }
           }
         }

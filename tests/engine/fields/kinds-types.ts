@@ -18,7 +18,6 @@ declare function without<C extends keyof Cells> (cell: C): Omit<Cells, C>
 export function cells (): void {
   same<
     keyof Cells,
-    | 'isDated'
     | 'codes'
     | 'operations'
     | 'meet'
@@ -35,8 +34,6 @@ export function cells (): void {
     | 'sizeOf'
   >(true)
   whole(counter)
-  // @ts-expect-error without isDated nobody knows which resets end its claims
-  whole(without('isDated'))
   // @ts-expect-error without codes its claims have no form in bytes
   whole(without('codes'))
   // @ts-expect-error without operations nothing can be done to it

@@ -1,4 +1,4 @@
-/** The removal of a sequenced field is dropped in the end, and replicas agree all the same. */
+/** Sequenced fields beside deletes, purges and compaction. */
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
@@ -7,6 +7,7 @@ import { covers, meet } from '../../../engine/base/state-vector.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
+import { finish } from '../../../engine/steps.js'
 import { assertProperty } from '../../support/properties.js'
 import { assertWhole, del, dump, openShardWithClock, type TestShard } from '../shards.js'
 
@@ -33,7 +34,17 @@ function threeReplicas () {
       const operations = [value === undefined ? operation : { ...operation, value }]
       shard.write({ key: 'k', version: ++now, stamp: now, row: NO_ROW, operations }, keepLoser)
     },
-    remove: (shard: TestShard) => shard.write(del('k', ++now)),
+    event: (shard: TestShard, at: number, sequence: number, value?: number): void => {
+      const operation = { kind: 'sequenced', field: 'f', sequence, at } as const
+      const operations = [value === undefined ? operation : { ...operation, value }]
+      shard.write({ key: 'k', version: ++now, stamp: now, row: NO_ROW, operations }, now % 2 === 0)
+    },
+    now: () => ++now,
+    remove: (shard: TestShard, at?: number) => shard.write(del('k', at ?? now + 1, ++now)),
+    compact: (shard: TestShard, stable = all.map(({ known }) => known).reduce(meet)): number => {
+      const minAge = MIN_AGE_MS * VERSION_UNITS_PER_MS
+      return finish(shard.compacting({ stable, now, minAge, replayWindow: minAge * 1000 }))
+    },
     /** As a node does: what all have seen but a lost one, while none has seen more than this. */
     collect: (shard: TestShard, lost?: TestShard): number => {
       const vectors = all.filter(each => each === shard || each !== lost).map(({ known }) => known)
@@ -53,8 +64,11 @@ function threeReplicas () {
 }
 
 test('a purged removal holds against smaller numbers, until a delete ends it (SPEC E31)', t => {
-  const { all, all: [a], wait, write, remove, collect, settle } = threeReplicas()
+  const { all, all: [a], wait, write, remove, compact, collect, settle } = threeReplicas()
   const purge = (): void => {
+    settle()
+    wait(MEMORY_MS)
+    compact(a)
     settle()
     wait(MEMORY_MS)
     for (const shard of all) collect(shard)
@@ -140,6 +154,70 @@ test('a removal that is written again beats no later value of its number (SPEC E
   }
 })
 
+test('a delete leaves a later value, however late it arrives (SPEC E18)', t => {
+  for (const isSeen of [false, true]) {
+    const { all, all: [a, b], now, wait, write, remove, settle } = threeReplicas()
+    write(a, 9, 90)
+    settle()
+    const at = now()
+    if (!isSeen) remove(a)
+    write(b, 1, 10)
+    wait(60_000)
+    if (isSeen) remove(b, at)
+    settle()
+    for (const shard of all) t.deepEqual(dump(shard), { k: { f: 10 } })
+  }
+})
+
+test('a replayed event stays deleted, also after the purge (SPEC E18, E28)', t => {
+  const { all, all: [a, b], wait, event, remove, collect, settle } = threeReplicas()
+  event(a, 10, 1, 10)
+  remove(a, 20)
+  for (let round = 0; round < 2; round++) {
+    event(b, 10, 1, 10)
+    settle()
+    t.deepEqual(all.map(dump), [{}, {}, {}])
+    wait(MEMORY_MS)
+    for (const shard of all) collect(shard)
+  }
+})
+
+test('hidden values are compacted once they are old and all replicas have them (SPEC E32)', t => {
+  const { all, all: [a], wait, write, compact, settle } = threeReplicas()
+  for (const sequence of [9, 8, 7]) write(a, sequence, sequence * 10)
+  settle()
+  t.is(compact(a), 0)
+  wait(MEMORY_MS)
+  t.is(compact(a, new Map()), 0)
+  t.is(compact(a), 1)
+  t.is(compact(a), 0)
+  settle()
+  for (const shard of all) {
+    t.deepEqual(dump(shard), { k: { f: 90 } })
+    t.is(shard.index.get('k')?.next, null)
+    t.is(shard.index.get('k')?.extra?.claims.length, 1)
+  }
+})
+
+for (const [first, second] of [[[10, 9], [20, 5]], [[20, 5], [10, 9]]] as const) {
+  test(`the greatest removal outlasts the purge, if number ${first[1]} is first (SPEC E31)`, t => {
+    const { all, all: [a], wait, event, compact, collect, settle } = threeReplicas()
+    for (const [at, sequence] of [first, second]) {
+      event(a, at, sequence)
+      for (let round = 0; round < 2; round++) {
+        settle()
+        wait(MEMORY_MS)
+        for (const shard of all) collect(shard)
+        compact(a)
+      }
+      t.deepEqual(all.map(({ index }) => index.size), [0, 0, 0])
+    }
+    event(a, 30, 7, 70)
+    settle()
+    t.deepEqual(all.map(dump), [{}, {}, {}])
+  })
+}
+
 const replica = fc.constantFrom(0, 1, 2)
 const flag = fc.boolean()
 const step = fc.oneof(
@@ -149,19 +227,21 @@ const step = fc.oneof(
   },
   { arbitrary: fc.record({ at: replica, from: replica }), weight: 8 },
   { arbitrary: fc.record({ at: replica, lost: replica }), weight: 6 },
+  { arbitrary: fc.record({ at: replica, compacts: fc.constant(true) }), weight: 2 },
   fc.record({ at: replica, deletes: fc.constant(true) }),
   { arbitrary: fc.record({ waitMs: fc.constantFrom(MIN_AGE_MS + 1, MEMORY_MS + 1) }), weight: 3 }
 )
 
 test('replicas agree, whenever each of them drops a removal (SPEC E2, E31)', async t => {
   const property = fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), steps => {
-    const { all, pull, wait, write, remove, collect, settle } = threeReplicas()
+    const { all, pull, wait, write, remove, compact, collect, settle } = threeReplicas()
     for (const each of steps) {
       const shard = all['at' in each ? each.at : 0]
       if ('waitMs' in each) wait(each.waitMs)
       else if ('from' in each) pull(shard, all[each.from])
       else if ('lost' in each) collect(shard, all[each.lost])
       else if ('deletes' in each) remove(shard)
+      else if ('compacts' in each) compact(shard)
       else write(shard, each.sequence, each.isSet ? each.sequence : undefined, each.keepLoser)
     }
     settle()

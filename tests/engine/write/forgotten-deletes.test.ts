@@ -70,24 +70,15 @@ test('a replacement of a value is not raised above later events (SPEC E3, E28)',
   }
 })
 
-test('an old delete ends sequenced fields, or is refused (SPEC E18, E28)', t => {
-  for (
-    const [event, left] of [[del('k', 400), undefined], [replace('k', 400, { n: 9 }), {
-      n: 9
-    }]] as const
-  ) {
-    const [shard, other] = [forgetful(), openShard(2)]
-    shard.write(operate('k', NOW, { kind: 'sequenced', field: 'n', sequence: 1, value: 1 }))
-    t.throws(() => shard.write({ ...event, stamp: NOW + 2 }), TOO_OLD)
-    t.deepEqual(shard.get('k'), { n: 1 })
-    shard.write({ ...event, stamp: NOW + 4, takesForgotten: true })
-    other.merge(shard.encode())
-    t.deepEqual([shard.get('k'), other.get('k')], [left, left])
-    shard.write(operate('k', NOW + 6, { kind: 'increment', field: 'm', by: 1 }))
-    shard.write(operate('k', NOW + 6, { kind: 'add', field: 'tags', element: 'y' }))
-    shard.write({ ...del('k', 399, NOW + 8) })
-    t.like(shard.get('k'), { m: 1, tags: ['y'] }, 'a delete before a known one ends nothing')
-  }
+test('an old delete leaves later operations, and an old one is refused (SPEC E18, E28)', t => {
+  const shard = forgetful()
+  const sequenced = { kind: 'sequenced', field: 'n', sequence: 1, value: 1 } as const
+  t.throws(() => shard.write(operate('k', NOW, { ...sequenced, at: 400 })), TOO_OLD)
+  shard.write(operate('k', NOW, sequenced))
+  shard.write(operate('k', NOW, { kind: 'increment', field: 'm', by: 1 }))
+  shard.write(operate('k', NOW, { kind: 'add', field: 'tags', element: 'y' }))
+  shard.write(del('k', 400, NOW + 2))
+  t.deepEqual(shard.get('k'), { n: 1, m: 1, tags: ['y'] })
 })
 
 const NEVER = { deleteS: 0, expiryS: 0 }

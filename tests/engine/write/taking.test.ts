@@ -120,7 +120,7 @@ test('an add with an id that was long on its way is dated anew, by a slow clock 
   t.is(shard.standingAbove(call(above + 1)), 0)
 })
 
-test('what the reset of an event had seen stays away, in however many updates it comes', t => {
+test('an older unset leaves a sequenced value, in however many updates it comes', t => {
   for (const isOneUpdate of [false, true]) {
     const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
     b.write(del('k', 100))
@@ -132,7 +132,7 @@ test('what the reset of an event had seen stays away, in however many updates it
       a.merge(b.encode(a.stateVector))
     }
     exchange(a, b, c)
-    t.deepEqual([a, b, c].map(shard => shard.get('k')), [undefined, undefined, undefined])
+    for (const shard of [a, b, c]) t.deepEqual(shard.get('k'), { n: 'v' })
   }
 })
 
@@ -149,8 +149,7 @@ test('a copy of an operation that a reset has ended is not taken (SPEC E18)', t 
     const [a, b] = [openShard(1), openShard(2)]
     const copied = operation(150, what)
     a.write(copied)
-    // A sequenced value has no date, so the delete of any event ends what it had seen.
-    a.write(eventOf(what === sequenced ? 100 : 200, 200, {}))
+    a.write(eventOf(200, 200, {}))
     exchange(a, b)
     t.is(b.standingAbove(copied), 200, what.kind)
     b.write(copied)

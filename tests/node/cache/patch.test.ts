@@ -54,6 +54,18 @@ test('fields with sequence numbers are one write more', t => {
   ])
 })
 
+test('sequenced fields of one time share a write', t => {
+  const parts = cut({
+    p: { sequence: 1, at: 5 },
+    q: { sequence: 1 },
+    r: { sequence: 2, at: new Date(5) }
+  })
+  t.deepEqual(
+    parts.map(({ at, body }) => [at, body.operations?.map(({ field }) => field)]),
+    [[5, ['p', 'r']], [undefined, ['q']]]
+  )
+})
+
 test('a patch that is none is refused by name', t => {
   for (const patch of [null, 1, [], 'x']) {
     t.throws(() => cut(patch), {
@@ -65,16 +77,12 @@ test('a patch that is none is refused by name', t => {
   for (const how of [2.6, null, [1]]) {
     t.throws(() => cut({ price: how }), {
       instanceOf: TypeError,
-      message: /field price of a patch must be \{ value, at \} or \{ value, sequence \}, got/
+      message: /field price of a patch must be \{ value, at \} or \{ value, sequence, at \}, got/
     })
   }
   t.throws(() => cut({ price: { value: 1, time: 3 } }), {
     instanceOf: TypeError,
     message: /field price of a patch .* has "time"/
-  })
-  t.throws(() => cut({ price: { value: 1, at: 3, sequence: 4 } }), {
-    instanceOf: TypeError,
-    message: /both `at` and `sequence`/
   })
   for (const sequence of [-1, 0.5, '3', NaN]) {
     t.throws(() => cut({ price: { value: 1, sequence } }), {

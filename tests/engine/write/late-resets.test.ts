@@ -2,9 +2,8 @@
 import test from 'ava'
 import type { Operation } from '../../../engine/fields/kinds.js'
 import { limits } from '../../../engine/limits.js'
-import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import type { Write } from '../../../engine/write/write.js'
-import { del, openShard, openShardWithClock, type TestShard } from '../shards.js'
+import { del, openShard, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { finish } from '../../../engine/steps.js'
 
@@ -64,7 +63,7 @@ test('each field of a write outlives the reset of its own, however late it comes
   t.deepEqual(b.get('k'), { n: 1, tags: ['y'] })
 })
 
-test('an operation that found no room in the pending entry is taken again once', t => {
+test('an operation that found no room in the pending entry counts once', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write(del('k', 10))
   const most = limits.maxClaimsPerEntry
@@ -84,19 +83,6 @@ test('a reset that had seen an operation is dated after it, whatever its clock s
   a.write(del('k', 21))
   exchange(a, b)
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
-})
-
-test('an operation of long ago is forgotten, and ends with the reset', t => {
-  let now = 0
-  const [a, b] = [openShard(1), openShardWithClock(2, () => now)]
-  operate(b, 11, sequenced(1))
-  now = limits.recentOperationsMs * VERSION_UNITS_PER_MS
-  b.write({ key: 'other', version: 12, stamp: 12, row: NO_ROW, operations: [sequenced(1)] })
-  now *= 2
-  b.write({ key: 'other', version: 13, stamp: 13, row: NO_ROW, operations: [sequenced(1)] })
-  a.write(del('k', 10))
-  exchange(a, b)
-  t.is(b.get('k'), undefined)
 })
 
 test('a removal that a reset comes late for takes back what it had seen, and nothing else', t => {
@@ -120,12 +106,12 @@ test('a removed element stays removed where an earlier delete comes late', t => 
   t.deepEqual([a.get('k'), b.get('k'), c.get('k')], [undefined, undefined, undefined])
 })
 
-test('a field that is of another kind by now takes no other field of the write with it', t => {
+test('an earlier replacement that arrives late ends no sequenced field', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write({ key: 'k', version: 10, stamp: 10, row: rowOf({ price: 1 }), clears: true })
   operate(b, 11, sequenced(7, 'price'), sequenced(7, 'stock'))
   exchange(a, b)
-  t.deepEqual(a.get('k'), { price: 1, stock: 7 })
+  t.deepEqual(a.get('k'), { price: 7, stock: 7 })
 })
 
 test('of many increments that one reset ends, a later one still ends those before it', t => {
@@ -196,37 +182,25 @@ test('an element that was removed while an earlier delete was on its way stays r
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
 })
 
-test('a sequenced value outlives the delete of an earlier event, unless that had seen it', t => {
-  const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
+test('a sequenced value outlives the delete of an earlier event, even if that had seen it', t => {
+  const [a, b] = [openShard(1), openShard(2)]
   operate(a, 100, sequenced(1))
-  b.write({ ...del('k', 90), stamp: 91 })
+  b.write(del('k', 90, 91))
   exchange(a, b)
-  t.deepEqual(a.get('k'), { n: 1 })
-  a.write({ ...del('k', 95), stamp: 110 })
+  a.write(del('k', 95, 110))
+  exchange(a, b)
+  t.deepEqual([a.get('k'), b.get('k')], [{ n: 1 }, { n: 1 }])
+  b.write(del('k', 101, 111))
   exchange(a, b)
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
-  // Heard of after all: what ended the increment has ended it for good.
-  c.write(del('k', 92))
-  exchange(a, b, c)
-  t.is(a.get('k'), undefined)
 })
 
-test('a delete is dated after an operation that has left no trace, too', t => {
+test('a delete is dated after a sequenced value that is hidden, too', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 100, sequenced(10))
   operate(b, 95, sequenced(20))
   exchange(a, b)
   t.is(b.standingAbove(del('k', 97)), 100)
-})
-
-test('operations are forgotten with time, also where no other follows', t => {
-  let now = 0
-  const [a, b] = [openShard(1), openShardWithClock(2, () => now)]
-  operate(b, 11, sequenced(1))
-  now = limits.recentOperationsMs * VERSION_UNITS_PER_MS
-  a.write(del('k', 10))
-  exchange(a, b)
-  t.is(b.get('k'), undefined)
 })
 
 test('the delete of an event leaves later adds alone, whether or not it had seen them', t => {
@@ -268,7 +242,7 @@ test('an add that is called again with its id brings back nothing that was remov
   }
 })
 
-test('a sequenced value that lost is taken again where a resync brings a delete (SPEC E18)', t => {
+test('a smaller sequence number counts after a resync brings a delete (SPEC E18)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(b, 1, sequenced(8))
   exchange(a, b)
@@ -280,8 +254,8 @@ test('a sequenced value that lost is taken again where a resync brings a delete 
   t.deepEqual([a.get('k'), b.get('k')], [{ n: 3 }, { n: 3 }])
 })
 
-for (const [stamp, left] of [[10, { n: 1 }], [25, undefined]] as const) {
-  test(`a sequenced value at 20 meets the grave of a delete written at ${stamp} (SPEC E18)`, t => {
+for (const stamp of [10, 25]) {
+  test(`a sequenced value outlives a purged older delete written at ${stamp} (SPEC E18)`, t => {
     const [a, b] = [openShard(1), openShard(2)]
     operate(b, 20, sequenced(1))
     a.merge(b.encode())
@@ -289,7 +263,7 @@ for (const [stamp, left] of [[10, { n: 1 }], [25, undefined]] as const) {
     a.collect({ stable: a.stateVector, before: 30, forcedBefore: 0 })
     b.reset(a.encode(), a.floor)
     exchange(a, b)
-    t.deepEqual([a.get('k'), b.get('k')], [left, left])
+    t.deepEqual([a.get('k'), b.get('k')], [{ n: 1 }, { n: 1 }])
   })
 }
 
@@ -303,7 +277,7 @@ test('the grave of another name makes no increment count twice (SPEC E15)', t =>
   t.deepEqual(b.get('k'), { n: 1 })
 })
 
-test('a repeated delete below a grave keeps no increment from being taken again (SPEC E18)', t => {
+test('a repeated delete below a purged one ends no later increment (SPEC E18)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write(del('k', 5))
   exchange(a, b)
