@@ -120,6 +120,11 @@ async function reportLost (
     } else {
       const isAsMeant = isSet && isDeepStrictEqual(found.value, fields[name])
       if (isAsMeant || found.version < Math.round(atMs * VERSION_UNITS_PER_MS)) continue
+      // The write has ended the earlier operations, so it had its effect.
+      if (!isSet && found.kind !== 'register') {
+        report(`field ${name} keeps the operations that are dated later`)
+        continue
+      }
       const time = new Date(found.version / VERSION_UNITS_PER_MS).toISOString()
       report(`field ${name} keeps its newer value of ${time}`)
     }

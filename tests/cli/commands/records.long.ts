@@ -85,6 +85,12 @@ test.serial('a put or delete that loses to a newer event says so (SPEC I7)', asy
   })
   t.deepEqual((await lostBy('put', 'gone', 'price=1')).lost, ['price'])
   t.deepEqual((await lostBy('delete', 'k')).lost?.sort(), ['name', 'price'])
+  for (const year of [2023, 2025]) await cache.increment('sold', 'n', year, { at: Date.UTC(year) })
+  t.deepEqual(await lostBy('delete', 'sold'), {
+    lost: undefined,
+    stderr: 'millpond: field n keeps the operations that are dated later\n'
+  })
+  t.deepEqual(await cache.get('sold'), { n: 2025 })
   t.deepEqual(await lostBy('put', 'k', 'photo={"base64":"AQI="}'), { lost: undefined, stderr: '' })
 })
 
