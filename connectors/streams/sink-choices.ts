@@ -5,7 +5,8 @@ import { assertCalls } from '../../engine/checks/has-calls.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { MillpondError, ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import type { Value } from '../../engine/base/values.js'
+import { checkName } from '../../engine/base/values.js'
+import { checkPosition } from '../../node/cache/source-position.js'
 import type { DeadLetters } from '../../pubsub/handling/handle-options.js'
 import { assertOneOf, knownOptions } from '../common/options.js'
 import { timeReader, type TimeOptions } from '../files/time-formats.js'
@@ -14,7 +15,7 @@ import type { SinkEvent } from './sink-events.js'
 const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
   'EVENT_TOO_OLD'])
 
-/** The columns in which a plain row has its key, and its event time or sequence number. */
+/** How a plain row becomes an event. */
 export interface SinkColumns extends TimeOptions {
   /** The column of the key, which is a string or a safe integer. It is not stored as a field. */
   readonly key: string
@@ -28,35 +29,106 @@ export interface SinkColumns extends TimeOptions {
    * field.
    */
   readonly sequence?: string
+  /** The name of a counter. Each row then adds to it, and none of its columns is stored. */
+  readonly increment?: string
+  /** The column of the amount to add. Default: each row adds 1. */
+  readonly by?: string
+  /** The column of the id of an increment, which is a string or a safe integer. */
+  readonly id?: string
+  /** The source position of an increment, or of a put with `at`. */
+  readonly position?: PositionColumns
 }
+
+interface PositionColumns {
+  /** The name of the log, such as a topic. It is no column. */
+  readonly source: string
+  /** The column of the partition, which is not stored as a field. Default: partition 0. */
+  readonly partition?: string
+  /** The column of the offset, which is not stored as a field. */
+  readonly offset: string
+}
+
+const EXCLUSIVE = [['id', 'position'], ['sequence', 'increment'], ['sequence', 'position']] as const
 
 export type OnFailedEvent = (error: Error & { readonly code?: string }, event: SinkEvent) => unknown
 
 /** @returns makes the event of a row; that throws TypeError, ValueError. @throws TypeError */
 export function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEvent {
-  const columns = knownOptions(given, ['key', 'at', 'atFormat', 'atZone', 'sequence'], 'columns')
-  for (const [name, column] of Object.entries({ key: undefined, ...columns as object })) {
-    if (typeof column === 'string') continue
-    throw new TypeError(`columns.${name} must be a string, got ${describe(column)}`)
-  }
-  if (columns.at !== undefined && columns.sequence !== undefined) {
-    throw new TypeError('columns has both `at` and `sequence`. Set only one of them')
-  }
+  const columns = checkColumns(given)
+  const { increment, by, id, position } = columns
   const timeOf = timeReader(columns)
+  const unstored = [columns.key, columns.sequence, position?.partition, position?.offset]
+    .filter(column => column !== undefined)
   return row => {
     if (!isPlainObject(row)) throw new TypeError(`this Sink takes rows, got ${describe(row)}`)
-    const { [columns.key]: id, ...fields } = row as Record<string, Value>
-    const key = Number.isSafeInteger(id) ? `${id as number}` : id as string
-    if (columns.sequence !== undefined) {
-      const { [columns.sequence]: sequence = null, ...others } = fields
-      return { key, fields: others, sequence: sequence as number }
+    // The checks of an event refuse null. They would take undefined as a request for a default.
+    const cell = (column: string): unknown => row[column] ?? null
+    let fields = unstored.reduce<object>(without, row)
+    const event: Record<string, unknown> = { key: textOf(row[columns.key]) }
+    if (columns.at !== undefined) {
+      const time = cell(columns.at)
+      const at = time instanceof Date ? time : timeOf(time)
+      if (typeof at === 'string') {
+        throw new ValueError(`column ${columns.at} is not an event time: ${at}`)
+      }
+      if (time instanceof Date) fields = without(fields, columns.at)
+      event['at'] = at
     }
-    if (columns.at === undefined) return { key, fields }
-    const { [columns.at]: time = null, ...others } = fields
-    if (time instanceof Date) return { key, fields: others, at: time }
-    const at = timeOf(time)
-    if (typeof at === 'number') return { key, fields, at }
-    throw new ValueError(`column ${columns.at} is not an event time: ${at}`)
+    if (increment === undefined) event['fields'] = fields
+    else event['increment'] = increment
+    if (columns.sequence !== undefined) event['sequence'] = cell(columns.sequence)
+    if (by !== undefined) event['by'] = cell(by)
+    if (id !== undefined) event['id'] = textOf(cell(id))
+    if (position !== undefined) {
+      const { source, partition, offset } = position
+      event['position'] = {
+        source,
+        partition: partition === undefined ? 0 : cell(partition),
+        offset: cell(offset)
+      }
+    }
+    return event as unknown as SinkEvent
+  }
+}
+
+function without (row: object, column: string): object {
+  const { [column]: _, ...others } = row as Record<string, unknown>
+  return others
+}
+
+function textOf (id: unknown): unknown {
+  return Number.isSafeInteger(id) ? `${id as number}` : id
+}
+
+/** @returns a copy. @throws TypeError, ValueError, LimitError */
+function checkColumns (given: SinkColumns): SinkColumns {
+  const columns = knownOptions(given, ['key', 'at', 'atFormat', 'atZone', 'sequence', 'increment',
+    'by', 'id', 'position'], 'columns')
+  const { position: positionGiven, ...named } = columns
+  assertStrings({ key: undefined, ...named as object }, 'columns')
+  for (const [a, b] of EXCLUSIVE) {
+    if (columns[a] === undefined || columns[b] === undefined) continue
+    throw new TypeError(`columns has both \`${a}\` and \`${b}\`. Set only one of them`)
+  }
+  if (columns.increment !== undefined) checkName(columns.increment, limits)
+  for (const name of columns.increment === undefined ? ['by', 'id'] as const : []) {
+    if (columns[name] !== undefined) throw new TypeError(`columns.${name} needs columns.increment`)
+  }
+  if (positionGiven === undefined) return columns
+  if (columns.increment === undefined && columns.at === undefined) {
+    throw new TypeError('columns.position needs columns.increment or columns.at')
+  }
+  const where = 'columns.position'
+  const position = knownOptions(positionGiven, ['source', 'partition', 'offset'], where)
+  assertStrings({ source: undefined, offset: undefined, ...position as object }, where)
+  checkPosition({ source: position.source, offset: 0 }, limits)
+  return { ...columns, position }
+}
+
+function assertStrings (options: object, where: string): void {
+  for (const [name, given] of Object.entries(options)) {
+    if (typeof given === 'string') continue
+    throw new TypeError(`${where}.${name} must be a string, got ${describe(given)}`)
   }
 }
 

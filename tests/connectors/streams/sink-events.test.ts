@@ -76,6 +76,53 @@ test('rows are ordered by a column of times, or of sequence numbers', async t =>
   t.like(numbered.sink.counts, { written: 2, failed: 1 })
 })
 
+const SOURCE = { source: 'orders', partition: 'part', offset: 'offset' }
+
+for (const identity of [{ position: SOURCE }, { id: 'order' }]) {
+  test(`replayed rows count once by their ${Object.keys(identity)[0]} (SPEC E9)`, async t => {
+    const columns = { key: 'sku', increment: 'sold', by: 'units', at: 'on', ...identity }
+    const { run, get, sink } = await open(t, { columns, onFailed: 'skip' })
+    const row = { sku: 7, on: '2021-01-02' }
+    const rows = [
+      { ...row, order: 1, part: 0, offset: 5, units: 1 },
+      { ...row, order: 2, part: 1, offset: 5, units: 10 },
+      { ...row, order: 'x', part: 0, offset: 4, units: 100 }
+    ]
+    const incomplete = [{ ...row, part: 0, units: 1000 }, { ...row, order: 3, part: 0, offset: 6 }]
+    await run([...rows, ...incomplete, ...rows.toReversed()])
+    t.deepEqual(await get('7'), { sold: 111 })
+    t.like(sink.counts, { written: 6, failed: 2 })
+  })
+}
+
+test('rows of equal time are ordered by their position, which is not stored', async t => {
+  const { run, get } = await open(t, { columns: { key: 'id', at: 'on', position: SOURCE } })
+  await run([2, 1].map(offset => ({ id: 7, on: new Date(5000), part: 0, offset, n: offset })))
+  t.deepEqual(await get('7'), { n: 2 })
+})
+
+test('rows without a column for the amount count one each', async t => {
+  const { run, get } = await open(t, { columns: { key: 'page', increment: 'views' } })
+  await run([{ page: 'a', user: 1 }, { page: 'a', user: 2 }])
+  t.deepEqual(await get('a'), { views: 2 })
+})
+
+test('columns that contradict each other are refused', async t => {
+  const cache = await (await startCluster(t, ['a'], { replicas: 1 })).client('far')
+  const wrong: Array<[object, RegExp]> = [
+    [{ by: 'units' }, /columns.by needs columns.increment/],
+    [{ id: 'order' }, /columns.id needs columns.increment/],
+    [{ position: SOURCE }, /columns.position needs columns.increment or columns.at/],
+    [{ increment: 'n', id: 'order', position: SOURCE }, /both `id` and `position`/],
+    [{ increment: 'n', sequence: 'lsn' }, /both `sequence` and `increment`/],
+    [{ at: 'on', sequence: 'lsn', position: SOURCE }, /both `sequence` and `position`/],
+    [{ increment: 'n', position: { source: 'orders' } }, /columns.position.offset must be a string/]
+  ]
+  for (const [columns, message] of wrong) {
+    t.throws(() => new Sink(cache, { columns: { key: 'k', ...columns } }), { message })
+  }
+})
+
 test('a delete ends the sequenced events before its time, in any order (SPEC E18)', async t => {
   const { run, get } = await open(t, {})
   const events = (key: string) => [
