@@ -12,7 +12,7 @@ import { isBelow, isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { eachLogged } from '../log/walking.js'
 import { Entry } from '../record/entry.js'
-import { claimsOf, entriesOf } from '../record/record.js'
+import { claimsAbout, claimsOf, entriesOf, type Index } from '../record/record.js'
 import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import type { Steps } from '../steps.js'
@@ -24,6 +24,8 @@ export interface CompactionOptions extends CompactionTimes {
    * no copy of them would be recognized anyway. Default: all.
    */
   readonly stable?: StateVector
+  /** The records to compact. Default: all. */
+  readonly keys?: ReadonlySet<string>
 }
 
 interface Planned {
@@ -96,6 +98,7 @@ function eachRecord (state: ShardState, visit: (head: Entry) => boolean): Steps 
 }
 
 function planFor (state: ShardState, head: Entry, options: CompactionOptions): Planned[] {
+  if (options.keys?.has(head.key) === false) return []
   const summaries = planSummaries(state, head, options)
   return head.next === null && claimsOf(head).length < 2
     ? summaries
@@ -168,6 +171,15 @@ function mayBeWorthIt (head: Entry, limits: Limits): boolean {
     }
   }
   return isWorthIt(claims, rows, limits)
+}
+
+/** Whether an entry keeps deleted data that cannot be purged before its record is compacted. */
+export function keepsDeleted (index: Pick<Index, 'get'>, entry: Entry): boolean {
+  return claimsOf(entry).some(claim => {
+    if (isAggregate(claim)) return claim.form !== 'ids' && isStranded(claim, entry)
+    return claim.kind === 'sequenced' && claim.value === undefined &&
+      claimsAbout(index.get(entry.key), claim.field, kind => kind.name === claim.kind).length > 1
+  })
 }
 
 /** A deleted batch beside a live claim is not purged with its entry, and would keep its name. */

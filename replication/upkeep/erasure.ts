@@ -9,11 +9,13 @@
 import { piecesOf } from '../../engine/base/pieces.js'
 import { covers, EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
+import type { CompactionTimes } from '../../engine/fields/summaries.js'
 import { hasSeen } from '../../engine/garbage/floor.js'
 import { idleCheck } from '../../engine/garbage/garbage.js'
 import type { Shard } from '../../engine/shard.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
 import { turnsOf } from '../../engine/turns.js'
+import { keepsDeleted } from '../../engine/write/compacting.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
@@ -34,7 +36,7 @@ export interface ErasureStatus {
   groups: string[]
   /** The nodes of stores that are away, and may still have the data. */
   stores: string[]
-  /** Shards that wait for something else: a replica, a region, or a recent removal from a set. */
+  /** Shards that wait for something else: a replica, a region, or recent operations. */
   otherShards: number
 }
 
@@ -76,11 +78,13 @@ export class Erasure {
   readonly #context: CacheContext
   readonly #parts: ErasureParts
   readonly #stability: Stability
+  readonly #times: () => CompactionTimes
   readonly #purges = new Map<number, Purge>()
   #isWorking = false
   #closed = false
 
-  constructor (context: CacheContext, parts: ErasureParts) {
+  constructor (context: CacheContext, parts: ErasureParts, times: () => CompactionTimes) {
+    this.#times = times
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
@@ -200,7 +204,10 @@ export class Erasure {
   ): Promise<'done' | string[]> {
     const { shards } = this.#parts
     if (!isWanted() || shards.isInSplit(shard) || !this.#hasSeen(shard, due)) return []
-    if (shards.isKnownToLackTombstones(shard)) return 'done'
+    // A deleted claim can share its entry with a live one, which is then no tombstone.
+    const hasClaims = shards.isSpilled(shard) &&
+      shards.rows.get(shard).facts.claimedFields?.length !== 0
+    if (shards.isKnownToLackTombstones(shard) && !hasClaims) return 'done'
     const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
     return await shards.during(shard, async () => {
       const found = shards.withRecords(shard)
@@ -211,8 +218,14 @@ export class Erasure {
       const now = shards.context.clock.next() + 1
       await run(shards.collecting(shard, { stable, before: now, forcedBefore: 0 }))
       const left = await run(shards.whileResident(found, dueTombstones(found, before, due)))
-      if (left?.size === 0) return await shards.folds.afterNext(shard) ? 'done' : []
-      return positions.filter(([, at]) => !covers(at, left ?? EMPTY_VECTOR)).map(([name]) => name)
+      if (left === undefined) return []
+      const { above, keys } = left
+      if (above.size === 0) return await shards.folds.afterNext(shard) ? 'done' : []
+      // The regular compaction may leave a cold shard alone for ever.
+      if (keys.size > 0) {
+        await run(shards.compacting(shard, { ...this.#times(), stable: seen, keys }))
+      }
+      return positions.filter(([, at]) => !covers(at, above)).map(([name]) => name)
     })
   }
 
@@ -228,19 +241,32 @@ export class Erasure {
   }
 }
 
+interface DueTombstones {
+  /** A state vector above them. */
+  readonly above: StateVector
+  /** The records that have to be compacted first. */
+  readonly keys: ReadonlySet<string>
+}
+
 /**
- * A state vector above the tombstones that are due, also those that have to stay a little longer.
- * Time alone would miss the deletes of a fast clock, and dots alone the copies of a tombstone.
+ * The tombstones that are due, also those that have to stay a little longer. Time alone would miss
+ * the deletes of a fast clock, and dots alone the copies of a tombstone. One that a compaction has
+ * written is new by both, but has the version of the entries that it replaced.
  */
-function* dueTombstones (found: Shard, before: number, due: StateVector): Steps<StateVector> {
+function* dueTombstones (found: Shard, before: number, due: StateVector): Steps<DueTombstones> {
   const isOld = idleCheck(found.index, before, Infinity)
   const isTombstone = idleCheck(found.index, Infinity, Infinity)
-  const above = new Map<number, number>()
+  const [above, keys] = [new Map<number, number>(), new Set<string>()]
   found.flush()
   yield* found.walking(entry => {
-    const isDue = entry.clock < (due.get(entry.incarnation) ?? 0) ? isTombstone : isOld
-    if (isDue(entry)) above.set(entry.incarnation, entry.clock + 1)
+    const isDue = entry.clock < (due.get(entry.incarnation) ?? 0) ||
+      (entry.hasClaims && entry.version < before)
+    const needsCompaction = isDue && keepsDeleted(found.index, entry)
+    if (needsCompaction) keys.add(entry.key)
+    if (needsCompaction || (isDue ? isTombstone : isOld)(entry)) {
+      above.set(entry.incarnation, entry.clock + 1)
+    }
     return true
   }, 'objects')
-  return above
+  return { above, keys }
 }

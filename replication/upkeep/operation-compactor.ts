@@ -70,7 +70,7 @@ export class OperationCompactor {
     if (roster.areAllInView) this.#inDoubtUntil = undefined
     else if (this.#inDoubtUntil === undefined || !absent.isSubsetOf(this.#absent)) {
       const marginMs = this.#context.limits.retryMarginMs + CALL_MS
-      this.#inDoubtUntil = this.#times().now + marginMs * VERSION_UNITS_PER_MS
+      this.#inDoubtUntil = this.times().now + marginMs * VERSION_UNITS_PER_MS
     }
     this.#absent = absent
   }
@@ -95,7 +95,7 @@ export class OperationCompactor {
         : new Map<number, StateVector>()
       for (const shard of page) {
         if (!isWanted() || shards.isPutOff(shard)) continue
-        const options = { ...this.#times(), stable: seen.get(shard) ?? EMPTY_VECTOR }
+        const options = { ...this.times(), stable: seen.get(shard) ?? EMPTY_VECTOR }
         if (!shards.isOversize(shard) || !await shards.compactCold(shard, options, isWanted)) {
           await shards.during(shard, () => run(shards.compacting(shard, options)))
         }
@@ -104,7 +104,7 @@ export class OperationCompactor {
     }
   }
 
-  #times (): CompactionTimes {
+  times (): CompactionTimes {
     const { timing, membership } = this.#context
     return {
       now: Math.floor(membership.time.nowMs() * VERSION_UNITS_PER_MS),
@@ -118,7 +118,7 @@ export class OperationCompactor {
     const { shards } = this.#parts
     const residency = shards.at(shard)
     if (residency.state === 'resident') {
-      const look = residency.shard.hasCompactable(this.#times())
+      const look = residency.shard.hasCompactable(this.times())
       return (yield* shards.whileResident(residency.shard, look)) === true
     }
     if (residency.state === 'absent' || shards.isPutOff(shard)) return false

@@ -25,11 +25,14 @@ export class Upkeep {
       & ScrubParts
       & ErasureParts
   ) {
+    const sweep = new ExpirySweep(context, parts)
+    const collector = new TombstoneCollector(context, parts)
+    const compactor = new OperationCompactor(context, parts)
     this.#all = [
-      new ExpirySweep(context, parts),
-      new TombstoneCollector(context, parts),
-      new OperationCompactor(context, parts),
-      this.erasure = new Erasure(context, parts),
+      sweep,
+      collector,
+      compactor,
+      this.erasure = new Erasure(context, parts, () => compactor.times()),
       new EndedLives(context, parts, shard => this.scrub.mayCopy(shard)),
       this.scrub = new Scrub(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })

@@ -33,8 +33,8 @@ function reasonsIn ({ groups, stores, silentNodes, otherShards }: PurgeProgress)
     ...otherShards === 0 || stores.length > 0
       ? []
       : [
-        'shards that are moving, deletes that another replica or region lacks, or removals from ' +
-        'sets, which can take 11 minutes'
+        'shards that are moving, deletes that another replica or region lacks, or recent ' +
+        'operations on sets, counters or sequenced fields, which can take 11 minutes'
       ]
   ]
   return reasons.map(reason => `waiting for ${reason}`)

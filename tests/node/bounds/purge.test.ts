@@ -159,6 +159,26 @@ test('a node that was done begins again when it is handed a shard', async t => {
   t.deepEqual(traces(), [FIELD_VALUE, ELEMENT])
 })
 
+const LEFTOVERS: Record<string, (cache: Cache) => Promise<unknown>> = {
+  'the name of a counter that shared a write with another': async cache => {
+    await Promise.all([VALUE, 'n'].map(field => cache.increment('kept 2', field, 1, { id: 'a' })))
+    await cache.unset('kept 2', [VALUE])
+  },
+  'a sequenced value that was replayed after its removal': async cache => {
+    await cache.patch(KEY, { row: { sequence: 9 } })
+    await cache.patch(KEY, { row: { value: VALUE, sequence: 8 } })
+  }
+}
+
+for (const [what, write] of Object.entries(LEFTOVERS)) {
+  test(`it erases ${what}`, async t => {
+    const { time, cache, traces, purge } = await withDeletes(t)
+    await time.wait(write(cache))
+    await time.wait(purge({ force: true }), 'the purge', 11 * 60_000)
+    t.deepEqual(traces(), [])
+  })
+}
+
 test('it can be aborted, and refuses wrong options', async t => {
   const { time, purge } = await withDeletes(t)
   const abort = new AbortController()
