@@ -36,7 +36,6 @@ export interface DocumentKind {
 }
 
 export const document: FieldKindCells<DocumentKind> = {
-  isDated: true,
   codes: { update: [14], merged: [15] },
   operations: ['edit'],
 

@@ -31,7 +31,7 @@ export function documentUpdates (
       throw new KindError(`field ${field} is a ${kind}, and not a document`)
     }
     assertTombstonesReadable(floor, key, [field], false)
-    const deletedAt = latestReset(head, field, lastDropped(floor, key, field)).epoch
+    const deletedAt = latestReset(head, field, lastDropped(floor, key, field))
     const claims = claimsAbout(head, field).filter(isDocumentClaim)
     const generation = generationOf(claims)
     if (asked.generation !== null) assertNotDeleted(field, asked.generation, generation, deletedAt)
