@@ -122,12 +122,8 @@ function isListed (this: object, name: symbol): boolean {
  */
 export function checkUnset (names: unknown, fields: Fields, limits: Limits): readonly string[] {
   if (!Array.isArray(names) || names.length === 0) {
-    throw new TypeError(
-      'unset needs an array of field names, got ' +
-        Array.isArray(names) ?
-        'an empty one' :
-        describe(names)
-    )
+    const given = Array.isArray(names) ? 'an empty one' : describe(names)
+    throw new TypeError(`unset needs an array of field names, got ${given}`)
   }
   if (names.length > limits.maxFieldsPerWrite) {
     throw new LimitError(

@@ -91,6 +91,9 @@ test('wrong arguments and misused fields throw at once and send nothing (SPEC B3
     () => offers.put(1 as unknown as string, { price: 1 })
   ]
   for (const write of wrongType) t.throws(write, { instanceOf: TypeError })
+  t.throws(() => offers.unset('k', 'price' as never), {
+    message: /array of field names, got .*price/
+  })
   for (
     const write of [() => offers.increment('k', 'views', Infinity),
       () => offers.addToSet('k', 'tags', null as unknown as string),
