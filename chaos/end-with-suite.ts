@@ -1,10 +1,10 @@
 /**
- * Processes of the load end with the suite that started them, also where it went while they were
- * still being loaded: nobody is told of that any more.
+ * The child's side: it exits together with its parent. This also covers a parent that exited while
+ * the child was still loading, in which case the child gets no event.
  */
 export function endWithSuite (): void {
   const end = (): never => process.exit(1)
   process.once('disconnect', end)
-  process.on('error', end) // of a message that it can no longer be sent
+  process.on('error', end) // a message to the parent could not be sent
   if (!process.connected) end()
 }

@@ -1,17 +1,17 @@
 /**
- * The calls that have failed, by the codes of their errors. A code that no fault explains is a
- * mistake, and one call shows it: the first of each code is kept in words.
+ * Counts failed calls by error code. A code that no fault explains is a violation, so the first
+ * call of each code is kept as evidence.
  */
 import { messageOf } from '../engine/base/thrown.js'
 import { withExcerpt } from './work/problem.js'
 
-/** As it travels between processes. */
+/** The form that is sent between processes. */
 export type FailuresOfCode = readonly [code: string, count: number, firstCall: string]
 
 export class FailedCalls {
   readonly #byCode = new Map<string, FailuresOfCode>()
 
-  /** @param call in words, with its key and its write concern where it has them */
+  /** @param call a description, with the key and the write concern if there are any */
   note (call: string, error: unknown): void {
     const { code = String(error) } = error as { code?: string }
     this.add([code, 1, `${call}: ${messageOf(error)}`])
@@ -34,7 +34,7 @@ export class FailedCalls {
     return this.all.reduce((sum, [, count]) => sum + count, 0)
   }
 
-  /** A mistake for each code that is none of these. */
+  /** Returns a message for each code that is not in `excused`. */
   unexcused (excused: readonly string[]): string[] {
     return this.all.filter(([code]) => !excused.includes(code)).map(([code, count, firstCall]) =>
       withExcerpt(`calls were refused as ${code}, ${count} in all`, [firstCall])

@@ -1,8 +1,11 @@
-/** The record of faults: single steps, and the span of each fault. Judges and reports go by it. */
+/**
+ * The record of injected faults, which the oracle and the reports use: single steps, and the time
+ * span of each fault.
+ */
 
 /**
- * The meaning of something that is done to a cluster. `cut`: nodes that clients hear are out of
- * touch until the next step. `mend`: from here on nothing keeps the cluster from being whole.
+ * The effect of one step of a fault. After `cut`, nodes that clients can reach are partitioned
+ * until the next step. After `mend`, nothing keeps the cluster from recovering.
  */
 export type FaultStep = 'harm' | 'cut' | 'mend'
 
@@ -18,12 +21,14 @@ export interface FaultSpan {
   readonly kind: string
   readonly fromMs: number
   toMs: number | undefined
-  /** When a node told of it first, in its log. */
+  /** When a node first logged an alert during the fault. */
   toldMs: number | undefined
-  /** The node and its event: on a busy machine that may be of another trouble. */
+  /** The event and node of that alert. On a busy machine it may have another cause. */
   toldAs?: string
-  /** The last step that mended something; the end, where there is none. */
-  mendMs: number | undefined
-  /** The last join, where the fault ends with a start: its recovery has begun there. */
+  /** The time of the last repairing step, or the end of the fault if there was none. */
+  repairMs: number | undefined
+  /**
+   * The time of the last join, if the fault ends by starting a node. Recovery counts from there.
+   */
   joinedMs?: number
 }

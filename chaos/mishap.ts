@@ -1,6 +1,6 @@
 /**
- * A mishap is a failure of the suite or of its machine. It says nothing about the build, and all
- * that follows it would be blamed on the build. So it ends the run without a verdict.
+ * Failures of the harness itself or of its machine. They say nothing about the build under test,
+ * yet their consequences would be blamed on it, so they end the run without a verdict.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, statfsSync } from 'node:fs'
@@ -9,18 +9,19 @@ import { promisify } from 'node:util'
 import { messageOf } from '../engine/base/thrown.js'
 import type { Scope } from './scope.js'
 
-/** More than a storm writes between two looks. */
-const LEAST_FREE_MEBIBYTES = 256
-const ROOM_LOOK_MS = 250
+/** More than a storm writes between two checks. */
+const MIN_FREE_MEBIBYTES = 256
+const FREE_SPACE_CHECK_MS = 250
 
-export class Mishap extends Error {
+export class HarnessError extends Error {
   readonly code = 'MISHAP'
 }
 
 /**
- * Runs a program of the system.
+ * Runs a system command.
  * @returns its standard output
- * @throws Mishap where it is missing, or ends with another status than 0 or `goodStatus`
+ * @throws HarnessError if the command is missing, or exits with a status other than 0 or
+ *   `goodStatus`
  */
 export async function runTool (
   name: string,
@@ -33,29 +34,29 @@ export async function runTool (
     const { code, stdout } = cause as { code?: unknown, stdout: string }
     if (code === goodStatus) return stdout
     const why = code === 'ENOENT' ? 'is not on the PATH' : `failed: ${messageOf(cause)}`
-    throw new Mishap(`the suite needs ${name}, which ${why}`, { cause })
+    throw new HarnessError(`the suite needs ${name}, which ${why}`, { cause })
   }
 }
 
 /**
- * Watches the room in the temporary folder until the scope ends.
- * @returns a function that throws Mishap where there has ever been too little
- * @throws Mishap where there is too little now
+ * Watches the free space in the temporary folder until the scope ends.
+ * @returns a function that throws HarnessError if there has ever been too little
+ * @throws HarnessError if there is too little now
  */
-export function watchRoom (scope: Scope, freeMebibytes = freeInTemporaryFolder): () => void {
+export function watchFreeSpace (scope: Scope, freeMebibytes = freeInTemporaryFolder): () => void {
   let least = Infinity
-  const look = (): number => least = Math.min(least, freeMebibytes())
-  const assertRoom = (): void => {
-    if (look() >= LEAST_FREE_MEBIBYTES) return
-    throw new Mishap(
-      `${tmpdir()} had ${least} MiB free, but a run needs ${LEAST_FREE_MEBIBYTES} in ` +
+  const sample = (): number => least = Math.min(least, freeMebibytes())
+  const assertFreeSpace = (): void => {
+    if (sample() >= MIN_FREE_MEBIBYTES) return
+    throw new HarnessError(
+      `${tmpdir()} had ${least} MiB free, but a run needs ${MIN_FREE_MEBIBYTES} in ` +
         'reserve. Free some space, or set TMPDIR'
     )
   }
-  assertRoom()
-  const timer = setInterval(look, ROOM_LOOK_MS)
+  assertFreeSpace()
+  const timer = setInterval(sample, FREE_SPACE_CHECK_MS)
   scope.teardown(() => clearInterval(timer))
-  return assertRoom
+  return assertFreeSpace
 }
 
 function freeInTemporaryFolder (): number {

@@ -1,34 +1,34 @@
 /**
- * Lines about a run that is under way. A storm has its verdict only after half an hour, and its
- * user may not want to wait for one that was settled in the first minute.
+ * Progress lines during a run. A storm may take half an hour, and its user may not want to wait if
+ * it already failed in the first minute.
  */
-import type { Truth } from './work/truth.js'
+import type { LoadOracle } from './work/truth.js'
 
-/** The report has more of them, with their excerpts. */
-const MOST_MISTAKES = 10
+/** The report lists more of them, with excerpts of the history. */
+const MAX_PRINTED = 10
 
 export interface RunProgressParts {
-  readonly truth: Pick<Truth, 'nowMs' | 'written'>
-  /** All that were found so far, in words. */
+  readonly truth: Pick<LoadOracle, 'nowMs' | 'written'>
+  /** The messages of all violations found so far. */
   readonly mistakes: () => readonly string[]
   readonly print: (line: string) => void
 }
 
 export class RunProgress {
   readonly #parts: RunProgressParts
-  readonly #told = new Set<string>()
+  readonly #printed = new Set<string>()
 
   constructor (parts: RunProgressParts) {
     this.#parts = parts
   }
 
-  /** Prints a line such as `12:07, 4,012,300 writes: node-killed`, after the new mistakes. */
+  /** Prints any new violations, and then a line such as `12:07, 4,012,300 writes: node-killed`. */
   tell (what: string): void {
     const mistakes = this.#parts.mistakes()
     for (const mistake of mistakes) {
-      if (this.#told.size === MOST_MISTAKES) break
-      if (!this.#told.has(mistake)) this.#print(`BROKEN: ${mistake.split('\n', 1).join()}`)
-      this.#told.add(mistake)
+      if (this.#printed.size === MAX_PRINTED) break
+      if (!this.#printed.has(mistake)) this.#print(`BROKEN: ${mistake.split('\n', 1).join()}`)
+      this.#printed.add(mistake)
     }
     this.#print(mistakes.length === 0 ? what : `${what} (${mistakes.length} broken so far)`)
   }

@@ -2,12 +2,12 @@
  * Everything that a run has started ends with it, whatever went wrong in between: processes,
  * mounted disks, connections, folders. A test of ava is such a scope as well.
  */
-import { everyStepInTurn } from '../engine/base/every-step.js'
+import { runAllStepsInOrder } from '../engine/base/every-step.js'
 
 export interface Scope {
-  /** Is aborted where the run is to end early. */
+  /** Aborted if the run is interrupted. */
   readonly signal?: AbortSignal
-  /** The last one that was given is called first. */
+  /** Registers a cleanup step. The steps run in reverse order. */
   teardown(end: () => unknown): void
   log(...lines: readonly unknown[]): void
 }
@@ -30,17 +30,17 @@ export class RunScope implements Scope {
     this.#print(lines.map(String).join(' '))
   }
 
-  /** Ends all, and then throws what the first of them threw. */
+  /** Runs all cleanup steps, and then throws the first error. */
   async end (): Promise<void> {
-    await everyStepInTurn(this.#ends.splice(0).reverse())
+    await runAllStepsInOrder(this.#ends.splice(0).reverse())
   }
 }
 
 /**
- * Removes at the end of the scope, or of the process: a scope may take too long to end. Call it in
- * the turn that made the folder, or a signal may come in between.
+ * Calls `remove` when the scope ends, or when the process exits first. Call this synchronously
+ * after creating the folder, or a signal may arrive in between.
  */
-export function removeInTheEnd (scope: Scope, remove: () => void): void {
+export function removeOnTeardown (scope: Scope, remove: () => void): void {
   process.once('exit', remove)
   scope.teardown(() => {
     process.off('exit', remove)

@@ -7,7 +7,7 @@ import { ConfigError, PermissionError } from '../engine/errors.js'
 import { limits, type Limits } from '../engine/limits.js'
 import { connect, type MillpondClient } from '../node/client.js'
 import { cachesRunBy } from '../replication/membership/heartbeat.js'
-import { isOfHints } from '../replication/messages/subjects.js'
+import { isHintPattern } from '../replication/messages/subjects.js'
 import type { ClientConfig } from '../node/config.js'
 import type { MillpondEvent } from '../node/events.js'
 import type { Wiring } from '../node/wiring.js'
@@ -26,28 +26,29 @@ export interface CacheFlags extends ClusterFlags {
 }
 
 /**
- * Commands await every write, and tell of those that fail in their own words. The trouble of the
- * connection behind that is told as it comes.
+ * Commands await every write and report its failure themselves, so this prints only the underlying
+ * connection problems.
  */
 function onEvent (event: MillpondEvent): void {
   if (event.type !== 'connection-problem') return
-  if (event.error instanceof PermissionError && isToldByCall(event.error)) return
+  if (event.error instanceof PermissionError && isReportedByCall(event.error)) return
   process.stderr.write(`millpond: ${messageOf(event.error)}\n`)
 }
 
-/** A start or a request fails with it. */
-function isToldByCall ({ operation, subject }: PermissionError): boolean {
-  return operation === 'publish' || !isOfHints(subject)
+/** Whether a start or a request fails with this error, and so reports it anyway. */
+function isReportedByCall ({ operation, subject }: PermissionError): boolean {
+  return operation === 'publish' || !isHintPattern(subject)
 }
 
 /**
- * A misspelled name is to be found at once, where a program would wait for the cache to be added.
- * @throws ConfigError when no node runs the cache
+ * Reports a misspelled cache name at once. A program would instead wait for the cache to be added.
+ * @throws ConfigError if no node runs the cache
  */
 async function assertRuns (client: MillpondClient, cluster: string, cache: string): Promise<void> {
   if (client.caches.includes(cache)) return
-  const { nodes } = await askMembers(client) // the client may not have heard them all
-  const run = [...new Set([...client.caches, ...cachesRunBy(nodes)])] // a writer has no status
+  const { nodes } = await askMembers(client) // the client may not have discovered all nodes yet
+  // the role `writer` may not read the status
+  const run = [...new Set([...client.caches, ...cachesRunBy(nodes)])]
   if (run.includes(cache)) return
   throw new ConfigError(
     `cluster ${cluster} does not run cache ${JSON.stringify(cache)}; it runs ${run.join(', ')}`
@@ -55,9 +56,9 @@ async function assertRuns (client: MillpondClient, cluster: string, cache: strin
 }
 
 /**
- * Runs `use` with a client, and closes it.
- * @param flags with the name of a cache where the command uses one
- * @throws as `starting`, and what `use` throws
+ * Runs `use` with a client, and always closes the client.
+ * @param flags include the name of a cache if the command uses one
+ * @throws whatever `starting` or `use` throws
  */
 export async function withClient<T> (
   flags: ClusterFlags & Partial<CacheFlags>,

@@ -1,13 +1,14 @@
 /**
- * NATS denies each subject by itself. A node with the login of another role would log a warning for
- * each, and bury the one line with which its start fails. So denials wait for the end of the start.
+ * Holds back permission errors until the node has started. NATS denies each subject separately, so
+ * a node with the login of another role would log a warning for each, and hide the one line that
+ * says why its start failed.
  */
 import { PermissionError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import type { MillpondEvent, OnMillpondEvent } from '../node/events.js'
 
-export class DenialsOfStart {
-  /** By their messages; undefined once the node has started. */
+export class StartupDenials {
+  /** Keyed by message; undefined once the node has started. */
   #held: Map<string, MillpondEvent> | undefined = new Map()
 
   constructor (private readonly onEvent: OnMillpondEvent, private readonly limits: Limits) {}

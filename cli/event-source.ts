@@ -1,4 +1,7 @@
-/** The events of a file, as the flags describe it, each with the line on which its row begins. */
+/**
+ * Reads the events of a file as the flags describe it, each with the line on which its row begins.
+ * The demo uses this too.
+ */
 import { eventReader, type NoEvent, type RowEvent } from '../connectors/files/row-events.js'
 import { readRows, type RowSource } from '../connectors/files/rows.js'
 import { ConfigError } from '../engine/errors.js'
@@ -8,7 +11,7 @@ export interface LineEvent {
   readonly event: RowEvent | NoEvent
 }
 
-/** @throws ConfigError if flags are missing or cannot work; while reading, as readRows */
+/** @throws ConfigError if flags are missing or invalid. Iterating throws what readRows throws */
 export function readEvents (source: RowSource): AsyncIterable<LineEvent> {
   const { key } = source
   if (key === undefined) {

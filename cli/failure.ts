@@ -1,26 +1,25 @@
 /**
- * How a command ends badly: one line on standard error that names the value and the fix, and an
- * exit status.
+ * How a command fails: with one line on standard error that names the value and the fix, and with
+ * an exit status.
  *
- *   1    the command ran, and the answer is no: no such record, rows refused under --strict or all,
- *        replicas that differ, an output or input that broke off, a cluster that stopped answering
- *        on the way, a node in memory that could not hand over
- *   2    the command could not start: an unreachable server or cluster, a store that cannot be
- *        opened, settings that contradict the cluster's or the data directory's; or a flag cannot
- *        be, which may show only when the cluster was asked; or NATS denies it a subject, whenever
- *        that shows
- *   3    another process began later under the name of this node, which handed over and closed
- *   70   a mistake in this program; only that comes with a stack trace
+ *   1    The command ran, with a negative result: no such record, rejected rows, replicas that
+ *        differ, broken input or output, a cluster that stopped answering, or an in-memory node
+ *        that could not hand over its data.
+ *   2    The command could not start: an unreachable server or cluster, a store that cannot be
+ *        opened, or settings that contradict the cluster or the data directory. An invalid flag
+ *        and a subject that NATS denies also give 2, even if they only show later.
+ *   3    Another process took this node's name, so the node handed over its data and closed.
+ *   70   A bug in this program. Only this status comes with a stack trace.
  *
- * The same error may stop a command at its start or on the way, so each command says where it
- * begins: it awaits its node or client with `starting`.
+ * The same error may occur during the start or later. Each command therefore marks its start by
+ * awaiting its node or client through `starting`.
  */
 import { MillpondError, PermissionError } from '../engine/errors.js'
 import { withFlagNames } from './settings/sources.js'
 
 export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as const
 
-/** The end of each help (SPEC I12). docs/command-line.md has the cases. */
+/** Appended to every help text (SPEC I12). docs/command-line.md lists the cases. */
 export const EXIT_HELP = `
 Exit status:
   ${EXIT.ok}         done
@@ -37,10 +36,13 @@ export class CommandError extends Error {
   }
 }
 
-/** Codes of errors that say that a flag cannot be. */
+/** Error codes that mean an invalid flag or setting. */
 const SETTINGS = new Set(['CONFIG_INVALID', 'CONFIG_CONFLICT'])
 
-/** Waits for what a command needs before it can do anything. @throws CommandError of status 2 */
+/**
+ * Awaits something that a command needs before it can do anything.
+ * @throws CommandError with status 2
+ */
 export async function starting<T> (begun: Promise<T>): Promise<T> {
   try {
     return await begun
@@ -68,14 +70,14 @@ export function failureOf (error: unknown): { readonly line: string, readonly st
   }
 }
 
-/** To run the command again does not help then, and 1 would read as "no such record". */
+/** A denial gets status 2, because a retry does not help and 1 would read as "no such record". */
 function isDenial (error: unknown): boolean {
   return error instanceof PermissionError || (error instanceof Error && isDenial(error.cause))
 }
 
 /**
- * Messages name the settings of a program. On the command line each has a flag, and its name is
- * what helps there.
+ * The library's messages name its options. On the command line, these are replaced by the matching
+ * flags.
  */
 const FLAGS: ReadonlyArray<readonly [setting: string | RegExp, flag: string]> = [
   ['correct the servers option', 'correct --nats'],
@@ -84,10 +86,16 @@ const FLAGS: ReadonlyArray<readonly [setting: string | RegExp, flag: string]> = 
   ['not a NATS server URL:', '--nats: not a NATS server URL:']
 ]
 
-/** The refusal of a write concern beyond the replicas (replication/deltas/write-concern.ts). */
+/**
+ * Matches the error for a write concern that exceeds the replicas
+ * (replication/deltas/write-concern.ts).
+ */
 const TOO_MANY = /^write concern (durable )?(\d+) cannot be reached\. .* from 1 to (\d+) .*$/
 
-/** @param ackFlag by which the command is told how many replicas must have a write */
+/**
+ * Rewords a message of the library in terms of flags.
+ * @param ackFlag the flag that sets the write concern in this command
+ */
 export function inFlags (message: string, ackFlag: '--ack' | '--stores' = '--ack'): string {
   const [, durable, count, most] = TOO_MANY.exec(message) ?? []
   if (most !== undefined) {

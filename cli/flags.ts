@@ -1,6 +1,6 @@
 /**
- * Values of flags: text in, checked value out, and a message that names the flag, the value and
- * what would be right.
+ * Parsers for the values of flags. Each returns a checked value, or throws an error that names the
+ * flag, the value and what would be valid.
  */
 import { describe } from '../engine/checks/plain.js'
 import { checkKey } from '../engine/base/values.js'
@@ -59,8 +59,8 @@ export function milliseconds (flag: string, min: number, max?: number): Parse<nu
 }
 
 /**
- * @param least the smallest number that can work; default: any above 0
- * @param most the greatest one; default: any
+ * @param least the smallest valid number; default: any above 0
+ * @param most the largest valid number; default: no limit
  */
 export function positiveNumber (flag: string, least = 0, most = Infinity): Parse<number> {
   return text => {
@@ -78,7 +78,7 @@ export function positiveNumber (flag: string, least = 0, most = Infinity): Parse
   }
 }
 
-export function beginningOf (flag: string): Parse<'earliest' | 'latest' | number> {
+export function startPosition (flag: string): Parse<'earliest' | 'latest' | number> {
   return text => {
     const from = text === 'earliest' || text === 'latest' ? text : parseEventTime(text)
     if (from !== undefined) return from
@@ -89,8 +89,9 @@ export function beginningOf (flag: string): Parse<'earliest' | 'latest' | number
 }
 
 /**
- * Only the cluster knows its time, so a beginning in the future shows in the call that takes it.
- * @throws ConfigError in place of the refusal of an event time, which blames a source's clock
+ * Only the cluster knows its time, so a start position in the future is detected only by the call
+ * that uses it.
+ * @throws ConfigError in place of FutureVersionError, whose message blames a producer's clock
  */
 export async function notInFuture<T> (
   flag: string,
@@ -118,7 +119,7 @@ export function eventTime (flag: string): Parse<number> {
   }
 }
 
-/** The function carries its `choices`, for the completion of a shell. */
+/** The returned parser carries its `choices`, for shell completion. */
 export function oneOf<T extends string> (flag: string, choices: readonly T[]): Parse<T> {
   const parse: Parse<T> = text => {
     const found = choices.find(choice => choice === text)

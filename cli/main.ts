@@ -1,16 +1,16 @@
 #!/usr/bin/env node
 /**
- * The `millpond` command. Its work is in program.ts and commands/; this file says how the process
- * ends.
+ * The entry point of the `millpond` command. The work is done in program.ts and commands/, and this
+ * file decides how the process ends.
  *
- * The process ends explicitly: a connection to a server that stopped answering can hold a socket
- * open long after everything was said and done.
+ * It exits explicitly, because a connection to an unresponsive server can keep a socket open long
+ * after the command has finished.
  */
 import { EXIT, failureOf } from './failure.js'
 import { drained } from './output.js'
 import { run } from './program.js'
 
-// The reader of progress and logs may leave: the work goes on, and its status counts.
+// If the reader of progress and logs exits, the work continues and its status still counts.
 process.stderr.on('error', () => {})
 
 let status: number

@@ -1,7 +1,7 @@
 /**
- * All nodes of a cluster, asked one by one. A client may use a cluster before it has heard every
- * node, and a node that died is still a member for some seconds; so each node is also asked whom it
- * sees, until no new node is named.
+ * Collects the status of all nodes. A client may not have discovered every node yet, and a dead
+ * node stays a member for a few seconds. So the members that each node reports are asked too, until
+ * no new name appears.
  */
 import { messageOf } from '../engine/base/thrown.js'
 import { PermissionError } from '../engine/errors.js'
@@ -12,11 +12,14 @@ import type { NodeStatus } from '../pubsub/requests/status-protocol.js'
 export interface MembersAnswer {
   /** Sorted by name. */
   readonly nodes: readonly NodeStatus[]
-  /** Nodes that were heard or named and did not answer, and why. */
+  /** Known nodes that did not answer, and why. */
   readonly unanswered: ReadonlyArray<{ readonly node: string, readonly problem: string }>
 }
 
-/** @returns with a `denial` where NATS does not let this user ask, as with the role `writer` */
+/**
+ * @returns the answers, with `denial` set if NATS does not let this user ask, as with the role
+ *   `writer`
+ */
 export async function askMembers (
   client: MillpondClient,
   options?: StatusOptions

@@ -1,11 +1,11 @@
 /**
- * Makes a command that runs for long visible: its events are log lines on standard error, and its
- * metrics and health are served when it is given a port.
+ * Logs and metrics for long-running commands. Events are logged to standard error, and metrics and
+ * health are served if a port is given.
  */
 import type { DashboardOptions } from '../dashboard/dashboard.js'
 import { ConfigError } from '../engine/errors.js'
 import type { OnMillpondEvent } from '../node/events.js'
-import type { Shown } from '../node/observe/gauges.js'
+import type { MetricsSnapshot } from '../node/observe/gauges.js'
 import type { Health } from '../node/observe/health.js'
 import { createLogger, type Logger, type LogLevel } from '../node/observe/logger.js'
 import { serveMetrics, type MetricsServer } from '../node/observe/metrics-server.js'
@@ -14,18 +14,18 @@ import type { Wiring } from '../node/wiring.js'
 
 export interface ObservationFlags {
   readonly metricsPort?: number | undefined
-  /** Counts only with a port. Default: 127.0.0.1. */
+  /** Used only with a port. Default: 127.0.0.1. */
   readonly metricsHost?: string | undefined
   readonly lagEvery?: number
   readonly logLevel: LogLevel
-  /** Of a node that serves the page. */
+  /** Set for a node that serves the dashboard. */
   readonly page?: DashboardOptions | undefined
 }
 
-/** All that a command knows beyond its node or client. */
-export interface OwnFigures {
-  readonly shown: () => Partial<Shown>
-  /** The reason for which the command is not ready, in words. */
+/** The metrics and readiness that a command adds to those of its node or client. */
+export interface CommandStats {
+  readonly shown: () => Partial<MetricsSnapshot>
+  /** Why the command is not ready, or undefined if it is. */
   readonly waitsFor: () => string | undefined
 }
 
@@ -33,20 +33,20 @@ export interface Observation {
   readonly logger: Logger
   /** Takes every event of the node or client. */
   readonly onEvent: OnMillpondEvent
-  /** For the wiring of the node or client; empty where no port was given. */
+  /** To be spread into the wiring of the node or client. Empty if no port was given. */
   readonly measured: Pick<Wiring, 'metrics'>
   /**
-   * Serves metrics and health, where a port was given. Call it before the node or client is opened,
-   * and close the server after it (SPEC H1).
-   * @returns the server; undefined where no port was given
-   * @throws ConfigError when host or port cannot be used, naming the flags
+   * Serves metrics and health. Call it before the node or client is opened, and close the server
+   * after that has closed (SPEC H1).
+   * @returns the server, or undefined if no port was given
+   * @throws ConfigError that names the flags, if the host or port cannot be used
    */
-  readonly serve: (own?: OwnFigures) => Promise<MetricsServer | undefined>
+  readonly serve: (own?: CommandStats) => Promise<MetricsServer | undefined>
 }
 
 /**
- * @param facts stand in every log line
- * @param isEnding a connection that closes from then on is no news
+ * @param facts are added to every log line
+ * @param isEnding once it returns true, connection events are no longer logged
  */
 export function observe (
   { metricsPort: port, metricsHost: host, lagEvery, logLevel, page }: ObservationFlags,

@@ -11,7 +11,7 @@ import { errorCodeOf } from '../engine/base/thrown.js'
 
 const CHUNK_CHARS = 64 * 1024
 
-/** The codes of a write whose reader has gone, at once and from then on. */
+/** The error codes of writes to a stream whose reader has exited. */
 const READER_GONE = new Set(['EPIPE', 'ECONNRESET', 'ERR_STREAM_DESTROYED',
   'ERR_STREAM_WRITE_AFTER_END'])
 
@@ -19,7 +19,7 @@ const abandoned = new WeakSet<Writable>()
 
 /** Waits until a stream has taken all that was written to it, unless it was abandoned. */
 export async function drained (stream: Writable): Promise<void> {
-  stream.on('error', () => {}) // the reader has left; there is nobody to tell
+  stream.on('error', () => {}) // the reader has exited, so the error cannot be reported
   if (!abandoned.has(stream)) await new Promise(resolve => stream.write('', resolve))
 }
 
@@ -34,51 +34,50 @@ export class LineWriter {
 
   constructor (stream: Writable = process.stdout) {
     this.#stream = stream
-    // A failed write also raises this event, and unheard it would end the process with a stack
-    // trace. A stream in a pipeline that is destroyed never answers the write that it holds.
+    // A failed write also emits this event, which without a listener would crash the process. A
+    // destroyed stream in a pipeline never calls back for its pending write.
     stream.on('error', error => this.#close(error))
     stream.on('close', () => this.#close())
   }
 
-  /** Whether anybody still reads. */
+  /** Whether the stream still has a reader. */
   get isOpen (): boolean {
     return this.#isOpen
   }
 
   /**
-   * Adds a value as one line of JSON. It is written when enough have come together, or with
-   * `flush`.
-   * @returns whether to go on; false when the reader has gone
-   * @throws OutputError when the stream fails in any other way
+   * Adds a value as one line of JSON. Lines are written once a chunk is full, or on `flush`.
+   * @returns false if the reader has exited
+   * @throws OutputError if the stream fails in any other way
    */
   async write (value: unknown): Promise<boolean> {
     return await this.writeText(`${JSON.stringify(value)}\n`)
   }
 
-  /** As `write`, for text that is none of JSON, with the ends of its lines. */
+  /** Like `write`, for raw text that includes its own line ends. */
   async writeText (text: string): Promise<boolean> {
     this.#pending.push(text)
     this.#pendingChars += text.length
-    return this.#pendingChars < CHUNK_CHARS ? this.#goesOn() : this.flush()
+    return this.#pendingChars < CHUNK_CHARS ? this.#checkOpen() : this.flush()
   }
 
   /**
-   * Hands everything on and waits until the stream has taken it. Call it before a pause, and at the
-   * end. Returns and throws like `write`.
+   * Writes all pending text, and waits until the stream has accepted it. Call it before a pause and
+   * at the end. It returns and throws like `write`.
    */
   async flush (): Promise<boolean> {
     const text = this.#pending.join('')
     this.#pending = []
     this.#pendingChars = 0
-    if (text === '' || !this.#isOpen) return this.#goesOn()
+    if (text === '' || !this.#isOpen) return this.#checkOpen()
     await new Promise<void>(resolve => {
       this.#stopWaiting = resolve
       this.#stream.write(text, error => error ? this.#close(error) : resolve())
     })
-    return this.#goesOn()
+    return this.#checkOpen()
   }
 
-  /** Waits for the reader no longer, as if it had gone. Its last line may be cut off. */
+  /** Stops waiting for the reader, as if it had exited. The last line may be cut off. */
   abandon (): void {
     abandoned.add(this.#stream)
     this.#close()
@@ -91,7 +90,7 @@ export class LineWriter {
   }
 
   /** @throws OutputError, once */
-  #goesOn (): boolean {
+  #checkOpen (): boolean {
     const error = this.#failure
     if (error === undefined) return this.#isOpen
     this.#failure = undefined
@@ -143,7 +142,7 @@ export function compareKeys (a: string, b: string): number {
   return a.length - b.length
 }
 
-/** Puts surrogates behind every other unit and keeps the order apart from that. */
+/** Ranks surrogates after all other code units, and otherwise keeps the order. */
 function rank (unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit
 }

@@ -1,35 +1,36 @@
 /**
- * The commands, most of them by families whose flags stand beside their work.
- * commander reads the arguments and writes the help, and each of its
- * objections becomes one line and exit status 2.
- * Commands with many modules of their own are loaded when they run: a node that starts again
- * should not wait for the chaos suite to be compiled.
+ * Assembles and runs the `millpond` command. commander parses the arguments and prints the help.
+ * Each usage error becomes one line and exit status 2.
+ *
+ * Commands that need many modules of their own are imported only when they run, so that a
+ * restarting node does not wait for the chaos suite to be compiled.
  */
 import { readVersion } from '../node/observe/version.js'
 import type { ConsumeFlags } from './commands/consume.js'
-import { withFileVerbs } from './commands/files/file-verbs.js'
+import { withFileCommands } from './commands/files/file-verbs.js'
 import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/groups/forget-group.js'
-import { withGroupVerbs } from './commands/groups/group-verbs.js'
-import { withLiveVerbs } from './commands/live/live-verbs.js'
-import { withPlaceVerbs } from './commands/placing/place-verbs.js'
-import { withRecordVerbs } from './commands/records/record-verbs.js'
-import { withSetupVerbs } from './commands/setup/setup-verbs.js'
-import { withStoreVerbs } from './commands/store/store-verbs.js'
-import { withTrialVerbs } from './commands/trial-verbs.js'
+import { withGroupCommands } from './commands/groups/group-verbs.js'
+import { withStatusCommands } from './commands/live/live-verbs.js'
+import { withAdminCommands } from './commands/placing/place-verbs.js'
+import { withRecordCommands } from './commands/records/record-verbs.js'
+import { withSetupCommands } from './commands/setup/setup-verbs.js'
+import { withStoreCommands } from './commands/store/store-verbs.js'
+import { withDemoAndChaosCommands } from './commands/trial-verbs.js'
 import { withSettingsCommands } from './settings/commands.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { beginningOf, groupArgument, memberName, milliseconds, positiveNumber,
+import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
   storeArgument } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
   withCluster, metricsHostOption } from './shared-options.js'
-import { assertCommand, objectionOf } from './usage.js'
+import { assertCommand, usageErrorOf } from './usage.js'
 
 /**
- * Runs the command the arguments name. @returns the exit status @throws what failureOf knows how to
- * tell
+ * Runs the command that the arguments name.
+ * @returns the exit status
+ * @throws errors that failureOf turns into a message and a status
  */
 export async function run (args: readonly string[]): Promise<number> {
   let status: number = EXIT.ok
@@ -46,7 +47,7 @@ export async function run (args: readonly string[]): Promise<number> {
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error
     if (error.exitCode === 0) return EXIT.ok
-    throw objectionOf(program, args, error.message)
+    throw usageErrorOf(program, args, error.message)
   }
   return status
 }
@@ -66,7 +67,7 @@ export function createProgram (end: (status: number) => void): Command {
     return await runNode(flags)
   })
 
-  withRecordVerbs(program, end)
+  withRecordCommands(program, end)
 
   withCache(
     program.command('consume').description(
@@ -89,7 +90,7 @@ export function createProgram (end: (status: number) => void): Command {
       '--from <where>',
       'where a new group starts: earliest (default), latest, or a time such as ' +
         '2027-01-04T09:00Z',
-      beginningOf('--from')
+      startPosition('--from')
     )
     .option(
       '--member [name]',
@@ -115,9 +116,9 @@ export function createProgram (end: (status: number) => void): Command {
       end(await runConsume(flags))
     })
 
-  withFileVerbs(program, end)
-  withLiveVerbs(program, end)
-  withGroupVerbs(program.command('groups'), end)
+  withFileCommands(program, end)
+  withStatusCommands(program, end)
+  withGroupCommands(program.command('groups'), end)
 
   withCluster(
     program.command('forget')
@@ -138,9 +139,9 @@ export function createProgram (end: (status: number) => void): Command {
     .addOption(jsonAnywayOption())
     .action(async (group: string, flags: CacheFlags) => end(await runForgetGroup(group, flags)))
 
-  withPlaceVerbs(program, end)
-  withStoreVerbs(program.command('store'), end)
-  withSetupVerbs(program, end)
-  withTrialVerbs(program, end)
+  withAdminCommands(program, end)
+  withStoreCommands(program.command('store'), end)
+  withSetupCommands(program, end)
+  withDemoAndChaosCommands(program, end)
   return program
 }

@@ -5,16 +5,16 @@ import type { LogLevel } from '../node/observe/logger.js'
 import { logLevel, milliseconds, wholeNumber, positiveNumber, zoneName } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
-import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'
-import { Settings, USUAL, USUAL_CACHE, type GivenFlags } from './settings/sources.js'
+import { clusterFlagsOf, observationOf, clientSettingsOf } from './settings/command-settings.js'
+import { Settings, DEFAULT_SETTINGS, DEFAULT_CACHE, type GivenFlags } from './settings/sources.js'
 
 export { Command, CommanderError, Option } from 'commander'
 
-/** Where the cluster is, and the login. A context keeps these. */
+/** Adds the flags for the cluster's address and the login. A context saves these. */
 export function withConnection (command: Command): Command {
   return command.optionsGroup('Connection (also from a file, a context or MILLPOND_ variables):')
-    .option('--cluster <name>', `name of the cluster (default: ${USUAL.cluster})`)
-    .option('--nats <url>', `NATS servers, comma-separated (default: ${USUAL.nats.servers})`)
+    .option('--cluster <name>', `name of the cluster (default: ${DEFAULT_SETTINGS.cluster})`)
+    .option('--nats <url>', `NATS servers, comma-separated (default: ${DEFAULT_SETTINGS.nats.servers})`)
     .option(
       '--name <id>',
       'the name of this process, as in its NATS permissions; for a node, unique and the same ' +
@@ -62,18 +62,18 @@ export function withSources (command: Command): Command {
     .optionsGroup('Options:')
 }
 
-/** Those that were typed, without defaults. */
+/** Returns the flags that the user typed, without defaults. */
 export function typedFlags (command: Command): GivenFlags {
   return Object.fromEntries(
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) === 'cli')
   )
 }
 
-/** The action is given ClusterFlags, from all sources of settings. */
+/** Passes ClusterFlags to the action, resolved from all sources of settings. */
 export function withCluster (command: Command, hasCache = false): Command {
   return withSources(command).hook('preAction', async () => {
     const settings = await Settings.of(typedFlags(command))
-    const values = { ...clusterFlagsOf(ofClient(settings)), ...observationOf(ofClient(settings)) }
+    const values = { ...clusterFlagsOf(clientSettingsOf(settings)), ...observationOf(clientSettingsOf(settings)) }
     for (const [name, value] of Object.entries(values)) command.setOptionValue(name, value)
     if (hasCache) command.setOptionValue('cache', settings.cache)
   })
@@ -86,7 +86,7 @@ export function withCache (command: Command): Command {
 export const cacheOption = (): Option =>
   new Option(
     '--cache <name>',
-    `name of the cache (default: the only configured one, or else "${USUAL_CACHE}")`
+    `name of the cache (default: the only configured one, or else "${DEFAULT_CACHE}")`
   )
 export const metricsPortOption = (): Option =>
   new Option(

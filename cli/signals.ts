@@ -1,6 +1,6 @@
 /**
- * SIGINT and SIGTERM as an AbortSignal: a command winds up what it is doing and ends well. A later
- * signal ends the process at once, unless it is a copy of the first.
+ * SIGINT and SIGTERM as an AbortSignal, so that a command can finish cleanly. A later signal ends
+ * the process at once, unless it comes so soon that it is a duplicate of the first.
  */
 import { constants } from 'node:os'
 import { intervals } from '../engine/timing.js'
@@ -9,7 +9,9 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 export interface Interrupt {
   readonly signal: AbortSignal
-  /** Stops listening, unless a signal has come: its copy would cut off the last line. */
+  /**
+   * Stops listening, unless a signal has arrived: a duplicate of it would cut off the last line.
+   */
   end(): void
 }
 

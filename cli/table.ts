@@ -1,6 +1,6 @@
-/** Columns for people: text to the left, numbers to the right. */
+/** Tables for people, with text aligned left and numbers aligned right. */
 export function table (header: readonly string[], given: ReadonlyArray<readonly string[]>): string {
-  // The name of a consumer group is any text, and must not steer the terminal.
+  // A consumer group can have any name, and control characters must not reach the terminal.
   const rows = given.map(row => row.map(cell => cell.replaceAll(/\p{Cc}/gu, '\uFFFD')))
   const isNumber = header.map((_, column) =>
     rows.length > 0 && rows.every(row => /^[\d.,]*$/.test(row[column] ?? ''))

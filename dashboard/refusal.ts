@@ -1,4 +1,4 @@
-/** A request that the dashboard refuses. It becomes an answer of HTTP, and reaches no program. */
+/** A RefusedRequest becomes an HTTP error response, and never reaches the program. */
 export class RefusedRequest extends Error {
   /** @param message says why, and what to do */
   constructor (readonly status: number, message: string) {

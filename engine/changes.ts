@@ -18,14 +18,14 @@
  * entries would bring it again, with only the few records between two of them.
  */
 import { entriesBelow, type Cursor } from './cursor.js'
-import { floorOfReader, onFloor, originOf } from './cursor-floors.js'
-import { dueAhead, NEW_ROTATION, NONE_AHEAD, rotationAfter, rotationOf } from './cursor-rotation.js'
-import { bringsNothing, isAfterRound } from './cursor-rounds.js'
-import { hasSeen, type FloorMarks } from './garbage/floor.js'
+import { horizonOfReader, alignWithHorizon, originOf } from './cursor-floors.js'
+import { pickEarlyRecords, NEW_ROTATION, NO_EARLY_RECORDS, rotationAfter, rotationOf } from './cursor-rotation.js'
+import { isAlreadyDelivered, isAfterRound } from './cursor-rounds.js'
+import { hasSeen, type HorizonBounds } from './garbage/floor.js'
 import type { Entry } from './record/entry.js'
 import { currentRow, joinedRow } from './record/reading.js'
 import { isLargerThan } from './record/record-bytes.js'
-import { claimsOf } from './record/record.js'
+import { fieldStatesOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
 import { covers, EMPTY_VECTOR, meet, type StateVector } from './base/state-vector.js'
@@ -51,8 +51,8 @@ export interface Change extends Omit<ChangedRecord, 'row'> {
 }
 
 /**
- * A change in the form that shards and messages use. Encoders compare with `===`: `row` is NO_ROW
- * itself for a deleted record, and `changed` is row.shape.names itself where all of it changed.
+ * A change in the form that shards and messages use. Encoders rely on object identity: `row` is
+ * NO_ROW for a deleted record, and `changed` is `row.shape.names` if every field changed.
  */
 export interface ChangedRecord {
   readonly key: string
@@ -76,80 +76,90 @@ export interface ChangedRecord {
   readonly version: number
 }
 
-/** One page of changes, or why there is none. */
+/** One page of changes, or the reason why there is none. */
 export type ChangePage =
-  /** `more` tells whether entries remain above the new cursor. */
+  /** `more` is true if entries remain above the new cursor. */
   | {
     readonly outcome: 'changes',
     readonly changes: readonly ChangedRecord[],
     readonly cursor: Cursor,
     readonly more: boolean,
-    /** Whether it ends with a large record, or before one. */
+    /** Set if the page ends with a large record ('given') or just before one ('next'). */
     readonly large?: 'given' | 'next' | undefined
   }
-  /** This replica lacks entries that an earlier page was based on: ask another one, or later. */
+  /**
+   * This replica lacks entries that an earlier page was based on. Ask another replica, or retry
+   * later.
+   */
   | { readonly outcome: 'behind' }
   /**
-   * Tombstones that this reader had not seen were dropped. It has to start over, and then to forget
-   * the records that do not come again.
+   * Tombstones were purged before this reader saw them. It has to read the shard from the start,
+   * and then drop the records that are not delivered again.
    */
   | { readonly outcome: 'reset' }
 
 export interface LargeRecords {
-  /** A record of more is large. */
+  /** A record of more bytes counts as large. */
   readonly bytes: number
-  /** Whether changes of other shards lie before this page in its reply. */
+  /** Whether the reply already holds changes of other shards. */
   readonly isBehindOthers: boolean
 }
 
-const NONE_LARGE: LargeRecords = { bytes: Infinity, isBehindOthers: false }
+const NO_LARGE_RECORDS: LargeRecords = { bytes: Infinity, isBehindOthers: false }
 
 /** The vectors of a shard, which are known even while its records are not in memory. */
-export type ShardVectors = Pick<Shard, 'stateVector' | 'known'> & { readonly floor: FloorMarks }
+export type ShardVectors = Pick<Shard, 'stateVector' | 'known'> & { readonly horizon: HorizonBounds }
 
 /**
- * The page that vectors alone decide: the shard is behind the cursor, or has to be read from the
- * start, or has nothing above the cursor. Null when its log has to be read.
+ * Returns the page if the vectors alone decide it: the shard is behind the cursor, has to be read
+ * from the start, or has nothing above the cursor. Returns null if the log has to be read.
  */
 export function pageWithoutLog (vectors: ShardVectors, cursor: Cursor): ChangePage | null {
   const found = pageOrCursor(vectors, cursor)
   return 'outcome' in found ? found : null
 }
 
-/** That page, or the cursor from which to read the log. */
+/**
+ * Returns the page if the vectors alone decide it, and otherwise the cursor from which to read the
+ * log.
+ */
 export function pageOrCursor (
-  { stateVector, known, floor }: ShardVectors,
+  { stateVector, known, horizon }: ShardVectors,
   asked: Cursor
 ): ChangePage | Cursor {
-  const vectors = { stateVector, known, floor } // a shard computes them for each look
-  if (!hasSeen(vectors, asked.witness)) return { outcome: 'behind' }
-  const cursor = onFloor(vectors, asked)
+  const vectors = { stateVector, known, horizon } // A Shard computes these on each access.
+  if (!hasSeen(vectors, asked.readDependency)) return { outcome: 'behind' }
+  const cursor = alignWithHorizon(vectors, asked)
   if (cursor === null) return { outcome: 'reset' }
   if (!covers(cursor.seen, stateVector)) return cursor
   return { outcome: 'changes', changes: [], cursor: atEnd(vectors, cursor), more: false }
 }
 
-/** At the end, what was seen is exactly what is there, so that its digest is the shard's. */
+/**
+ * The cursor at the end of the log. Its `seen` is exactly the shard's state vector, so that their
+ * digests match.
+ */
 export function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
-  const { stateVector, known, floor } = vectors
+  const { stateVector, known, horizon } = vectors
   const { shard, generation } = cursor
   const seen = new Map(stateVector)
-  // It covers the witness of the cursor, or would not answer it.
-  const witness = known === stateVector ? seen : new Map(known)
-  const retired = floor.below.size === 0
+  // `known` covers the old read dependency, or this shard would not be answering.
+  const readDependency = known === stateVector ? seen : new Map(known)
+  const retired = horizon.below.size === 0
     ? EMPTY_VECTOR
-    : new Map([...floor.below].filter(([incarnation]) => !stateVector.has(incarnation)))
-  const end = { shard, generation, seen, witness, floor: EMPTY_VECTOR, retired }
+    : new Map([...horizon.below].filter(([incarnation]) => !stateVector.has(incarnation)))
+  const end = { shard, generation, seen, readDependency, horizon: EMPTY_VECTOR, retired }
   const { origin } = originOf(vectors, cursor)
   return origin === undefined ? end : { ...end, origin }
 }
 
 /**
- * @param limit most records to return, at least 1
- * @param maxBytes the page ends early once its records are about this large; default: no bound
- * @param maxPassed the page ends early, and may be empty, once it has passed so many entries that
- *   bring nothing new; default: no bound
- * @param until how far an excerpt has all entries above the cursor. Default: to the end
+ * Reads the next page of changes above a cursor.
+ * @param limit the most records to return, at least 1
+ * @param maxBytes the page ends early once its records are about this large. Default: no limit
+ * @param maxPassed the page ends early, and may be empty, once it has skipped this many entries of
+ *   records that were already delivered. Default: no limit
+ * @param until how far a partial shard has all entries above the cursor. Default: to the end
  */
 export function changesSince (
   shard: Shard,
@@ -157,7 +167,7 @@ export function changesSince (
   limit: number,
   maxBytes = Infinity,
   maxPassed = Infinity,
-  large = NONE_LARGE,
+  large = NO_LARGE_RECORDS,
   until?: StateVector
 ): ChangePage {
   const { stateVector, known } = shard
@@ -165,10 +175,12 @@ export function changesSince (
   if ('outcome' in cursor) return cursor
   const { round } = cursor
   const seen = new Map(cursor.seen)
-  /** Whether each entry of the log is a whole record. To read `stateVector` has flushed. */
+  /**
+   * Whether each log entry is a whole record. Reading `stateVector` above has flushed the shard.
+   */
   const isFlat = shard.liveEntries === shard.index.size
-  const met = new Set<string>()
-  /** By key, whether the record was given out by an earlier page of the round. */
+  const handled = new Set<string>()
+  /** By key, whether an earlier page of this round delivered the record. */
   const given = new Map<string, boolean>()
   const changes: ChangedRecord[] = []
   let bytes = 0
@@ -180,26 +192,26 @@ export function changesSince (
   const isLarge = (head: Entry): boolean => isLargerThan(head, large.bytes)
   const wouldShare = (head: Entry): boolean =>
     (changes.length > 0 || large.isBehindOthers) && isLarge(head)
-  const give = (head: Entry): void => {
+  const deliver = (head: Entry): void => {
     if (isLarge(head)) ending.large = 'given'
-    if (!isFlat) met.add(head.key)
+    if (!isFlat) handled.add(head.key)
     const change = changeOf(shard, head, cursor.seen)
-    bytes += sizeOf(change)
+    bytes += sizeOfChange(change)
     changes.push(change)
   }
-  // It stands for chance: no state is needed, and no rhythm of the writers meets it.
+  // Pick the first writer by a hash of the cursor: stateless, and uncorrelated with write patterns.
   const chance = round === undefined && stateVector.size === 1
     ? 0
     : hash32(`${entriesBelow(cursor.seen)} ${entriesBelow(stateVector)}`)
   const rotation = rotationOf(round)
   const due = rotation === undefined || until !== undefined
-    ? NONE_AHEAD
-    : dueAhead(shard, cursor, rotation, limit, chance)
+    ? NO_EARLY_RECORDS
+    : pickEarlyRecords(shard, cursor, rotation, limit, chance)
   for (const head of due.heads) {
     if (!isFull() && wouldShare(head)) ending.large = 'next'
     if (isFull()) break
-    met.add(head.key)
-    give(head)
+    handled.add(head.key)
+    deliver(head)
   }
   const ahead = changes.length
   const above = [...until ?? stateVector].filter(([incarnation, end]) =>
@@ -209,22 +221,23 @@ export function changesSince (
   let waiting = [...above.slice(first), ...above.slice(0, first)]
   let visited = 0
   do {
-    const turn = Math.max(1, Math.floor((limit - changes.length) / waiting.length))
+    const quota = Math.max(1, Math.floor((limit - changes.length) / waiting.length))
     waiting = waiting.filter(([incarnation, end]) => {
       let taken = 0
       let stoppedAt = end
       shard.log.eachLive(incarnation, seen.get(incarnation) ?? 0, entry => {
         if (entry.clock >= end) return false
-        const isMet = met.size > 0 && met.has(entry.key)
-        // A page that is full of records given ahead may have come to the end with them.
-        if (!(isMet && ahead > 0) && (taken >= turn || isFull())) {
+        const isHandled = handled.size > 0 && handled.has(entry.key)
+        // Keep skipping records that were delivered early, even on a full page: they may be all
+        // that is left.
+        if (!(isHandled && ahead > 0) && (taken >= quota || isFull())) {
           stoppedAt = entry.clock
           return false
         }
         visited++
-        if (isMet) return true
+        if (isHandled) return true
         const head = isFlat ? entry : shard.index.headOf(entry)
-        if (round !== undefined && bringsNothing(head, entry, cursor.seen, round, given)) {
+        if (round !== undefined && isAlreadyDelivered(head, entry, cursor.seen, round, given)) {
           passed++
           return true
         }
@@ -234,7 +247,7 @@ export function changesSince (
           return false
         }
         taken++
-        give(head)
+        deliver(head)
         if (ending.large !== undefined && isAfterRound(entry, round)) ending.newRoundAt = entry
         return true
       })
@@ -246,22 +259,22 @@ export function changesSince (
   if (covers(seen, stateVector)) {
     return { outcome, changes, cursor: atEnd(shard, cursor), more: false, large: ending.large }
   }
-  const witness = new Map(known)
+  const readDependency = new Map(known)
   const at = ending.newRoundAt
-  const isOvertaken = (): boolean =>
+  const isFallingBehind = (): boolean =>
     round !== undefined && entriesBelow(seen) - entriesBelow(cursor.seen) > visited &&
     covers(seen, meet(round.until, stateVector))
-  const rotating = rotation ?? (isOvertaken() ? NEW_ROTATION : undefined)
+  const rotating = rotation ?? (isFallingBehind() ? NEW_ROTATION : undefined)
   const next = {
     ...cursor,
     ...originOf(shard, cursor),
     seen,
-    witness,
-    floor: floorOfReader(witness, cursor),
+    readDependency,
+    horizon: horizonOfReader(readDependency, cursor),
     round: {
-      // No record that was passed over lies in the new round: it may have changed since.
+      // Skipped records must not fall into the new round, because they may have changed since.
       since: at ? new Map(seen).set(at.incarnation, at.clock) : round?.since ?? cursor.seen,
-      until: at ? witness : round?.until ?? witness,
+      until: at ? readDependency : round?.until ?? readDependency,
       rotation: rotating === undefined
         ? EMPTY_VECTOR
         : rotationAfter(rotating, due, ahead, changes.length - ahead)
@@ -270,20 +283,20 @@ export function changesSince (
   return { outcome, changes, cursor: next, more: true, large: ending.large }
 }
 
-/** As sizeOfRow. */
-function sizeOf ({ key, row, changed }: ChangedRecord): number {
+/** The approximate size of a change, measured like `sizeOfRow`. */
+function sizeOfChange ({ key, row, changed }: ChangedRecord): number {
   const names = changed === row.shape.names ? [] : changed
   return key.length + sizeOfRow(row) + names.reduce((sum, name) => sum + name.length, 0)
 }
 
-/** @param head of a record that has an entry above `seen` */
+/** @param head the first entry of a record that has an entry above `seen` */
 export function changeOf (
   shard: Pick<Shard, 'now' | 'versionOf'>,
   head: Entry,
   seen: StateVector
 ): ChangedRecord {
   const { key } = head
-  // All of a plain one is above the cursor, or it would not have been met.
+  // A plain record lies entirely above the cursor, or the walk would not have reached it.
   const whole = head.isPlain ? head.row : isAbove(head, seen) ? joinedRow(head) : undefined
   if (whole !== undefined) {
     const version = shard.versionOf(head)
@@ -295,7 +308,7 @@ export function changeOf (
     if (entry.clock >= (seen.get(entry.incarnation) ?? 0)) {
       changed.push(
         ...entry.shape.names,
-        ...claimsOf(entry).map(claim => claim.field)
+        ...fieldStatesOf(entry).map(fieldState => fieldState.field)
       )
     }
   }
@@ -308,7 +321,7 @@ export function changeOf (
   }
 }
 
-/** Whether a delete or a replacement of a record lies above a vector. */
+/** Whether the record has a delete or a replacement above `seen`. */
 export function isClearedAbove (head: Entry | undefined, seen: StateVector): boolean {
   for (let entry = head ?? null; entry !== null; entry = entry.next) {
     if (entry.clears && entry.clock >= (seen.get(entry.incarnation) ?? 0)) return true

@@ -1,23 +1,24 @@
 /**
- * Which members a committed cursor descends from (SPEC C38).
+ * Ancestry: which group members a committed cursor descends from (SPEC C38).
  *
- * In a partition, a member may deliver an old state of a key under a higher term than the one under
- * which the other side delivered the new state. Neither cursor may stand then. The terms alone do
- * not show that case, because an ordinary old cursor has a lower term too. So each replica notes
- * the last term under which a member took the cursor over from it, as in a version vector.
+ * During a partition, a member may deliver an old state of a key under a higher term than the one
+ * under which the other side delivered the new state. In that case neither cursor can be kept. The
+ * terms alone do not reveal it, because an ordinary old cursor has a lower term too. So the cursor
+ * records, like a version vector, the last term under which a member took it over from each
+ * replica.
  */
 import { join, type StateVector } from './base/state-vector.js'
 
-/** More replicas than these seldom serve a shard within one partition. */
+/** More replicas than this seldom serve a shard during one partition. */
 const MAX_REPLICAS = 6
 
-/** Stands for a replica that is not known. No incarnation is as large. */
-const ELSEWHERE = 2 ** 32
+/** The id of an unknown replica. It is larger than any incarnation. */
+const UNKNOWN_REPLICA = 2 ** 32
 
 export interface Ancestry {
-  /** Nothing is known of terms below this one, and they count as ancestors. */
+  /** Terms below this one are not tracked, and count as ancestors. */
   readonly since: number
-  /** By the incarnation of a replica, the last term. */
+  /** The last term, by the incarnation of the replica. */
   readonly terms: StateVector
 }
 
@@ -32,9 +33,12 @@ export function withMember (
   })
 }
 
-/** For a member that has read on the other side of a partition, and descends from nobody here. */
-export function fromElsewhere ({ since }: Ancestry, term: number): Ancestry {
-  return { since, terms: new Map([[ELSEWHERE, term]]) }
+/**
+ * The ancestry of a member that read on the other side of a partition, and so descends from no
+ * member on this side.
+ */
+export function unrelatedAncestry ({ since }: Ancestry, term: number): Ancestry {
+  return { since, terms: new Map([[UNKNOWN_REPLICA, term]]) }
 }
 
 /** Commutative, associative and idempotent. */
@@ -49,7 +53,7 @@ export function joinAncestries (a: Ancestry | undefined, b: Ancestry): Ancestry 
   return { since, terms }
 }
 
-/** Whether `later` does not go on from the work of the last member of `earlier`. */
+/** Whether `later` does not descend from the last member of `earlier`. */
 export function hasBypassed (later: Ancestry, earlier: Ancestry): boolean {
   const last = Math.max(0, ...earlier.terms.values())
   if (last < later.since || later.terms.values().some(term => term === last)) return false

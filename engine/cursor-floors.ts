@@ -1,53 +1,53 @@
 /**
- * How a cursor stands to the floor of its shard: whether its reader can go on, which tombstones it
- * passes over (SPEC C15), and which of its incarnations have become an era (SPEC E30).
+ * Cursors and the GC horizon: whether a reader can continue, which tombstones it skips (SPEC C15),
+ * and which incarnations of its cursor were replaced by a writer summary (SPEC E30).
  */
-import { covers, erasIn, join, meet, type StateVector } from './base/state-vector.js'
+import { covers, writerSummariesIn, join, meet, type StateVector } from './base/state-vector.js'
 import { isStart, mayLackDeletes, type Cursor } from './cursor.js'
-import { membersOf, spelledOut, withoutMembers } from './garbage/eras.js'
-import { canPatch, type FloorMarks, type SeenAbove } from './garbage/floor.js'
+import { membersOf, expandWriterSummaries, withoutMembers } from './garbage/eras.js'
+import { canPatch, type HorizonBounds, type SeenAbove } from './garbage/floor.js'
 import { FIRST_IMPORT_CLOCK } from './log/imported-tombstones.js'
 
 /**
- * The cursor, with the eras of the shard in the place of their members.
- * @returns null where its reader has to start over
+ * Adapts a cursor to the GC horizon, replacing summarized incarnations by their writer summaries.
+ * @returns null if the reader has to start over
  */
-export function onFloor ({ known, floor }: SeenAbove, cursor: Cursor): Cursor | null {
+export function alignWithHorizon ({ known, horizon }: SeenAbove, cursor: Cursor): Cursor | null {
   if (mayLackDeletes(cursor)) return null
-  if (floor.below.size === 0) return cursor
+  if (horizon.below.size === 0) return cursor
   const passed = join(cursor.seen, cursor.retired)
-  const { eras, below } = floor
-  const needless = join(join(passed, floorOfReader(known, cursor)), importsIn(below))
-  if (canPatch(floor, needless)) return cursor
-  if (!canPatch(floor, spelledOut(eras, join(needless, importsIn(membersOf(eras)))))) return null
-  // An era does not tell which of its members were read, and which were passed over.
-  const skipped = cursor.floor.size === 0
-    ? cursor.floor
-    : beyond(meet(cursor.floor, membersOf(eras)), spelledOut(eras, passed))
+  const { eras, below } = horizon
+  const skippable = join(join(passed, horizonOfReader(known, cursor)), importsIn(below))
+  if (canPatch(horizon, skippable)) return cursor
+  if (!canPatch(horizon, expandWriterSummaries(eras, join(skippable, importsIn(membersOf(eras)))))) return null
+  // A writer summary does not record which of its members were read and which were skipped.
+  const skipped = cursor.horizon.size === 0
+    ? cursor.horizon
+    : beyond(meet(cursor.horizon, membersOf(eras)), expandWriterSummaries(eras, passed))
   return {
     ...cursor,
     ...originAfter(skipped, known, cursor),
     seen: withoutMembers(eras, cursor.seen),
-    floor: withoutMembers(eras, cursor.floor),
-    retired: join(withoutMembers(eras, cursor.retired), erasIn(below))
+    horizon: withoutMembers(eras, cursor.horizon),
+    retired: join(withoutMembers(eras, cursor.retired), writerSummariesIn(below))
   }
 }
 
 /**
- * Tombstones below it were known when this reader began: it is given nothing that they hide, and
- * lacks nothing once they are dropped.
+ * Tombstones below this vector existed before the reader began. The reader never receives what they
+ * hide, so it misses nothing if they are purged.
  */
-export function floorOfReader (known: StateVector, cursor: Cursor): StateVector {
-  return isStart(cursor) ? known : cursor.floor
+export function horizonOfReader (known: StateVector, cursor: Cursor): StateVector {
+  return isStart(cursor) ? known : cursor.horizon
 }
 
 /** The origin of the next cursor. Only the first generation has one. */
-export function originOf ({ known, floor }: SeenAbove, cursor: Cursor): Pick<Cursor, 'origin'> {
-  const unseen = beyond(beyond(floor.below, cursor.seen), cursor.retired)
+export function originOf ({ known, horizon }: SeenAbove, cursor: Cursor): Pick<Cursor, 'origin'> {
+  const unseen = beyond(beyond(horizon.below, cursor.seen), cursor.retired)
   return originAfter(beyond(unseen, importsIn(unseen)), known, cursor)
 }
 
-/** The dots of imported tombstones: they hide nothing that a reader of this shard was given. */
+/** The dots of imported tombstones. They hide nothing that was delivered from this shard. */
 function importsIn (vector: StateVector): StateVector {
   return new Map([...vector].filter(([, end]) => end > FIRST_IMPORT_CLOCK))
 }
@@ -60,7 +60,7 @@ function originAfter (
   const { origin, generation } = cursor
   if (generation > 0) return {}
   if (skipped.size === 0) return origin === undefined ? {} : { origin }
-  const began = origin?.began ?? new Map(floorOfReader(known, cursor))
+  const began = origin?.began ?? new Map(horizonOfReader(known, cursor))
   return { origin: { began, skipped: join(origin?.skipped ?? skipped, skipped) } }
 }
 
@@ -69,8 +69,11 @@ function beyond (vector: StateVector, other: StateVector): StateVector {
   return new Map([...vector].filter(([id, end]) => end > (other.get(id) ?? 0)))
 }
 
-/** A join of cursors keeps all that their witnesses ever named. This takes out what eras say. */
-export function withShortWitness (cursor: Cursor, { eras, below }: FloorMarks): Cursor {
-  if (eras.length === 0 || !covers(cursor.witness, erasIn(below))) return cursor
-  return { ...cursor, witness: withoutMembers(eras, cursor.witness) }
+/**
+ * Shortens a read dependency by removing the incarnations that writer summaries cover. Without
+ * this, joined cursors would keep every incarnation that they ever named.
+ */
+export function withShortReadDependency (cursor: Cursor, { eras, below }: HorizonBounds): Cursor {
+  if (eras.length === 0 || !covers(cursor.readDependency, writerSummariesIn(below))) return cursor
+  return { ...cursor, readDependency: withoutMembers(eras, cursor.readDependency) }
 }

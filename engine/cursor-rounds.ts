@@ -1,19 +1,17 @@
 /**
- * The round of a cursor (cursor.ts) tells a walk over the log (changes.ts) which records its reader
- * was given already.
+ * Rounds: the round of a cursor (cursor.ts) shows which records the reader has already received.
  */
 import type { StateVector } from './base/state-vector.js'
 import type { Round } from './cursor.js'
-import { isMute } from './garbage/garbage.js'
+import { isTombstone } from './garbage/garbage.js'
 import type { Entry } from './record/entry.js'
 
 /**
- * Whether the record was given out by an earlier page of the round, with what this entry says.
+ * Whether an earlier page of the round delivered the record, including the contents of this entry.
  * @param seen where the page begins
- * @param given what the page has found out: a record may have thousands of entries, each of which
- *   is met
+ * @param given caches the answers for this page, because a record may have thousands of entries
  */
-export function bringsNothing (
+export function isAlreadyDelivered (
   head: Entry,
   entry: Entry,
   seen: StateVector,
@@ -21,21 +19,21 @@ export function bringsNothing (
   given: Map<string, boolean>
 ): boolean {
   if (head.next === null || isAfterRound(entry, round)) return false
-  if (head.first !== null) return wasGiven(head, seen, round) // a packed record has few entries
-  const known = given.get(entry.key) ?? wasGiven(head, seen, round)
+  // a packed record has few entries
+  if (head.first !== null) return wasDeliveredInRound(head, seen, round)
+  const known = given.get(entry.key) ?? wasDeliveredInRound(head, seen, round)
   given.set(entry.key, known)
   return known
 }
 
 /**
- * Whether the reader has passed another entry of the record in the round. An entry that only hides
- * others does not tell: the replica that gave the page may have dropped it, and given nothing for
- * it.
+ * Whether the reader has passed another entry of the record in this round. Tombstones do not count,
+ * because the replica that served that page may have purged them and delivered nothing.
  */
-function wasGiven (head: Entry, seen: StateVector, { since }: Round): boolean {
+function wasDeliveredInRound (head: Entry, seen: StateVector, { since }: Round): boolean {
   for (let other: Entry | null = head; other !== null; other = other.next) {
     const { incarnation, clock } = other
-    if (isMute(other)) continue
+    if (isTombstone(other)) continue
     if (clock < (seen.get(incarnation) ?? 0) && clock >= (since.get(incarnation) ?? 0)) return true
   }
   return false

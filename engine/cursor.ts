@@ -2,7 +2,7 @@
  * Cursors: how far a consumer has read a shard. Opaque to users, valid on every replica.
  *
  *   seen      every entry below this vector was delivered, or superseded by one that was or will be
- *   witness   everything that the replicas which answered so far had seen. They judged which
+ *   read dependency   everything that the replicas which answered so far had seen. They judged which
  *             entries are superseded. So only a replica that has seen as much may answer next: a
  *             replica that is behind answers nothing rather than old data
  *
@@ -35,70 +35,73 @@ import { ByteWriter } from './bytes/byte-writer.js'
 import { hasBypassed, joinAncestries, type Ancestry } from './cursor-ancestry.js'
 
 /**
- * The way of a reader from one end to the next. The first page fixes how far the round goes. A
- * record that was given out in the round had everything below `until` in it. So another entry of
- * the record that is below `until` brings nothing new, and the record is not given out again.
+ * A round is one pass of a reader from the end of the log to its next end. The first page fixes how
+ * far the round goes. A record delivered in the round included everything below `until`, so its
+ * other entries below `until` add nothing, and it is not delivered again for them.
  */
 export interface Round {
-  /** Everything below was seen when the round began. */
+  /** Everything below this vector had been seen when the round began. */
   readonly since: StateVector
   /** Everything that the replica of the first page had seen. */
   readonly until: StateVector
-  /** Mostly empty. Numbers in the form of a vector, which all builds read (cursor-rotation.ts). */
+  /**
+   * The state of the rotation (cursor-rotation.ts), usually empty. It is stored as a vector so that
+   * every build can decode it.
+   */
   readonly rotation: StateVector
 }
 
 /**
- * A reader that begins without a cursor passes over dropped tombstones. That is safe only if no
- * reader of its group had begun before them, which shows when their cursors are joined (SPEC C15).
+ * A reader that begins without a cursor skips purged tombstones. That is safe only if no reader of
+ * its group began before those tombstones, which shows when their cursors are joined (SPEC C15).
  */
 export interface Origin {
-  /** Everything that was known to all of these readers when they began. */
+  /** What all of these readers had in common when they began. */
   readonly began: StateVector
-  /** The tombstones that any of them passed over lie below it. */
+  /** Every tombstone that any of them skipped lies below this vector. */
   readonly skipped: StateVector
 }
 
 export interface Cursor {
   readonly shard: number
   /**
-   * Greater with each start of its reader. Once its consumer group was forgotten, it counts on from
-   * the date of that.
+   * Increases each time the reader starts over. After the consumer group was forgotten, it counts
+   * up from the timestamp of that.
    */
   readonly generation: number
   readonly seen: StateVector
-  readonly witness: StateVector
+  readonly readDependency: StateVector
   /**
-   * Tombstones below this vector were known before the reader began: it is given nothing that they
-   * hide. Empty once the reader has read to the end.
+   * Tombstones below this vector existed before the reader began, so it never receives what they
+   * hide. Empty once the reader has reached the end.
    */
-  readonly floor: StateVector
+  readonly horizon: StateVector
   /**
    * Incarnations that were retired when the reader last read to the end. It has seen their entries
    * too.
    */
   readonly retired: StateVector
-  /** Left out at the end, where no round is under way. */
+  /** Absent at the end of the log, where no round is in progress. */
   readonly round?: Round
-  /** Left out where nothing was passed over, and after the first generation. */
+  /** Absent if no tombstone was skipped, and after the first generation. */
   readonly origin?: Origin
   /** Its consumer group was forgotten, and nothing was committed under that name since. */
   readonly isForgotten?: true
   /** The group was forgotten because it had expired, not because an operator asked for it. */
   readonly isExpired?: true
   /**
-   * A start that an operator asked for. Any other start after the first generation means that the
-   * group may have missed deletes.
+   * Marks a restart that an operator asked for. Any other restart after the first generation means
+   * that the group may have missed deletes.
    */
   readonly isReplay?: true
   /**
-   * A version-time at which its consumer group was in use. Holders put it on few of the committed
-   * cursors, and tell it to no consumer (replication/upkeep/idle-groups.ts).
+   * A time, in version units, at which the consumer group was in use. Replicas set it on a few of
+   * the committed cursors, and never send it to consumers (replication/upkeep/idle-groups.ts).
    */
   readonly usedAt?: number
   /**
-   * The version-time at which its consumer group was last paused (odd) or resumed (even). Holders
-   * put it on one cursor of each placement group, and tell it to no consumer.
+   * When the consumer group was last paused (odd) or resumed (even), in version units. Replicas set
+   * it on one cursor of each placement group, and never send it to consumers.
    */
   readonly switchedAt?: number
   /** The term of the member that took over or committed this position. Only replicas see it. */
@@ -120,51 +123,55 @@ const FORGOTTEN = 4
 const WITH_ORIGIN = 5
 const WITH_BOTH = 6
 const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_ORIGIN, WITH_BOTH]
-/** Are added to any format but FORGOTTEN. */
-const DATED = 8
-const SWITCHED = 16
+/** Flags that can be added to any format except FORGOTTEN. */
+const WITH_USED_AT = 8
+const WITH_SWITCHED_AT = 16
 const REPLAY = 32
 const WITH_TERM = 64
-/** Is added to any format. */
+/** A flag that can be added to any format. */
 const WITH_LATEST_TERM = 128
 const EXPIRED = FORGOTTEN + REPLAY
-const NOTHING = new Uint8Array(0)
+const NO_BYTES = new Uint8Array(0)
 export const ROTATION_PAGES = 1
 
 /** A cursor that has read nothing. */
 export function startOf (shard: number, generation = 0): Cursor {
-  return { shard, generation, seen: NONE, witness: NONE, floor: NONE, retired: NONE }
+  return { shard, generation, seen: NONE, readDependency: NONE, horizon: NONE, retired: NONE }
 }
 
 /**
- * The mark of a consumer group that was forgotten, in the place of its cursor. Its generation is
- * the date of that, which no count of starts comes near: it takes the place of every cursor from
- * before, on whichever replica, and of none from after. A reader under the same name begins there.
- * @param version the date, as writes are dated
+ * The marker that replaces the cursor of a forgotten consumer group. Its generation is the
+ * timestamp of the removal, which is far above any count of restarts. It therefore supersedes every
+ * earlier cursor on every replica, and no later one. A new reader under the same name begins from
+ * it.
+ * @param version the time of the removal, in version units
  */
 export function forgottenAt (shard: number, version: number): Cursor {
   return { ...startOf(shard, version), isForgotten: true }
 }
 
 /**
- * Where a reader goes on once another one of its consumer group has started the shard over: at the
- * start of that generation. The reader itself lacks nothing, so it is not told to forget anything:
- * no replica that has seen less answers it, and tombstones that it has seen may have been dropped.
+ * Moves a reader to the start of a generation that another member of its group has begun. This
+ * reader itself has missed nothing, so it gets no reset. It keeps its read dependency, so no
+ * replica that has seen less will answer it, and the tombstones that it has seen may be purged.
  */
 export function followStart (reader: Cursor, generation: number): Cursor {
-  const { shard, witness, seen, retired, floor } = reader
-  return { ...startOf(shard, generation), witness, floor: join(join(seen, retired), floor) }
+  const { shard, readDependency, seen, retired, horizon } = reader
+  return { ...startOf(shard, generation), readDependency, horizon: join(join(seen, retired), horizon) }
 }
 
-/** The same position in another generation. Later ones keep an origin only to be reset by it. */
+/**
+ * The same position in another generation. After the first generation, the origin is kept only if
+ * it still has to cause a reset.
+ */
 export function inGeneration (cursor: Cursor, generation: number): Cursor {
   const { origin: _, ...rest } = cursor
   return { ...generation === 0 || mayLackDeletes(cursor) ? cursor : rest, generation }
 }
 
 /**
- * A position from which everything comes again that either reader has yet to be given. After a
- * partition neither of two positions need cover the other.
+ * A position from which everything is delivered that either reader still lacks. After a partition,
+ * neither of two positions may cover the other.
  */
 export function beforeBoth (a: Cursor, b: Cursor): Cursor {
   const [earlier, later] = comparePositions(a, b) < 0 ? [a, b] : [b, a]
@@ -175,18 +182,18 @@ export function beforeBoth (a: Cursor, b: Cursor): Cursor {
 }
 
 /** Whether nothing was read with the cursor yet. */
-export function isStart ({ seen, witness, retired }: Cursor): boolean {
-  return seen.size === 0 && witness.size === 0 && retired.size === 0
+export function isStart ({ seen, readDependency, retired }: Cursor): boolean {
+  return seen.size === 0 && readDependency.size === 0 && retired.size === 0
 }
 
-/** Whether its consumer group may have been shown records whose deletes were passed over. */
+/** Whether the consumer group may have received records whose deletes were then skipped. */
 export function mayLackDeletes ({ origin }: Cursor): boolean {
   return origin !== undefined && !covers(origin.began, origin.skipped)
 }
 
 /**
- * Commutative, associative and idempotent: replicas that hear the same cursors in any order end up
- * with the same one.
+ * Commutative, associative and idempotent, so replicas that receive the same cursors in any order
+ * end up with the same one.
  */
 export function joinCursors (a: Cursor, b: Cursor): Cursor {
   if (a.shard !== b.shard) {
@@ -195,15 +202,16 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   const latestTerm = Math.max(a.latestTerm ?? 0, b.latestTerm ?? 0)
   const joined = latestTerm === 0 ? joinPositions(a, b) : { ...joinPositions(a, b), latestTerm }
   const switchedAt = Math.max(a.switchedAt ?? 0, b.switchedAt ?? 0)
-  // A switch outlasts new starts. Only to forget the group ends it: that is a later generation.
+  // A pause or resume survives restarts. Only forgetting the group ends it, since that gives a
+  // greater generation.
   const isSwitched = switchedAt > joined.generation && joined.isForgotten !== true
   return isSwitched ? { ...joined, switchedAt } : joined
 }
 
 /**
- * The join, unless the later cursor does not descend from the last member of the other. That member
- * may have delivered old states under greater tokens, so the group goes back to what both had read,
- * in a new generation. The result descends from both cursors, so this happens once.
+ * Joins two cursors, unless the later one does not descend from the last member of the other. That
+ * member may have delivered old states under greater tokens, so the group goes back to what both
+ * had read, in a new generation. The result descends from both cursors, so this happens only once.
  */
 export function reconcile (a: Cursor, b: Cursor): Cursor {
   const joined = joinCursors(a, b)
@@ -212,12 +220,12 @@ export function reconcile (a: Cursor, b: Cursor): Cursor {
   const [later, earlier] = order > 0 ? [a.ancestry, b.ancestry] : [b.ancestry, a.ancestry]
   if (order === 0 || !hasBypassed(later, earlier)) return joined
   const { round: _, ...kept } = joined
-  const { seen, retired, witness } = beforeBoth(a, b)
+  const { seen, retired, readDependency } = beforeBoth(a, b)
   return inGeneration({
     ...kept,
     seen,
     retired,
-    witness: join(joined.witness, witness),
+    readDependency: join(joined.readDependency, readDependency),
     term: Math.max(a.term ?? 0, b.term ?? 0),
     ancestry: joinAncestries(later, earlier)
   }, joined.generation + 1)
@@ -231,7 +239,7 @@ function joinPositions (a: Cursor, b: Cursor): Cursor {
   return usedAt === 0 ? joinReaders(a, b) : { ...joinReaders(a, b), usedAt }
 }
 
-/** The cursor as consumers see it: without what replicas keep on it for themselves. */
+/** The cursor as consumers see it, without the fields that only replicas use. */
 export function withoutReplicaState (cursor: Cursor): Cursor {
   const { usedAt, switchedAt, term, ancestry: _, latestTerm, ...rest } = cursor
   return (usedAt ?? switchedAt ?? term ?? latestTerm) === undefined ? cursor : rest
@@ -239,20 +247,21 @@ export function withoutReplicaState (cursor: Cursor): Cursor {
 
 function joinReaders (a: Cursor, b: Cursor): Cursor {
   const order = (a.term ?? 0) - (b.term ?? 0) || comparePositions(a, b)
-  const witness = join(a.witness, b.witness)
+  const readDependency = join(a.readDependency, b.readDependency)
   if (isStart(a) && isStart(b)) return a.isReplay === true ? a : b
   if (isStart(a) || isStart(b)) return isStart(a) ? b : a
-  // The readers may have begun at different times: each knew only of tombstones from before that.
-  const floor = meet(a.floor, b.floor)
+  // The readers may have begun at different times, and each skips only tombstones from before its
+  // own start.
+  const horizon = meet(a.horizon, b.horizon)
   const origin = joinOrigins(a, b)
   const ancestry = a.term === b.term ? joinedAncestry(a, b) : {}
-  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin, ...ancestry }
+  if (order !== 0) return { ...order > 0 ? a : b, readDependency, horizon, ...origin, ...ancestry }
   const rounds = [a.round, b.round].filter(round => round !== undefined)
   const [round] = rounds.sort(compareRounds)
   return {
     ...a,
-    witness,
-    floor,
+    readDependency,
+    horizon,
     ...origin,
     ...ancestry,
     ...round === undefined ? {} : { round }
@@ -266,16 +275,17 @@ function joinedAncestry (a: Cursor, b: Cursor): Pick<Cursor, 'ancestry'> {
   return ancestry === undefined ? {} : { ancestry }
 }
 
-/** Without an origin, a cursor knows where it began only until it has come to the end. */
+/** A cursor without an origin knows where it began (`horizon`) only until it reaches the end. */
 function joinOrigins (a: Cursor, b: Cursor): Pick<Cursor, 'origin'> {
   if (a.origin === undefined && b.origin === undefined) return {}
-  const began = meet(a.origin?.began ?? a.floor, b.origin?.began ?? b.floor)
+  const began = meet(a.origin?.began ?? a.horizon, b.origin?.began ?? b.horizon)
   return { origin: { began, skipped: join(a.origin?.skipped ?? NONE, b.origin?.skipped ?? NONE) } }
 }
 
 /**
- * A rotation must not go back. Else any total order does: the round says which records were given
- * out already, and what one of the two readers was given needs not be given to the other.
+ * Prefers the round whose rotation is further on, because a rotation must not go back. Beyond that
+ * any total order works: a round lists records that were already delivered, and what one reader of
+ * the group received need not go to the other.
  */
 function compareRounds (a: Round, b: Round): number {
   return (b.rotation.get(ROTATION_PAGES) ?? 0) - (a.rotation.get(ROTATION_PAGES) ?? 0) ||
@@ -285,10 +295,10 @@ function compareRounds (a: Round, b: Round): number {
 }
 
 /**
- * A total order of positions: by their eras, by the number of entries below them, those of retired
- * incarnations included, then by their encodings. A reader that reads on only moves up in this
- * order, so a join never takes a reader back behind a cursor that it committed itself.
- * @returns above 0 when `a` lies further on, 0 when they are the same
+ * A total order of positions: by their writer summaries, then by the number of entries below them
+ * (including those of retired incarnations), then by their encodings. Reading only moves a cursor
+ * up in this order, so a join never takes a reader back behind a cursor that it committed itself.
+ * @returns above 0 if `a` is further on, and 0 if they are the same
  */
 export function comparePositions (a: Position, b: Position): number {
   return compareHeights(heightsOf(a.retired), heightsOf(b.retired)) ||
@@ -306,16 +316,19 @@ export function entriesBelow (sv: StateVector): number {
 }
 
 /**
- * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, the dates, the terms, the ancestry, checksum of the parts before].
- * A round is [since, until or empty when equal to the witness, rotation], an origin [began,
- * skipped]. The format says which are there. A forgotten group has only its generation and latest
- * term. One cursor has one encoding.
+ * Encodes a cursor. The encoding is canonical, and the format byte says which parts are present.
+ *
+ *   cursor   format, shard, generation, seen, read dependency (empty if equal to seen),
+ *            GC horizon, retired, round, origin, timestamps, terms, ancestry, checksum
+ *   round    since, until (empty if equal to the read dependency), rotation
+ *   origin   began, skipped
+ *
+ * The marker of a forgotten group has only its generation and latest term.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
   const { origin, isForgotten, usedAt, switchedAt, term, latestTerm } = cursor
   const body = ByteWriter.begin()
-  const flags = (usedAt === undefined ? 0 : DATED) + (switchedAt === undefined ? 0 : SWITCHED) +
+  const flags = (usedAt === undefined ? 0 : WITH_USED_AT) + (switchedAt === undefined ? 0 : WITH_SWITCHED_AT) +
     (cursor.isReplay === true && isStart(cursor) ? REPLAY : 0) +
     (term === undefined ? 0 : WITH_TERM) + (latestTerm === undefined ? 0 : WITH_LATEST_TERM)
   body.byte(formatOf(cursor) + flags)
@@ -346,27 +359,27 @@ function formatOf ({ round, origin, isForgotten, isExpired }: Cursor): number {
   return round === undefined ? WITH_ORIGIN : WITH_BOTH
 }
 
-function writeVectors (body: ByteWriter, { seen, witness, floor, retired, round }: Cursor): void {
+function writeVectors (body: ByteWriter, { seen, readDependency, horizon, retired, round }: Cursor): void {
   body.bytes(encodeStateVector(seen))
-  body.bytes(sameVector(seen, witness) ? NOTHING : encodeStateVector(witness))
-  for (const vector of [floor, retired]) {
-    body.bytes(vector.size === 0 ? NOTHING : encodeStateVector(vector))
+  body.bytes(sameVector(seen, readDependency) ? NO_BYTES : encodeStateVector(readDependency))
+  for (const vector of [horizon, retired]) {
+    body.bytes(vector.size === 0 ? NO_BYTES : encodeStateVector(vector))
   }
   if (round !== undefined) {
     body.bytes(encodeStateVector(round.since))
-    body.bytes(sameVector(round.until, witness) ? NOTHING : encodeStateVector(round.until))
+    body.bytes(sameVector(round.until, readDependency) ? NO_BYTES : encodeStateVector(round.until))
     body.bytes(encodeStateVector(round.rotation))
   }
 }
 
-/** @throws CursorError when the bytes are damaged, of another format, or of another shard */
+/** @throws CursorError if the bytes are damaged, of an unknown format, or of another shard */
 export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits): Cursor {
   const reader = new ByteReader(bytes)
   let cursor: Cursor
   try {
     const first = reader.byte()
-    const format = first & ~(DATED | SWITCHED | REPLAY | WITH_TERM | WITH_LATEST_TERM)
-    const hasOtherFlags = format === FORGOTTEN && (first & (DATED | SWITCHED | WITH_TERM)) !== 0
+    const format = first & ~(WITH_USED_AT | WITH_SWITCHED_AT | REPLAY | WITH_TERM | WITH_LATEST_TERM)
+    const hasOtherFlags = format === FORGOTTEN && (first & (WITH_USED_AT | WITH_SWITCHED_AT | WITH_TERM)) !== 0
     if (!FORMATS.includes(format) || hasOtherFlags) {
       throw new CursorError(
         `cursor format ${first} is unknown (this release reads ${FORMATS.join()}). If a ` +
@@ -379,15 +392,15 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
       ? forgottenAt(ofShard, generation)
       : readVectors(reader, ofShard, generation, limits)
     if (format === WITH_ROUND || format === WITH_BOTH) {
-      cursor = { ...cursor, round: readRound(reader, cursor.witness, limits) }
+      cursor = { ...cursor, round: readRound(reader, cursor.readDependency, limits) }
     }
     if (format === WITH_ORIGIN || format === WITH_BOTH) {
       cursor = { ...cursor, origin: readOrigin(reader, limits) }
     }
     if ((first & ~WITH_LATEST_TERM) === EXPIRED) cursor = { ...cursor, isExpired: true }
     else if ((first & REPLAY) !== 0) cursor = { ...cursor, isReplay: true }
-    if ((first & DATED) !== 0) cursor = { ...cursor, usedAt: reader.count() }
-    if ((first & SWITCHED) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
+    if ((first & WITH_USED_AT) !== 0) cursor = { ...cursor, usedAt: reader.count() }
+    if ((first & WITH_SWITCHED_AT) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
     if ((first & WITH_TERM) !== 0) cursor = { ...cursor, term: reader.count() }
     if ((first & WITH_LATEST_TERM) !== 0) cursor = { ...cursor, latestTerm: reader.count() }
     const since = (first & WITH_TERM) === 0 ? 0 : reader.count()
@@ -417,20 +430,20 @@ function readVectors (
   limits: Limits
 ): Cursor {
   const seen = decodeStateVector(reader.bytes(), limits)
-  const witness = readVectorOr(seen, reader, limits)
-  const floor = readVectorOr(NONE, reader, limits)
-  return { shard, generation, seen, witness, floor, retired: readVectorOr(NONE, reader, limits) }
+  const readDependency = readVectorOr(seen, reader, limits)
+  const horizon = readVectorOr(NONE, reader, limits)
+  return { shard, generation, seen, readDependency, horizon, retired: readVectorOr(NONE, reader, limits) }
 }
 
-/** @param usual the vector for which no bytes stand */
+/** @param usual the vector that an empty byte string stands for */
 function readVectorOr (usual: StateVector, reader: ByteReader, limits: Limits): StateVector {
-  const { bytes, from, to } = reader.piece()
+  const { bytes, from, to } = reader.chunk()
   return from === to ? usual : decodeStateVector(bytes.subarray(from, to), limits)
 }
 
-function readRound (reader: ByteReader, witness: StateVector, limits: Limits): Round {
+function readRound (reader: ByteReader, readDependency: StateVector, limits: Limits): Round {
   const since = decodeStateVector(reader.bytes(), limits)
-  const until = readVectorOr(witness, reader, limits)
+  const until = readVectorOr(readDependency, reader, limits)
   return { since, until, rotation: decodeStateVector(reader.bytes(), limits) }
 }
 

@@ -1,9 +1,9 @@
 /**
- * The errors a caller can meet. Each has a stable `code`, and answers two questions: did anything
- * change, and is the same call worth trying again?
+ * The errors that a caller can get. Each has a stable `code`, and answers two questions: did
+ * anything change, and is the same call worth retrying?
  *
- * A mistake in the calling program (a wrong type, a missing argument) is a TypeError and not listed
- * here.
+ * A mistake in the calling program, such as a wrong type or a missing argument, is a TypeError and
+ * is not listed here.
  */
 
 /**
@@ -185,7 +185,7 @@ export class ShadowedError extends MillpondError {
  * or may be older than a delete that an earlier release had forgotten.
  */
 export class EventTooOldError extends MillpondError {
-  /** @param span of compacted operations, for a delete that is dated inside it */
+  /** @param span the time span of the compacted operations, if the event is a delete inside it */
   constructor (key: string, field: string, atMs: number, span?: { fromMs: number, toMs: number }) {
     const time = (ms: number): string => new Date(ms).toISOString()
     super(
@@ -401,7 +401,7 @@ export class UnavailableError extends MillpondError {
   }
 }
 
-/** The network says that nobody listens where a request was sent. */
+/** The network reports that the subject of a request has no subscriber. */
 export class NobodyListensError extends UnavailableError {}
 
 /** A bounded queue is full: slow down and try again. */

@@ -1,5 +1,5 @@
 /**
- * A map that never stops for long. V8 makes the table of a Map anew, in one go, whenever
+ * A map that never stops for long. V8 makes the table of a Map again, in one go, whenever
  * that is full or mostly empty: 80 ms at 260,000 keys. So beyond a number of keys, new ones go into
  * one of many further tables, by their hash (SPEC B14). No key ever moves.
  *
@@ -9,7 +9,7 @@ import { hashOfKey } from './base/hash.js'
 
 type Key = string | number | boolean | null
 
-/** The part of a Map that it has. No value may be undefined. */
+/** The subset of Map that LargeMap implements. Values must not be undefined. */
 export interface Table<K, V> extends Iterable<[K, V]> {
   readonly size: number
   get(key: K): V | undefined
@@ -20,26 +20,26 @@ export interface Table<K, V> extends Iterable<[K, V]> {
   values(): IterableIterator<V>
 }
 
-/** With these, no table is larger than the first below eight million keys. */
-const FURTHER_BITS = 6
+/** With this many overflow tables, none is larger than the first below eight million keys. */
+const OVERFLOW_BITS = 6
 
 export class LargeMap<K extends Key, V> implements Table<K, V> {
   readonly #first = new Map<K, V>()
-  readonly #mostOfFirst: number
-  #further: Array<Map<K, V>> | undefined
-  #furtherSize = 0
+  readonly #firstCapacity: number
+  #overflow: Array<Map<K, V>> | undefined
+  #overflowSize = 0
 
-  constructor (mostOfFirst: number) {
-    this.#mostOfFirst = mostOfFirst
+  constructor (firstCapacity: number) {
+    this.#firstCapacity = firstCapacity
   }
 
   get size (): number {
-    return this.#first.size + this.#furtherSize
+    return this.#first.size + this.#overflowSize
   }
 
   get (key: K): V | undefined {
-    const value = this.#first.get(key) // it may be null
-    return value === undefined ? this.#further?.[placeOf(key)]?.get(key) : value
+    const value = this.#first.get(key) // The value may be null.
+    return value === undefined ? this.#overflow?.[overflowIndexOf(key)]?.get(key) : value
   }
 
   has (key: K): boolean {
@@ -48,18 +48,18 @@ export class LargeMap<K extends Key, V> implements Table<K, V> {
 
   set (key: K, value: V): void {
     const first = this.#first
-    if ((this.#further === undefined && first.size < this.#mostOfFirst) || first.has(key)) {
+    if ((this.#overflow === undefined && first.size < this.#firstCapacity) || first.has(key)) {
       first.set(key, value)
       return
     }
-    const table = (this.#further ??= [])[placeOf(key)] ??= new Map<K, V>()
+    const table = (this.#overflow ??= [])[overflowIndexOf(key)] ??= new Map<K, V>()
     const { size } = table
-    this.#furtherSize += table.set(key, value).size - size
+    this.#overflowSize += table.set(key, value).size - size
   }
 
   delete (key: K): void {
-    if (this.#first.delete(key) || this.#further?.[placeOf(key)]?.delete(key) !== true) return
-    if (--this.#furtherSize === 0) this.#further = undefined
+    if (this.#first.delete(key) || this.#overflow?.[overflowIndexOf(key)]?.delete(key) !== true) return
+    if (--this.#overflowSize === 0) this.#overflow = undefined
   }
 
   keys (): IterableIterator<K> {
@@ -72,10 +72,10 @@ export class LargeMap<K extends Key, V> implements Table<K, V> {
     return this.#each(table => table.entries())
   }
 
-  /** Keys that come during an iteration may be left out. */
+  /** Keys that are added during an iteration may be left out. */
   #each<T> (of: (table: Map<K, V>) => IterableIterator<T>): IterableIterator<T> {
-    const further = this.#further
-    return further === undefined ? of(this.#first) : chained([this.#first, ...further], of)
+    const overflow = this.#overflow
+    return overflow === undefined ? of(this.#first) : chained([this.#first, ...overflow], of)
   }
 }
 
@@ -86,6 +86,6 @@ function* chained<M, T> (
   for (const table of tables) if (table !== undefined) yield* of(table)
 }
 
-function placeOf (key: Key): number {
-  return hashOfKey(String(key), 0) >>> (32 - FURTHER_BITS)
+function overflowIndexOf (key: Key): number {
+  return hashOfKey(String(key), 0) >>> (32 - OVERFLOW_BITS)
 }

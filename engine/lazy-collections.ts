@@ -1,6 +1,6 @@
 /**
- * A map and a set that have a table only while they hold something. An empty Map takes 184 bytes,
- * and each of thousands of shards and consumers has a dozen for rare events.
+ * A map and a set that allocate a table only while they hold something. An empty Map takes 184
+ * bytes, and each of thousands of shards and consumers has a dozen of them for rare events.
  *
  * An iteration does not see items that are added after the collection was empty.
  */

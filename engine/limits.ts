@@ -1,15 +1,14 @@
 /**
- * Every bound on what enters, waits, is kept or is sent, with its reason. Code elsewhere names such
- * a bound from here and never invents one. A number that a format, a platform or the shape of a
- * port fixes stands beside the code that it describes. So do the size of the pieces that one loop
- * works in, the length at which a message cuts a text that it quotes, and the size of a table that
- * only saves work and that the whole process shares.
+ * Every limit on what is accepted, queued, kept or sent, each with its reason. Other code takes its
+ * limits from here. The exceptions are defined beside their code: numbers that a format, a platform
+ * or a port fixes, the chunk size of a loop, the length at which a message truncates a quoted text,
+ * and the size of a process-wide cache that only saves work.
  *
- * The bounds are a value that is passed in: code of the core imports only the type, and what opens
- * a node, a test or a simulation chooses the value. So small bounds reach every check.
+ * Limits are passed in as a value. The core imports only the type, and the code that opens a node,
+ * a test or a simulation chooses the value, so that small limits reach every check.
  *
- * The relations between bounds are asserted where a value is made: a change that breaks one stops
- * the process at start instead of corrupting something under load.
+ * The relations between limits are asserted whenever a value is made. A change that breaks one
+ * stops the process at startup, instead of corrupting something under load.
  */
 import { maxOverheadBytes } from './base/entry-overhead.js'
 import { assertBounds } from './checks/bounds.js'
@@ -19,7 +18,7 @@ import { MAX_NAME_CHARS } from './checks/names.js'
 const KIB = 1024
 const MIB = 1024 * KIB
 
-const usual = Object.freeze({
+const defaults = Object.freeze({
   /**
    * Bytes of a key. A key is sent with every write, and longer ones are almost always a mistake.
    */
@@ -43,13 +42,13 @@ const usual = Object.freeze({
   /** Bytes of the `id` of an operation. Only a hash of it is stored. */
   maxIdBytes: 256,
   /**
-   * The identity that the library gives an increment is kept so much longer than its call may take.
-   * Half of it allows for clocks that differ.
+   * How much longer than the timeout of its call the automatic id of an increment is kept. Half of
+   * this allows for clock skew.
    */
   retryMarginMs: 30_000,
   /**
    * The operations of one incarnation on a counter, maximum or minimum are compacted once they take
-   * so many entries. Each compaction delivers the record to consumers again.
+   * this many entries. Each compaction delivers the record to consumers again.
    */
   minClaimsToCompact: 4,
   /** Operations in one summary. It is unpacked whole, when a delete or an expiry ends some. */
@@ -108,16 +107,16 @@ const usual = Object.freeze({
    */
   maxUpdateBytes: 64 * MIB,
   /**
-   * Slots of one chunk of a log. So many are copied at once to take holes out: a few microseconds
-   * of work.
+   * Slots in one chunk of a log. Removing holes copies a whole chunk, which takes a few
+   * microseconds.
    */
   maxSlotsPerChunk: 1024,
   /**
-   * A chunk is packed when more than this share of its slots are holes of 8 bytes each. So for
-   * each hole three entries are copied ...
+   * A chunk is packed once more than this share of its slots are holes, of 8 bytes each. That
+   * copies three entries for each hole.
    */
   maxHoleShare: 0.25,
-  /** ... but never for fewer holes than this. */
+  /** A chunk is never packed for fewer holes than this. */
   minHolesToPack: 8,
   /**
    * A shard with more records emits `shard-large`, and again at each doubling. A new replica merges
@@ -259,8 +258,8 @@ const usual = Object.freeze({
   /** Parts of one logical message: enough for the largest one in the smallest parts. */
   maxParts: 1400,
   /**
-   * Logical messages that one connection may be putting together at the same time. More of them are
-   * messages that lost a part: the oldest is given up.
+   * Incomplete multi-part messages on one connection. More than this means that some have lost a
+   * part, so the oldest is dropped.
    */
   maxPartialMessages: 64,
   /**
@@ -278,7 +277,7 @@ const usual = Object.freeze({
    * notification would fill a node's queue, and this many keep a nearby node busy.
    */
   maxAskingConsumers: 32,
-  /** The same where the round trip is long: an eighth of that queue. */
+  /** The same if the round trip is long: an eighth of that queue. */
   maxFarAskingConsumers: 512,
   /** Bytes of write batches queued on a node: a few seconds of work. Further ones are dropped. */
   maxWaitingWriteBytes: 64 * MIB,
@@ -310,7 +309,10 @@ const usual = Object.freeze({
    * replica.
    */
   maxTransferBytes: 2048 * MIB,
-  /** How often one repair starts a block transfer before it fails and leaves that to the next. */
+  /**
+   * How often one repair starts a block transfer before it fails and leaves the shard to the next
+   * repair.
+   */
   maxTransferStarts: 2,
   /**
    * Passes in a row in which a transfer does not catch up with the writers. Fewer may be a burst.
@@ -402,11 +404,17 @@ const usual = Object.freeze({
    * Checksums of one shard in a scrub, 8 bytes each. With more, concurrent writes invalidate fewer.
    */
   maxScrubBuckets: 16_384,
-  /** Records that are written during one pass of the scrub: it looks at them in one turn. */
+  /**
+   * Records that may be written during one pass of the scrub. They are all checked in one time
+   * slice.
+   */
   maxScrubMovedKeys: 4096,
   /** Passes over a shard in one comparison. Then the status says that it was not compared. */
   maxScrubAttempts: 8,
-  /** Records of a shard that count as copies by themselves. With more, all its records do. */
+  /**
+   * Records of a shard that are tracked individually as copies. With more, all its records count as
+   * copies.
+   */
   maxCopiedKeys: 64,
   /** Records that the scrub replaces in one turn. */
   maxMendedRecords: 256,
@@ -463,7 +471,10 @@ const usual = Object.freeze({
    * connection itself has no bound.
    */
   maxUnflushedBytes: 32 * MIB,
-  /** An answer up to this size waits for no larger one: reads of single records are such. */
+  /**
+   * A reply up to this size, such as that to a read of one record, does not wait behind larger
+   * ones.
+   */
   maxSmallReplyBytes: 64 * KIB,
   /**
    * Bytes of large replies that a process has in its send buffer. A heartbeat waits behind them,
@@ -569,13 +580,15 @@ const usual = Object.freeze({
    * are kept, so that a hot key cannot use up the memory.
    */
   maxTracesPerRecord: 8,
-  /** The same for all records of a cache. At least the last half of them is there. */
+  /** The same for all records of a cache. At least the latest half of them is always kept. */
   maxTraceNotes: 65_536,
   /**
    * Trace contexts that a replica accepts between two flushes. They are sent with one delta batch.
    */
   maxTracesPerFlush: 8192,
-  /** Contexts that a consumer remembers having given out, while it is behind in their shards. */
+  /**
+   * Trace contexts that a consumer remembers having delivered, while it is behind in their shards.
+   */
   maxGivenTraces: 16_384,
   /** Links of the span of a batch. The SDKs of OpenTelemetry keep as many by default. */
   maxLinksPerSpan: 128,
@@ -591,8 +604,8 @@ const usual = Object.freeze({
    */
   maxRememberedWriters: 65_536,
   /**
-   * Writers who wait for other replicas to confirm, per cache: as many as four processes may have
-   * on their way (maxWritesInFlight).
+   * Writes per cache that wait for other replicas to confirm: as many as four processes may have in
+   * flight (`maxWritesInFlight`).
    */
   maxAckWaiters: 65_536,
 
@@ -704,28 +717,29 @@ const usual = Object.freeze({
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
   maxUnstoredBytes: 64 * MIB,
   /**
-   * Bytes that a store is given at a time: SQLite writes them in about 10 ms, which a setting
-   * may have to wait. A blob that is larger goes by itself. A page that is read back has as many.
+   * Bytes of one commit to a store, and of one page that is read back. SQLite writes them in about
+   * 10 ms, which the write of a setting may have to wait. A larger blob is committed by itself.
    */
   maxCommitBytes: 512 * KIB,
   /**
-   * Snapshots and cursors that a store is given at a time, for the same reason: each lies on a page
-   * of its own, and costs SQLite 0.14 ms.
+   * Snapshots and cursors in one commit to a store, for the same reason. Each takes its own page,
+   * and costs SQLite 0.14 ms.
    */
   maxCommitBlobs: 128,
   /**
-   * Damaged blobs, and blobs behind them, that a store keeps for salvage. The oldest go first. They
-   * take no more space than before they were damaged. All that a start sets aside comes on top.
+   * Damaged blobs, and the blobs after them, that a store keeps for salvage. The oldest are dropped
+   * first. They take no more space than before the damage. Blobs that are quarantined at startup
+   * may exceed this limit.
    */
   maxQuarantinedBlobs: 1024,
   /**
-   * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, as one
-   * piece of work: 7 ms with its fsyncs. A store on its thread takes four times as many at once.
+   * Pages (of 4 KiB) in the write-ahead log that trigger a checkpoint, which takes 7 ms with its
+   * fsyncs. A store on its own thread checkpoints four times as many at once.
    */
   maxWalPages: 250,
   /**
-   * A write-ahead log that one large batch made longer than this is cut back once its pages are in
-   * the database.
+   * If a large batch grew the write-ahead log beyond this, the file is truncated after the next
+   * checkpoint.
    */
   maxIdleWalBytes: 16 * MIB,
   /**
@@ -747,7 +761,10 @@ const usual = Object.freeze({
   maxCopyPasses: 64,
   /** Passes among them that copy all pages, because the changed ones are not known. */
   maxWholeCopies: 4,
-  /** Bytes of a pass between two fsyncs. One fsync of 1 GB kept the node's commits for 0.7 s. */
+  /**
+   * Bytes that a backup copies between two fsyncs. One fsync of 1 GB blocked the node's commits for
+   * 0.7 s.
+   */
   maxUnsyncedCopyBytes: 32 * MIB,
   /**
    * Items that a `store` command lists per cache, such as findings, so that they fit on a screen.
@@ -759,8 +776,8 @@ const usual = Object.freeze({
   /** Shards one poll or scan names: enough to fill a batch from many nearly quiet shards. */
   maxShardsPerPoll: 256,
   /**
-   * Shards read from a syncing replica that a consumer polls again at any notification: one short
-   * poll.
+   * Shards that were read from a syncing replica and that a consumer polls again at any
+   * notification: one short poll.
    */
   maxUnsureAtHint: 16,
   /** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
@@ -779,8 +796,8 @@ const usual = Object.freeze({
   /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
   firstReplyBytes: 256 * KIB,
   /**
-   * Entries that a poll passes because they bring its reader nothing new: about 5 ms. Then the page
-   * ends, and may be empty.
+   * Entries that a poll skips because their records were already delivered: about 5 ms. Then the
+   * page ends, and may be empty.
    */
   maxPassedPerPoll: 20_000,
   /**
@@ -807,8 +824,8 @@ const usual = Object.freeze({
    */
   maxIndexes: 16,
   /**
-   * Keys an index leaves for later. A key that is written over and over meanwhile costs the index
-   * one update. A query waits for all these keys, for a few milliseconds.
+   * Changed keys whose index update is deferred. A key that is written repeatedly meanwhile costs
+   * one update. A query first updates all of them, which takes a few milliseconds.
    */
   maxUnindexedKeys: 256,
   /** Fields one query has conditions on: each is checked for every candidate. */
@@ -823,9 +840,9 @@ const usual = Object.freeze({
   /** Records one page of a query holds: all are in memory at once, at both ends. */
   maxQueryPage: 10_000,
   /**
-   * Records that a node looks at in one shard for one page of a scan or query: the page ends there.
-   * Nothing else runs meanwhile: about 5 ms, twice that where the shard has
-   * 100,000 records, and 30 ms before the code has run a few times.
+   * Records that a node checks in one shard before it ends a page of a scan or query. That blocks
+   * the event loop for about 5 ms, twice as long in a shard of 100,000 records, and 30 ms before
+   * the code has warmed up.
    */
   maxQueryCandidates: 2500,
   /**
@@ -838,16 +855,16 @@ const usual = Object.freeze({
    * sorted once for all pages.
    */
   maxKeysPerPage: 8192,
-  /** Takes the place of maxQueryCandidates where keys are in order: more pages cost little. */
+  /** Replaces `maxQueryCandidates` if the keys are sorted, since more pages then cost little. */
   maxOrderedCandidates: 500,
   /**
-   * Records of a page that a scan or query hands to its caller between two looks at the clock.
-   * Nothing else runs while the caller's loop works on them.
+   * Records that a scan or query yields to its caller between two checks of the clock. Nothing else
+   * runs while the caller's loop works on them.
    */
   maxRecordsPerPiece: 250,
   /**
-   * Consumers, and consumer groups of a cache, one status lists: a person reads it, and a scrape of
-   * metrics has a line for each. Shards or placement groups that one event of a consumer names.
+   * Consumers and consumer groups that the status of a cache lists, since a person reads it and
+   * each is a line of metrics. Also the shards or placement groups that one consumer event names.
    */
   maxStatusItems: 256,
   /**
@@ -857,7 +874,10 @@ const usual = Object.freeze({
   lagRestFactor: 19,
   /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
   maxMetricsConnections: 256,
-  /** Of one request to that port. Node.js takes 16 KiB of headers, and a body has 8 KiB at most. */
+  /**
+   * Bytes of one request to the metrics port. Node.js accepts 16 KiB of headers, and a body has at
+   * most 8 KiB.
+   */
   maxHttpRequestBytes: 64 * KIB,
   /** Bytes of a request that are parsed at a time. They hold 28 of the shortest requests. */
   httpPieceBytes: 512,
@@ -927,46 +947,57 @@ const usual = Object.freeze({
    * that is lost more often than once in the idle time would keep a script waiting for ever.
    */
   maxUntilIdleRounds: 5,
-  /** Events that a sink keeps under overload, by default: about a second of a firehose. */
+  /**
+   * The default number of events that a sink buffers under overload: about a second of a fast
+   * stream.
+   */
   maxWaitingEvents: 131_072,
-  /** Their keys and rows. Events may be a thousand times as large as usual. */
+  /**
+   * Bytes of the keys and values of those events, which may be a thousand times as large as usual.
+   */
   maxWaitingEventBytes: 64 * MIB,
-  /** Of a sink, by default. They pass a link of 1 MB/s within the time of one attempt. */
+  /**
+   * The default for the bytes that a sink has in flight. They pass a link of 1 MB/s within one
+   * attempt.
+   */
   maxEventBytesInFlight: 2 * MIB,
   /** Different warnings of one ChangeCapture. Each is remembered, so that it comes once. */
   maxCaptureWarnings: 10_000,
   /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
   maxCopyTimes: 65_536,
   /**
-   * The default number of records after which a Source sends a mark. A database sink holds them all
-   * at once.
+   * The default number of records after which a Source sends a checkpoint barrier. A database sink
+   * holds them all at once.
    */
   maxRecordsPerMark: 10_000,
   /** The initial and smallest number of records in a transaction of a database sink. */
   minRecordsPerTransaction: 16,
-  /** A database sink that holds more items assumes that a step of its pipeline drops the marks. */
+  /**
+   * A database sink that holds more items assumes that a step of its pipeline drops the checkpoint
+   * barriers.
+   */
   maxItemsWithoutMark: 2_000_000,
   /** Items that an AsyncMap works on at once, by default: four full requests to a replica. */
   maxOpenItems: 1024,
   /** Requests of one requester that wait for their answers. Each begins with a write. */
   maxOpenRequests: 8192,
-  /** Text that a file sink gathers for one write. */
+  /** Characters that a file sink buffers for one write. */
   maxFileChunkCharacters: 64 * 1024
 })
 
-export type Limits = { readonly [name in keyof typeof usual]: number }
+export type Limits = { readonly [name in keyof typeof defaults]: number }
 
-/** Of the id of a process life: 32 bits, in base 36. */
-const LIFE_CHARS = 7
+/** The length of an incarnation id: 32 bits in base 36. */
+const INCARNATION_CHARS = 7
 
-/** The one bound that is a share; the others are whole numbers. */
+/** The only limit that is a fraction. */
 const SHARE = 'maxHoleShare'
 
-/** The bounds that are whole numbers. */
-const COUNTS = Object.keys(usual).filter(name => name !== SHARE)
+/** The limits that are whole numbers. */
+const COUNTS = Object.keys(defaults).filter(name => name !== SHARE)
 
 /** The default limits of every node, client and tool. The object is frozen. */
-export const limits: Limits = Object.freeze(usual)
+export const limits: Limits = Object.freeze(defaults)
 assertLimits(limits)
 
 /**
@@ -985,13 +1016,13 @@ export function limitsWith (overrides: Partial<Limits>): Limits {
 }
 
 /**
- * Values that a bound can have, and relations that must hold between bounds.
- * @throws TypeError naming the bound that cannot be, or the relations that do not hold
+ * Checks the value of each limit, and the relations between them.
+ * @throws TypeError that names the invalid limit, or the relations that do not hold
  */
 export function assertLimits (l: Limits): void {
   assertBounds(l, COUNTS)
   for (const name of Object.keys(l)) {
-    if (!Object.hasOwn(usual, name)) {
+    if (!Object.hasOwn(defaults, name)) {
       throw new TypeError(`limits.${shortened(name)} is not a known limit`)
     }
   }
@@ -1040,7 +1071,7 @@ export function assertLimits (l: Limits): void {
       'maxReplyAheadBytes'],
     [l.maxRosterStores > l.maxMembers, 'maxRosterStores must be more than maxMembers'],
     [l.maxSilentNames >= l.maxMembers, 'maxSilentNames must be at least maxMembers'],
-    [l.maxLostNameChars + 1 + LIFE_CHARS <= MAX_NAME_CHARS,
+    [l.maxLostNameChars + 1 + INCARNATION_CHARS <= MAX_NAME_CHARS,
       'maxLostNameChars must leave room in a node name for an incarnation id'],
     [l.maxResendBatches >= 2, 'maxResendBatches must be at least 2'],
     [

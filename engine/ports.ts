@@ -1,7 +1,7 @@
 /**
- * The ports of the core besides transport and store: time, timers and chance. The core never calls
- * Date.now, setTimeout or Math.random itself, so a seeded, single-threaded simulation can take the
- * place of all three.
+ * The ports through which the core gets time, timers and randomness. (Transport and store are its
+ * other two.) The core never calls Date.now, setTimeout or Math.random itself, so a seeded,
+ * single-threaded simulation can replace all three.
  */
 
 export interface Clock {
@@ -46,9 +46,7 @@ export interface Ports {
   readonly random: Random
 }
 
-/**
- * Time that has gone by, also while the machine was suspended and the monotonic clock stood still.
- */
-export function goneByMs (clock: Clock): number {
+/** Monotonic time that also includes the periods in which the machine was suspended. */
+export function elapsedWithSuspendMs (clock: Clock): number {
   return clock.monotonicMs() + (clock.suspendedMs?.() ?? 0)
 }

@@ -1,7 +1,7 @@
 /**
- * The parts of a shard: the records, the log they stand in, the entries that wait for the log,
- * and the floor below which tombstones were dropped. Entries come into the index and leave it here,
- * so that the counts, expiries and indexes hear of each.
+ * The parts of a shard: the records, the log they stand in, the entries that wait for the log, and
+ * the GC horizon below which tombstones were dropped. Entries come into the index and leave it
+ * here, so that the counts, expiries and indexes hear of each.
  *
  * A pending entry stands in the index like any other, with incarnation 0. Code that works on the
  * log (merging.ts, resetting.ts, collecting.ts) runs when nothing is pending.
@@ -10,19 +10,19 @@
  *                counts the entries of the index
  */
 import type { PageReader } from './archive/pages.js'
-import { ownText } from './base/own-text.js'
-import { changeClaims, nextExpiryIn } from './fields/claims.js'
-import type { Claim } from './fields/kinds.js'
+import { detachedText } from './base/own-text.js'
+import { changeFieldStates, nextExpiryIn } from './fields/claims.js'
+import type { FieldState } from './fields/kinds.js'
 import { ShardLog } from './log/log.js'
 import type { Entry } from './record/entry.js'
-import { keepOf } from './row/row.js'
+import { filterRow } from './row/row.js'
 import type { NewerForm, NewerReleaseError } from './errors.js'
 import type { EngineEvent } from './events.js'
-import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
+import { endBelow, NO_HORIZON, type Horizon } from './garbage/floor.js'
 import type { Limits } from './limits.js'
-import { NewerForms } from './merge/newer-forms.js'
+import { NewerReleaseTracker } from './merge/newer-forms.js'
 import { unsetValues } from './record/meeting.js'
-import { admit, claimsOf, takeOut, type AdmitSinks } from './record/record.js'
+import { admit, fieldStatesOf, removeEntry, type AdmitSinks } from './record/record.js'
 import type { Run } from './log/run.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
 import { RecordTable, type PartSink } from './table/record-table.js'
@@ -33,22 +33,28 @@ import { ShardRecords } from './write/shard-records.js'
 export interface ShardOptions {
   readonly limits: Limits
   readonly shard: number
-  /** The id of this process life; no other life ever uses it. */
+  /** The id of this process's incarnation. No other process ever uses it. */
   readonly incarnation: number
-  /** The version-time by which fields expire. Default: 0, so no field ever expires. */
+  /**
+   * The current time in version units, by which fields expire. Default: 0, so no field ever
+   * expires.
+   */
   readonly now?: () => number
-  /** Tells which removals are old (old-removals.ts). Default: none is written again. */
+  /** Decides which removals count as old (old-removals.ts). Default: none is rewritten. */
   readonly tombstoneMinAgeMs?: number
   /** Reads compacted tombstones from the store. Default: all of them stay in memory. */
   readonly pageReader?: PageReader | undefined
-  /** Takes each delta in the order of the log. */
+  /** Receives each delta, in log order. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly onEvent: (event: EngineEvent) => void
-  /** A record may have changed, by a write that is perhaps still pending, a merge or an expiry. */
+  /**
+   * Called when a record may have changed: by a write (which may still be pending), a merge or an
+   * expiry.
+   */
   readonly onRecord?: ((key: string) => void) | undefined
-  /** The shard has its first entry that expires. */
+  /** Called when the shard gets its first entry that expires. */
   readonly onExpiring?: (shard: number) => void
-  /** The shard has refused an entry of a newer release. */
+  /** Called when the shard refuses an entry of a newer release. */
   readonly onBlocked?: (shard: number) => void
 }
 
@@ -64,9 +70,9 @@ export class ShardState implements AdmitSinks, PartSink {
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
   readonly onRecord: ((key: string) => void) | undefined
-  /** For readers, who may get copies. */
+  /** The records for reading. Entries from here may be copies. */
   readonly table: RecordTable
-  /** For the merge rules, which change the objects. */
+  /** The same records as mutable objects, for the merge rules. */
   readonly index: ShardRecords
   readonly pending: PendingEntries
   readonly log: ShardLog
@@ -76,13 +82,16 @@ export class ShardState implements AdmitSinks, PartSink {
   readonly #onExpiring: ShardOptions['onExpiring']
   readonly #onBlocked: ShardOptions['onBlocked']
   #order: KeyOrder | undefined
-  #floor: Floor = NO_FLOOR
-  #newer: NewerForms | undefined
+  #horizon: Horizon = NO_HORIZON
+  #newer: NewerReleaseTracker | undefined
   #liveEntries = 0
   /** The number of records above which the shard is reported as large. */
   #largeAt: number
   #digest: string | null = null
-  /** Where our own incarnation ended when it left the log: its era may be forgotten. */
+  /**
+   * Where our own incarnation ended when it left the log. It is kept here because its writer
+   * summary may be forgotten.
+   */
   #ownEnd = 0
   /** Holes that were taken out of the log since the last report. */
   #compacted = 0
@@ -112,7 +121,7 @@ export class ShardState implements AdmitSinks, PartSink {
     return this.#liveEntries
   }
 
-  /** Places an entry that was not live before, as an object. */
+  /** Adds a new entry to its record, as an object. */
   admit (entry: Entry): void {
     const { size } = this.table
     this.#liveEntries++
@@ -138,14 +147,14 @@ export class ShardState implements AdmitSinks, PartSink {
     return true
   }
 
-  /** Begins one where there is none. Undefined for a shard that is too small to need it. */
+  /** The sorted keys, created on first use. Undefined if the shard is too small to need them. */
   keyOrder (): KeyOrder | undefined {
     if (this.table.size <= this.limits.maxKeysPerPage) return this.#order = undefined
     return this.#order ??= new KeyOrder(this.table, this.limits)
   }
 
   #keyChanged (key: string): void {
-    if (this.#order?.changed(ownText(key), this.table.has(key)) === false) this.#order = undefined
+    if (this.#order?.changed(detachedText(key), this.table.has(key)) === false) this.#order = undefined
   }
 
   #keyAdded (key: string): void {
@@ -155,19 +164,19 @@ export class ShardState implements AdmitSinks, PartSink {
     this.report({ type: 'shard-large', shard: this.shard, records: this.table.size })
   }
 
-  /** An entry leaves the log: it is dead, or its object is about to become another entry. */
+  /** Removes an entry from the log, because it is dead or its object is about to be reused. */
   leaving ({ incarnation, clock }: Entry): void {
     if (incarnation !== 0) this.#compacted += this.log.bury(incarnation, clock)
   }
 
   became ({ extra }: Entry): void {
     if (this.hasExpiring || extra === null) return
-    if (extra.expires === 0 && nextExpiryIn(extra.claims) === Infinity) return
+    if (extra.expires === 0 && nextExpiryIn(extra.fieldStates) === Infinity) return
     this.hasExpiring = true
     this.#onExpiring?.(this.shard)
   }
 
-  /** An entry is not live any more. */
+  /** Called when an entry stops being live. */
   onDead (entry: Entry): void {
     this.#liveEntries--
     if (entry.incarnation === 0) this.pending.died()
@@ -190,15 +199,16 @@ export class ShardState implements AdmitSinks, PartSink {
     this.report({ type: 'field-kind-conflict', shard: this.shard, key, field })
   }
 
-  /** Takes an entry out of its record for good. */
+  /** Removes an entry from its record permanently. */
   drop (entry: Entry): void {
-    takeOut(this.index, this.index.objectOf(entry), this)
+    removeEntry(this.index, this.index.objectOf(entry), this)
     this.#keyChanged(entry.key)
     this.onRecord?.(entry.key)
   }
 
   /**
-   * Takes from an object the fields and claims not to be kept.
+   * Removes the fields and field states of an entry that are not to be kept.
+   * @param entry must be the shard's own object, not a copy
    * @param values the fields that keep their values. Other kept fields become unsets
    * @returns whether anything is left
    */
@@ -206,62 +216,68 @@ export class ShardState implements AdmitSinks, PartSink {
     entry: Entry,
     keepsField: (name: string) => boolean,
     values: ReadonlySet<string>,
-    leftOfClaim: (claim: Claim) => Claim | undefined
+    leftOfFieldState: (fieldState: FieldState) => FieldState | undefined
   ): boolean {
     const { extra, row } = entry
-    const kept = keepOf(row, keepsField)
-    const claims = changeClaims(claimsOf(entry), leftOfClaim)
+    const kept = filterRow(row, keepsField)
+    const fieldStates = changeFieldStates(fieldStatesOf(entry), leftOfFieldState)
     entry.row = kept
     unsetValues(entry, name => !values.has(name))
-    const isWhole = entry.shape === row.shape && claims === claimsOf(entry)
-    if (extra !== null) extra.claims = claims
+    const isWhole = entry.shape === row.shape && fieldStates === fieldStatesOf(entry)
+    if (extra !== null) extra.fieldStates = fieldStates
     if (!isWhole) this.onRecord?.(entry.key)
-    return entry.clears || kept.shape.names.length > 0 || claims.length > 0
+    return entry.clears || kept.shape.names.length > 0 || fieldStates.length > 0
   }
 
-  /** An update was refused, because a newer release wrote an entry of it. */
-  tooNew (error: NewerReleaseError): void {
-    this.#newer ??= new NewerForms(this.limits)
+  /** Records that an update was refused because it has an entry of a newer release. */
+  noteNewerRelease (error: NewerReleaseError): void {
+    this.#newer ??= new NewerReleaseTracker(this.limits)
     this.#onBlocked?.(this.shard)
     const event = this.#newer.note(this.shard, error, this.now())
     if (event !== null) this.report(event)
   }
 
-  /** The entry of a newer release that this shard cannot get past; null when there is none. */
+  /** The entry of a newer release that blocks this shard, or null. */
   get blockedBy (): NewerForm | null {
     return this.#newer?.standing(incarnation => this.end(incarnation), this.now()) ?? null
   }
 
-  /** A flush, a merge or a collection is done. */
+  /**
+   * Call this after a flush, a merge or a purge. It reports the holes that were removed from the
+   * log.
+   */
   settle (): void {
     const [dropped, { shard }] = [this.#compacted, this]
     this.#compacted = 0
     if (dropped > 0) this.report({ type: 'compacted', shard, live: this.#liveEntries, dropped })
   }
 
-  get floor (): Floor {
-    return this.#floor
+  get horizon (): Horizon {
+    return this.#horizon
   }
 
-  set floor (floor: Floor) {
-    this.#floor = floor
+  set horizon (horizon: Horizon) {
+    this.#horizon = horizon
     this.moved()
   }
 
-  /** The state vector has changed. */
+  /** Call this when the state vector has changed. */
   moved (): void {
     this.#digest = null
   }
 
   /**
-   * Digest of all that the shard has seen. Retired incarnations count: a reader or replica that
-   * missed one, and has all the others, lacks its deletes.
+   * A digest of all that the shard has seen. It includes retired incarnations, because a reader or
+   * replica that missed one of those lacks its deletes.
    */
   get digest (): string {
     return this.#digest ??= digestOf(this.known)
   }
 
-  /** The run to append before a retired incarnation goes on: all its entries were superseded. */
+  /**
+   * The run of superseded entries to append before a retired incarnation writes again. Empty for
+   * other incarnations.
+   */
   retiredPart (incarnation: number): Run[] {
     const end = this.end(incarnation)
     return end > this.log.end(incarnation)
@@ -272,10 +288,12 @@ export class ShardState implements AdmitSinks, PartSink {
   /** The next clock of an incarnation, also of a retired one. */
   end (incarnation: number): number {
     const least = incarnation === this.incarnation ? this.#ownEnd : 0
-    return this.log.end(incarnation) || Math.max(least, endBelow(this.floor, incarnation))
+    return this.log.end(incarnation) || Math.max(least, endBelow(this.horizon, incarnation))
   }
 
-  /** Takes incarnations that own nothing live out of the log. The floor has to lie above them. */
+  /**
+   * Removes incarnations without live entries from the log. The GC horizon must already cover them.
+   */
   forget (incarnations: readonly number[]): void {
     this.#ownEnd = Math.max(this.#ownEnd, this.log.end(this.incarnation))
     for (const incarnation of incarnations) this.log.forget(incarnation)
@@ -289,6 +307,6 @@ export class ShardState implements AdmitSinks, PartSink {
   /** The state vector, with the ends of retired incarnations. */
   get known (): StateVector {
     const { stateVector } = this.log
-    return this.floor.below.size === 0 ? stateVector : join(stateVector, this.floor.below)
+    return this.horizon.below.size === 0 ? stateVector : join(stateVector, this.horizon.below)
   }
 }

@@ -1,64 +1,64 @@
 /**
- * A shard: one CRDT map of records, kept as a log that packs itself.
+ * A shard: one CRDT map of records, stored as a self-compacting log.
  *
- *            put, delete                                merge(update)
- *                |                                           |
- *        admitted to the index                     1. flush pending entries
- *        at once, and pending                      2. check that it continues our log
- *                |  flush                          3. append its runs, admit its entries
- *        appended to the log,
- *        dots assigned, delta emitted
+ *   put, delete                                merge(update)
+ *       |                                           |
+ *   added to the index at once,            1. flush pending entries
+ *   and pending                            2. check that it continues our log
+ *       |  flush                           3. append its runs, index its entries
+ *   appended to the log,
+ *   dots assigned, delta emitted
  *
- * This file is the front of a shard. Reads of the log flush here; merges and writes flush in their
- * own files. shard-state.ts holds the parts of a shard; write-buffer.ts, flushing.ts, merging.ts,
- * resetting.ts and collecting.ts change them.
+ * This class is the facade. The data is in shard-state.ts, and the code that changes it is in
+ * write-buffer.ts, flushing.ts, merging.ts and collecting.ts.
  *
- *   invariants   1. every call that reads the log (encode, merge, changes) flushes first: an entry
- *                   of the log is never hidden by one that is not in the log
- *                2. the state vector names exactly the entries admitted, so equal vectors mean
- *                   equal records
- *                3. an update is applied whole or not at all
- *                4. pending entries <= limits.maxPendingEntries (write-buffer.ts);
- *                   dead entries are bounded by the live ones (slots.ts)
+ * Invariants:
+ * - Every call that reads the log (encode, merge, changes) flushes first, so an entry of the log is
+ *   never hidden by one that is not in the log.
+ * - The state vector covers exactly the entries that were applied, so equal vectors mean equal
+ *   records.
+ * - An update is applied completely or not at all.
+ * - At most `limits.maxPendingEntries` entries are pending, and the number of dead entries is
+ *   bounded by that of the live ones (slots.ts).
  */
 import { withoutRowsPurgedBefore, withPagesLoaded, withPagesLoadedOrLost,
   type TombstoneArchive } from './archive/archive.js'
 import type { TombstonePages } from './archive/pages.js'
 import type { PurgeTimes } from './archive/table.js'
-import { collectTombstones, retireIncarnations, type Collected } from './collection/collecting.js'
+import { collectTombstones, retireIncarnations, type GcResult } from './collection/collecting.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
 import type { Records, RecordTable } from './table/record-table.js'
 import { flush } from './write/flushing.js'
 import { type NewerForm } from './errors.js'
-import { assertTombstonesReadable, joinFloors, shownVersion, NO_FLOOR,
-  type Floor } from './garbage/floor.js'
+import { assertTombstonesReadable, joinHorizons, lastArchivedVersion, NO_HORIZON,
+  type Horizon } from './garbage/floor.js'
 import type { CollectOptions } from './garbage/garbage.js'
 import type { VisitEntry, ShardLog } from './log/log.js'
 import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf, type LargeRead } from './record/reading.js'
 import { renewRemovalsAbove } from './merge/old-removals.js'
-import { resetTo } from './merge/resetting.js'
+import { fullResync } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { compactOperations, hasCompactable, type CompactionOptions } from './write/compacting.js'
 import { unsetExpired } from './write/ending-writes.js'
-import { standingAbove } from './write/standing.js'
-import { take } from './write/taking.js'
+import { newerVersionThan } from './write/standing.js'
+import { applyWrite } from './write/taking.js'
 import { dependsOnReplica, namesIn, type Write } from './write/write.js'
-import { repeatBurial } from './collection/burials.js'
-import { hasIdle } from './collection/survey.js'
+import { repeatPurge } from './collection/burials.js'
+import { hasPurgeable } from './collection/survey.js'
 import { eachInSteps, finish, type Steps } from './steps.js'
 import type { KeyOrder } from './query/key-order.js'
-import { crowdOf } from './record/crowds.js'
+import { wideRecordOf } from './record/crowds.js'
 import { eachLogged } from './log/walking.js'
-import { mendRecords, type Mending } from './scrub/mending.js'
+import { repairRecords, type RecordRepair } from './scrub/mending.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
-function mayMeetPurged (write: Write, { newest }: Floor): boolean {
+function mayMeetPurged (write: Write, { newest }: Horizon): boolean {
   return write.version <= newest || dependsOnReplica(write) ||
     write.operations?.some(it => 'at' in it && it.at <= newest) === true
 }
@@ -68,7 +68,10 @@ export class Shard {
   readonly incarnation: number
   readonly index: Records
   readonly #state: ShardState
-  /** Calls under way that hold objects of records. A listener may flush in the middle of one. */
+  /**
+   * Calls in progress that hold entry objects, which must not be packed meanwhile. A listener may
+   * flush in the middle of such a call.
+   */
   #changing = 0
 
   constructor (options: ShardOptions) {
@@ -79,23 +82,24 @@ export class Shard {
   }
 
   /**
-   * The record's current fields, frozen, buffered writes included; undefined when there is none.
-   * @param ofLarge is asked first where the record has many entries
+   * The record's current fields, frozen and including buffered writes. Undefined if the record does
+   * not exist.
+   * @param ofLarge tried first if the record is wide
    */
   get (key: string, ofLarge?: LargeRead): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    return (crowdOf(head) && ofLarge?.(head, this.now)) ?? Object.freeze(fieldsOf(head, this.now))
+    return (wideRecordOf(head) && ofLarge?.(head, this.now)) ?? Object.freeze(fieldsOf(head, this.now))
   }
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */
   versionOf (head: Entry): number {
-    const { floor } = this.#state
+    const { horizon } = this.#state
     const version = versionOf(head)
-    return version >= floor.newest ? version : Math.max(version, shownVersion(floor, head.key))
+    return version >= horizon.newest ? version : Math.max(version, lastArchivedVersion(horizon, head.key))
   }
 
-  /** The version-time now. */
+  /** The current time in version units. */
   get now (): number {
     return this.#state.now()
   }
@@ -109,7 +113,7 @@ export class Shard {
   get deadEntries (): number {
     return this.#state.log.holes
   }
-  /** The memory that it holds outside the heap, and what is left on it. */
+  /** The shard's memory outside the heap, and what it still keeps on the heap. */
   get memory (): Pick<RecordTable, 'shapes'> & { tableBytes: number, objectEntries: number } {
     const { table, log } = this.#state
     return {
@@ -138,7 +142,9 @@ export class Shard {
     return entriesBelow(this.#state.log.stateVector)
   }
 
-  /** Whether its own incarnation has left the log: no store knows for sure where it ended. */
+  /**
+   * Whether its own incarnation has left the log. If so, no store knows for sure where it ended.
+   */
   get hasRetiredItself (): boolean {
     return this.#state.hasRetiredItself
   }
@@ -148,7 +154,9 @@ export class Shard {
     return finish(this.counting())
   }
 
-  /** The same in steps. A record that changes meanwhile may count as it was, or as it is. */
+  /**
+   * Counts the records in steps. A record that changes meanwhile may be counted in either state.
+   */
   *counting (): Steps<number> {
     const { now } = this
     const { table, hasExpiring, limits } = this.#state
@@ -156,38 +164,41 @@ export class Shard {
     // A packed record exists unless it has expired.
     yield* eachInSteps(hasExpiring ? table.values() : table.objects(), limits, head => {
       if (head === null || !isDeleted(head, now)) count++
-    }, head => crowdOf(head ?? undefined)?.size ?? 1)
+    }, head => wideRecordOf(head ?? undefined)?.size ?? 1)
     return count
   }
 
-  /** As eachLogged, without a flush. */
+  /** Visits the live entries of the log in steps, without a flush. */
   walking (visit: VisitEntry, which?: 'all' | 'objects'): Steps {
     return eachLogged(this.#state.log, this.#state.limits, visit, which)
   }
 
-  /** As ShardState.keyOrder. Ask again in each turn: an earlier one may be kept up no longer. */
+  /**
+   * The sorted keys of a large shard. Call this again in each time slice, because an earlier result
+   * may no longer be maintained.
+   */
   keyOrder (): KeyOrder | undefined {
     return this.#state.keyOrder()
   }
 
   /**
    * Buffers one write.
-   * @param keepLoser log the write even where an earlier one beats it, so that replicas can confirm
-   *   that they hold it
-   * @returns false when the write changed nothing here: it was older than the record, or a retry
-   * @throws KindError when the write uses a field as another kind than it is, LimitError,
-   *   EventTooOldError, StoreError (nothing changed)
+   * @param keepLoser log the write even if it loses to an existing one, so that replicas can
+   *   confirm it
+   * @returns false if the write changed nothing, because it was older than the record or a retry
+   * @throws KindError if the write uses a field as the wrong kind; LimitError, EventTooOldError,
+   *   StoreError (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
-    const [{ floor }, { key, operations }] = [this.#state, write]
-    if (floor.archive.pages !== undefined && mayMeetPurged(write, floor)) {
+    const [{ horizon }, { key, operations }] = [this.#state, write]
+    if (horizon.archive.pages !== undefined && mayMeetPurged(write, horizon)) {
       const isSequenced = operations?.some(({ kind }) => kind === 'sequenced') === true
-      assertTombstonesReadable(floor, key, namesIn(write), isSequenced)
+      assertTombstonesReadable(horizon, key, namesIn(write), isSequenced)
     }
     this.#changing++
     try {
       if (write.operations !== undefined) renewRemovalsAbove(this.#state, write, keepLoser)
-      return take(this.#state, write, keepLoser)
+      return applyWrite(this.#state, write, keepLoser)
     } finally {
       this.#changing--
     }
@@ -203,13 +214,13 @@ export class Shard {
     }
   }
 
-  /** The version of what would take something from a write here; 0 for nothing. */
+  /** The newer version to which this write would lose some of its effect, or 0 if there is none. */
   standingAbove (write: Write): number {
-    return standingAbove(this.#state, write)
+    return newerVersionThan(this.#state, write)
   }
 
   /**
-   * Unsets fields that have expired, so that consumers hear of it.
+   * Unsets expired fields, so that consumers see the change.
    * @returns how many entries it unset, at most limits.maxExpiredPerSweep
    */
   expire (): number {
@@ -225,10 +236,11 @@ export class Shard {
 
   /**
    * Merges a peer's delta, diff or snapshot. Merging is commutative, associative and idempotent.
-   * Fields that a tombstone dropped here would have hidden are unset: the sender had never seen
-   * that tombstone, and other replicas may have the fields too.
-   * @param isFromStore whether the update comes from our own store: then such fields were unset
-   *   when the update first came
+   *
+   * Fields that a tombstone purged here would have hidden are unset with new writes, because the
+   * sender never saw that tombstone and other replicas may have the fields too.
+   * @param isFromStore whether the update comes from our own store. If so, such fields were already
+   *   unset when it first arrived
    */
   merge (update: UpdateOrRuns, isFromStore = false): MergeResult {
     return this.#change(state => mergeAny(state, update, isFromStore))
@@ -236,24 +248,27 @@ export class Shard {
 
   /**
    * The canonical encoding of everything above `since`: a diff for a replica that has seen `since`,
-   * a snapshot without it. Replicas with equal state vectors and equal floors encode to equal
-   * bytes. The update must be applied whole: an entry may be encoded as superseded because of one
-   * further on.
+   * or by default the whole shard. Replicas with equal state vectors and equal GC horizons produce
+   * equal bytes. The update must be applied as a whole, because an entry may be encoded as
+   * superseded by one further on.
    */
   encode (since: StateVector = EMPTY_VECTOR): Uint8Array {
     this.flush()
     return this.#state.log.encode(since)
   }
 
-  /** The entries this replica has seen, buffered writes included: they are flushed. */
+  /** The entries that this replica has seen. It flushes, so buffered writes are included. */
   get stateVector (): StateVector {
     this.flush()
     return this.#state.log.stateVector
   }
 
-  /** Every dropped tombstone lies below it, and every entry of a retired incarnation. */
-  get floor (): Floor {
-    return this.#state.floor
+  /**
+   * The GC horizon. Every purged tombstone lies below it, and so does every entry of a retired
+   * incarnation.
+   */
+  get horizon (): Horizon {
+    return this.#state.horizon
   }
 
   /** The entries this replica has seen, those of retired incarnations included. */
@@ -262,13 +277,13 @@ export class Shard {
     return this.#state.known
   }
 
-  /** Joins a floor with its own: that of a stored snapshot, or of a salvage. */
-  restoreFloor (floor: Floor): void {
-    const { floor: own, limits } = this.#state
-    if (floor === NO_FLOOR) return
-    const { tables, pages } = floor.archive
-    const restored = pages ? { ...floor, archive: { tables, pages: this.#own(pages) } } : floor
-    this.#state.floor = joinFloors(own, restored, limits)
+  /** Joins the GC horizon of a stored snapshot or of a salvage into the shard's own. */
+  restoreHorizon (horizon: Horizon): void {
+    const { horizon: own, limits } = this.#state
+    if (horizon === NO_HORIZON) return
+    const { tables, pages } = horizon.archive
+    const restored = pages ? { ...horizon, archive: { tables, pages: this.#own(pages) } } : horizon
+    this.#state.horizon = joinHorizons(own, restored, limits)
   }
 
   #own (pages: TombstonePages): TombstonePages {
@@ -286,55 +301,62 @@ export class Shard {
     while (!this.loadArchivePages()) yield
   }
 
-  /** One step of that. @returns whether all are in memory. @throws StoreError */
+  /**
+   * Reads the next few pages of compacted tombstones.
+   * @returns whether all are in memory now
+   * @throws StoreError
+   */
   loadArchivePages (): boolean {
-    this.#setArchive(withPagesLoaded(this.floor.archive, this.limits.maxTombstonePagesPerStep))
-    return this.floor.archive.pages === undefined
+    this.#setArchive(withPagesLoaded(this.horizon.archive, this.limits.maxTombstonePagesPerStep))
+    return this.horizon.archive.pages === undefined
   }
 
-  /** The same at once. Pages that cannot be read are reported as lost. */
+  /** Reads all compacted tombstones at once. Pages that cannot be read are reported as lost. */
   loadArchive (): void {
-    this.#setArchive(withPagesLoadedOrLost(this.floor.archive))
+    this.#setArchive(withPagesLoadedOrLost(this.horizon.archive))
   }
 
   /**
    * Frees the memory of an archive that the store now has as pages, unless it has changed since.
    */
   releaseArchive (stored: TombstoneArchive, pages: TombstonePages): void {
-    if (this.floor.archive === stored) this.#setArchive({ tables: [], pages: this.#own(pages) })
+    if (this.horizon.archive === stored) this.#setArchive({ tables: [], pages: this.#own(pages) })
   }
 
-  /** Forgets compacted tombstones. The store keeps them until the next fold. @throws StoreError */
+  /**
+   * Forgets compacted tombstones. The store keeps them until the next compaction.
+   * @throws StoreError
+   */
   *forgetting (before: PurgeTimes): Steps {
     yield* this.loadingArchive()
-    this.#setArchive(withoutRowsPurgedBefore(this.floor.archive, before))
+    this.#setArchive(withoutRowsPurgedBefore(this.horizon.archive, before))
   }
 
   #setArchive (archive: TombstoneArchive): void {
-    if (archive !== this.floor.archive) this.#state.floor = { ...this.floor, archive }
+    if (archive !== this.horizon.archive) this.#state.horizon = { ...this.horizon, archive }
   }
 
   /**
-   * Takes over the whole state of a peer that has dropped tombstones this replica had not seen.
+   * Does a full resync from a peer that has purged tombstones which this replica had not seen.
    * Entries that the peer has seen and no longer has are dropped here too. Entries that the peer
-   * has not seen stay; fields of theirs that the peer had deleted are unset, with writes that all
-   * replicas will see.
+   * has not seen stay, but those of their fields that the peer had deleted are unset, with writes
+   * that reach all replicas.
    */
-  reset (snapshot: UpdateOrRuns, floor: Floor): MergeResult {
-    return finish(this.merging(snapshot, floor))
+  reset (snapshot: UpdateOrRuns, horizon: Horizon): MergeResult {
+    return finish(this.merging(snapshot, horizon))
   }
 
   /**
-   * As merge for a diff, or with a floor as reset. Nothing else may use the shard between two
-   * steps, and none may be left out.
+   * Merges a diff in steps or, given a GC horizon, does a full resync in steps. All steps must run,
+   * and nothing else may use the shard between them.
    */
-  *merging (diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
+  *merging (diff: UpdateOrRuns, horizon: Horizon | null): Steps<MergeResult> {
     const state = this.#state
     this.#changing++
     try {
       const runs = readUpdate(state, diff)
       if (!Array.isArray(runs)) return runs
-      const steps = floor === null ? mergeUpdate(state, runs, false) : resetTo(state, runs, floor)
+      const steps = horizon === null ? mergeUpdate(state, runs, false) : fullResync(state, runs, horizon)
       const result = yield* steps
       while (state.pending.size === 0 && !state.index.pack(state.limits.maxItemsPerStep)) yield
       return result
@@ -343,27 +365,33 @@ export class Shard {
     }
   }
 
-  /** For tests that damage a record: its first entry as the shard's own object, until a flush. */
+  /**
+   * For tests that damage a record. Returns its first entry as the shard's own object, valid until
+   * the next flush.
+   */
   objectsOf (key: string): Entry | undefined {
     return this.#state.index.get(key)
   }
 
-  /** As mendRecords in scrub/mending.ts. */
-  mend (mending: Mending): boolean {
-    return this.#change(state => mendRecords(state, mending))
+  /** Replaces damaged records with those of another replica. See `repairRecords`. */
+  mend (repairing: RecordRepair): boolean {
+    return this.#change(state => repairRecords(state, repairing))
   }
 
-  /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
+  /**
+   * Purges the tombstones that no replica or consumer needs any more.
+   * @returns how many it purged
+   */
   collect (options: CollectOptions): number {
     return finish(this.collecting(options)).dropped
   }
 
-  /** As collectTombstones in collection/collecting.ts. */
-  collecting (options: CollectOptions, onBurial?: (bytes: Uint8Array) => void): Steps<Collected> {
-    return collectTombstones(this.#state, options, onBurial)
+  /** Purges tombstones in steps. See `collectTombstones`. */
+  collecting (options: CollectOptions, onPurge?: (bytes: Uint8Array) => void): Steps<GcResult> {
+    return collectTombstones(this.#state, options, onPurge)
   }
 
-  /** As compactOperations in write/compacting.ts. */
+  /** Compacts the operations of counters and similar fields in steps. See `compactOperations`. */
   compacting (options: CompactionOptions): Steps<number> {
     return compactOperations(this.#state, options)
   }
@@ -374,21 +402,21 @@ export class Shard {
     return hasCompactable(this.#state, options)
   }
 
-  /** As repeatBurial in collection/burials.ts. */
-  repeatBurial (bytes: Uint8Array): void {
-    repeatBurial(this.#state, bytes)
+  /** Replays a purge record from the store. */
+  repeatPurge (bytes: Uint8Array): void {
+    repeatPurge(this.#state, bytes)
   }
 
-  /** Whether tombstones that are old enough are waiting to be collected. */
+  /** Whether there are tombstones old enough to be purged. */
   hasTombstones (before: number): Steps<boolean> {
     this.flush()
-    return hasIdle(this.#state, before)
+    return hasPurgeable(this.#state, before)
   }
 
   /**
-   * Takes incarnations that own nothing live out of the state vector, where every replica has seen
-   * all of them.
-   * @param inUse ids of processes that may write again
+   * Removes incarnations from the state vector if they have no live entries and every replica has
+   * seen all their entries.
+   * @param inUse the ids of processes that may write again
    */
   retire (stable: StateVector, inUse: ReadonlySet<number>): number[] {
     this.flush()
@@ -396,8 +424,8 @@ export class Shard {
   }
 
   /**
-   * The entry of a newer release that this replica cannot read: until it is upgraded, it takes
-   * nothing that depends on that entry. Null when there is none.
+   * The entry of a newer release that this replica cannot read, or null. Until the node is
+   * upgraded, the shard accepts nothing that depends on that entry.
    */
   get blockedBy (): NewerForm | null {
     return this.#state.blockedBy
@@ -421,8 +449,8 @@ export class Shard {
   }
 
   /**
-   * Takes all superseded entries out of the log, in one go: tests show with it that nothing but the
-   * memory used changes. The log packs itself (log/slots.ts).
+   * Removes all holes from the log at once. The log normally does that by itself (log/slots.ts).
+   * Tests call this to show that it changes nothing but the memory use.
    */
   compact (): void {
     this.flush()

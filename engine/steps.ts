@@ -1,13 +1,14 @@
 /**
- * Work that grows with a shard is written once, as a generator that yields between its steps. Its
- * caller does all steps at once, or spreads them over turns of the event loop (SPEC B10).
+ * Steps. Work that grows with the size of a shard is written once, as a generator that yields
+ * between steps. The caller either runs all steps at once, or spreads them over time slices (SPEC
+ * B10).
  */
 import type { Limits } from './limits.js'
-import { turnsOf, type TurnPorts } from './turns.js'
+import { timeSlicerOf, type SlicerPorts } from './turns.js'
 
 export type Steps<T = void> = Generator<void, T, undefined>
 
-/** Does all steps that are left. */
+/** Runs all remaining steps at once. */
 export function finish<T> (steps: Steps<T>): T {
   for (;;) {
     const step = steps.next()
@@ -15,7 +16,7 @@ export function finish<T> (steps: Steps<T>): T {
   }
 }
 
-/** @param weightOf for how many items one counts. Default: 1 */
+/** @param weightOf how many items one item counts as. Default: 1 */
 export function* eachInSteps<T> (
   items: Iterable<T>,
   { maxItemsPerStep }: Limits,
@@ -32,30 +33,34 @@ export function* eachInSteps<T> (
   }
 }
 
-export function* oneAfterAnother (works: readonly Steps[]): Steps {
+export function* inSequence (works: readonly Steps[]): Steps {
   for (const steps of works) yield* steps
 }
 
 export interface StepOptions {
-  /** Is asked before each step. Default: always. */
+  /** Checked before each step. If it returns false, the work is abandoned. */
   readonly isWanted?: () => boolean
-  /** As Turns.runAhead. Default: false. */
-  readonly goesAhead?: boolean
-  /** Does each step, in the place of Turns.run. `goesAhead` does not count then. */
-  readonly inTurn?: <T>(piece: () => T) => Promise<T>
+  /** Whether the steps run with priority (`TimeSlicer.runWithPriority`). Default: false. */
+  readonly hasPriority?: boolean
+  /** Runs each step instead of `TimeSlicer.run`. If this is set, `hasPriority` is ignored. */
+  readonly inTurn?: <T>(chunk: () => T) => Promise<T>
 }
 
-/** @returns undefined where the work was wanted no longer. @throws what a step throws */
-export async function inTurns<T> (
+/**
+ * Runs steps spread over time slices.
+ * @returns undefined if the work was abandoned
+ * @throws whatever a step throws
+ */
+export async function runInSlices<T> (
   steps: Steps<T | undefined>,
-  { ports, limits }: { readonly ports: TurnPorts, readonly limits: Limits },
-  { isWanted, goesAhead = false, inTurn }: StepOptions = {}
+  { ports, limits }: { readonly ports: SlicerPorts, readonly limits: Limits },
+  { isWanted, hasPriority = false, inTurn }: StepOptions = {}
 ): Promise<T | undefined> {
-  const turns = turnsOf(ports)
+  const slicer = timeSlicerOf(ports)
   const next = () => isWanted?.() === false ? steps.return(undefined) : steps.next()
   for (let count = 1;; count++) {
-    const step = await (inTurn?.(next) ?? (goesAhead ? turns.runAhead(next) : turns.run(next)))
+    const step = await (inTurn?.(next) ?? (hasPriority ? slicer.runWithPriority(next) : slicer.run(next)))
     if (step.done === true) return step.value
-    if (count % limits.maxStepsPerTurn === 0) await turns.next()
+    if (count % limits.maxStepsPerTurn === 0) await slicer.next()
   }
 }

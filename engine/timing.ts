@@ -1,17 +1,16 @@
 /**
- * Every interval of the system, with its meaning, its range and its default. Code elsewhere names
- * an interval from here, or takes a half of the time that a call has. A time that a platform fixes,
- * such as the longest delay of setTimeout, stands beside the code that meets it.
+ * Every interval of the system, with its meaning, range and default. Other code takes its intervals
+ * from here, or uses half of a call's timeout. A time that the platform fixes, such as the longest
+ * delay of setTimeout, is defined beside the code that it affects.
  *
- *   Timing      the settings of a configuration; those left out follow from heartbeatMs
- *   Pace        how often nodes are heard and which silence means that one is gone: of the whole
- *               cluster, as its heartbeats say (replication/membership/cluster-pace.ts, SPEC R13)
- *   functions   intervals derived from these two; a caller asks anew at each use, for the pace
- *               changes
- *   intervals   fixed ones, which no configuration needs to set
+ *   Timing      the configurable settings. Those that are not set follow from heartbeatMs
+ *   Pace        the heartbeat interval and failure timeout of the whole cluster, learned from
+ *               its heartbeats (replication/membership/cluster-pace.ts, SPEC R13)
+ *   functions   intervals derived from these two. Call them at each use: the pace can change
+ *   intervals   fixed intervals, which need no configuration
  *
- * An interval is here, a bound on resources is in limits.ts. So is a time that bounds what is kept,
- * or how far a version may lie in the future.
+ * Limits on resources are in limits.ts. That includes times that bound what is kept, or how far a
+ * version may lie in the future.
  */
 import * as v from './checks/schema.js'
 import { ConfigError } from './errors.js'
@@ -23,33 +22,43 @@ export const DEFAULT_REPLAY_WINDOW_MS = 7 * DAY_MS
 const interval = (min: number, max = HOUR_MS) =>
   v.pipe(v.number(), v.minValue(min), v.maxValue(max))
 
-/** Least and most of a setting, in a configuration and on the wire. */
+/** The minimum and maximum of these settings, both in a configuration and on the wire. */
 const RANGES = { heartbeatMs: [10, 60_000], failureTimeoutMs: [30, 600_000] } as const
 
 const DEFAULT_HEARTBEAT_MS = 500
 /** Five heartbeats in a row may be lost before a node counts as gone. */
-const BEATS_UNTIL_GONE = 6
+const HEARTBEATS_UNTIL_DOWN = 6
 /** With fewer, one lost heartbeat and a little delay would look like a dead node. */
-const MIN_BEATS_UNTIL_GONE = 3
-/** A whole heartbeat and some room: each node is heard once, even if the hello was lost. */
-const BEATS_TO_JOIN = 1.4
-/** A holder that takes nothing for so many is waited for no longer (broughtPatienceMs). */
-const BEATS_TO_TAKE = 40
+const MIN_HEARTBEATS_UNTIL_DOWN = 3
 /**
- * A newcomer listens so long at least, whatever its own heartbeat: the nodes it waits for have
- * heartbeats of their own, and answer its hello within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS.
- * The rest is for processes that are busy.
+ * One heartbeat interval plus a margin, so that each node is seen once even if the hello was lost.
+ */
+const HEARTBEATS_TO_JOIN = 1.4
+/**
+ * A replica that fetches nothing for this many heartbeats is no longer waited for
+ * (recoveryTimeoutMs).
+ */
+const HEARTBEATS_TO_FETCH = 40
+/**
+ * The least time that a joining node listens, whatever its own heartbeat interval. The other nodes
+ * have their own intervals, and answer its hello within MAX_HELLO_LINGER_MS plus
+ * MAX_HEARTBEAT_SOON_MS. The remainder allows for busy processes.
  */
 const MIN_JOIN_WAIT_MS = 700
-/** So soon a node answers the first hello after a rest, whatever its heartbeats. */
-const MAX_BEAT_SOON_MS = 50
-/** However many say hello, each node answers them with four heartbeats in a second. */
-const MAX_ANSWER_REST_MS = 250
+/**
+ * A node answers the first hello after an idle period within this time, whatever its heartbeat
+ * interval.
+ */
+const MAX_HEARTBEAT_SOON_MS = 50
+/** However many hellos arrive, a node answers them with four heartbeats a second. */
+const MAX_HELLO_LINGER_MS = 250
 
-/** Each of these three makes intervals.followMs longer, for all timings. */
+/** This constant and the next two add up to `intervals.followMs`, whatever the configuration. */
 const MAX_FLUSH_INTERVAL_MS = 200
-const MAX_FLUSH_REST_MS = 50
-/** From the flush of a holder until the others have merged it, where nothing is lost. */
+const MAX_FLUSH_PAUSE_MS = 50
+/**
+ * The time from a replica's flush until the other replicas have merged it, if no message is lost.
+ */
 const MERGED_WITHIN_MS = 50
 
 /** The `timing` of a node's or client's configuration. All values are milliseconds. */
@@ -203,24 +212,24 @@ export interface Pace {
 /** A checked configuration, with every value. */
 export type Timing = { readonly [name in keyof GivenTiming]-?: number }
 
-/** @throws ConfigError on values that contradict each other, quoting both */
+/** @throws ConfigError if two values contradict each other. It quotes both */
 export function timingOf (given: GivenTiming): Timing {
   const { heartbeatMs = DEFAULT_HEARTBEAT_MS, tombstoneMinAgeMs } = given
   const { tombstoneMaxAgeMs = Infinity, deleteMemoryMs = Infinity } = given
   const { consumerGroupAbandonedMs = Infinity } = given
-  const failureTimeoutMs = given.failureTimeoutMs ?? heartbeatMs * BEATS_UNTIL_GONE
+  const failureTimeoutMs = given.failureTimeoutMs ?? heartbeatMs * HEARTBEATS_UNTIL_DOWN
   if (tombstoneMaxAgeMs < tombstoneMinAgeMs) {
     throw new ConfigError(
       `tombstoneMaxAgeMs ${tombstoneMaxAgeMs} is less than tombstoneMinAgeMs ${tombstoneMinAgeMs}`
     )
   }
-  if (failureTimeoutMs < heartbeatMs * MIN_BEATS_UNTIL_GONE) {
-    const most = Math.floor(failureTimeoutMs / MIN_BEATS_UNTIL_GONE)
+  if (failureTimeoutMs < heartbeatMs * MIN_HEARTBEATS_UNTIL_DOWN) {
+    const most = Math.floor(failureTimeoutMs / MIN_HEARTBEATS_UNTIL_DOWN)
     throw new ConfigError(
       `failureTimeoutMs ${failureTimeoutMs} is less than three times heartbeatMs ` +
         `${heartbeatMs}${given.heartbeatMs === undefined ? ' (the default)' : ''}, so one lost ` +
         `heartbeat would look like a dead node. Set heartbeatMs to at most ${most} too, or ` +
-        `failureTimeoutMs to at least ${heartbeatMs * MIN_BEATS_UNTIL_GONE}`
+        `failureTimeoutMs to at least ${heartbeatMs * MIN_HEARTBEATS_UNTIL_DOWN}`
     )
   }
   return {
@@ -230,41 +239,44 @@ export function timingOf (given: GivenTiming): Timing {
     consumerGroupAbandonedMs,
     heartbeatMs,
     failureTimeoutMs,
-    joinWaitMs: given.joinWaitMs ?? Math.max(MIN_JOIN_WAIT_MS, heartbeatMs * BEATS_TO_JOIN)
+    joinWaitMs: given.joinWaitMs ?? Math.max(MIN_JOIN_WAIT_MS, heartbeatMs * HEARTBEATS_TO_JOIN)
   }
 }
 
 /**
- * The timing of a client, which sends no heartbeats: a failure timeout alone is the least that it
- * accepts, and says nothing about heartbeats.
- * @throws ConfigError as timingOf
+ * The timing of a client. A client sends no heartbeats, so a failure timeout by itself is only the
+ * least that it accepts, and implies nothing about the heartbeat interval.
+ * @throws ConfigError like `timingOf`
  */
 export function clientTimingOf (given: GivenTiming): Timing {
   if (given.heartbeatMs !== undefined || given.failureTimeoutMs === undefined) {
     return timingOf(given)
   }
-  const usualMs = DEFAULT_HEARTBEAT_MS * BEATS_UNTIL_GONE
+  const usualMs = DEFAULT_HEARTBEAT_MS * HEARTBEATS_UNTIL_DOWN
   return timingOf({ ...given, failureTimeoutMs: Math.max(given.failureTimeoutMs, usualMs) })
 }
 
-/** The pace that a client insists on, however fast its cluster is: 0 where it sets nothing. */
-export function paceFloor ({ heartbeatMs = 0, failureTimeoutMs }: GivenTiming): Pace {
-  return { heartbeatMs, failureTimeoutMs: failureTimeoutMs ?? heartbeatMs * BEATS_UNTIL_GONE }
+/**
+ * The fastest pace that a client accepts from its cluster. A value is 0 if the client does not set
+ * it.
+ */
+export function minimumPace ({ heartbeatMs = 0, failureTimeoutMs }: GivenTiming): Pace {
+  return { heartbeatMs, failureTimeoutMs: failureTimeoutMs ?? heartbeatMs * HEARTBEATS_UNTIL_DOWN }
 }
 
-/** A pace as another node said it, brought into the ranges of a configuration. */
-export function boundedPace (said: Pace): Pace {
+/** Clamps a pace received from another node to the ranges of a configuration. */
+export function boundedPace (received: Pace): Pace {
   const clamp = (value: number, [min, max]: readonly [number, number]) =>
     Math.min(max, Math.max(min, value))
-  const heartbeatMs = clamp(said.heartbeatMs, RANGES.heartbeatMs)
-  const least = heartbeatMs * MIN_BEATS_UNTIL_GONE
+  const heartbeatMs = clamp(received.heartbeatMs, RANGES.heartbeatMs)
+  const least = heartbeatMs * MIN_HEARTBEATS_UNTIL_DOWN
   return {
     heartbeatMs,
-    failureTimeoutMs: Math.max(least, clamp(said.failureTimeoutMs, RANGES.failureTimeoutMs))
+    failureTimeoutMs: Math.max(least, clamp(received.failureTimeoutMs, RANGES.failureTimeoutMs))
   }
 }
 
-/** The larger of both values each. */
+/** Takes the larger of each of the two values. */
 export function slowerPace (a: Pace, b: Pace): Pace {
   return {
     heartbeatMs: Math.max(a.heartbeatMs, b.heartbeatMs),
@@ -273,111 +285,130 @@ export function slowerPace (a: Pace, b: Pace): Pace {
 }
 
 /**
- * How long a heartbeat out of turn waits for more news. A client that connects waits for such a
- * heartbeat.
+ * How long an extra heartbeat waits for further changes before it is sent. A connecting client
+ * waits for such a heartbeat.
  */
-export function beatSoonMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
-  return Math.min(heartbeatMs / 10, MAX_BEAT_SOON_MS)
+export function heartbeatSoonMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+  return Math.min(heartbeatMs / 10, MAX_HEARTBEAT_SOON_MS)
 }
 
-/** How long a node that has answered a hello gathers others, and answers them together. */
-export function answerRestMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
-  return Math.min(heartbeatMs / 2, MAX_ANSWER_REST_MS)
+/**
+ * After answering a hello, a node collects further ones for this long and answers them together.
+ */
+export function helloLingerMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+  return Math.min(heartbeatMs / 2, MAX_HELLO_LINGER_MS)
 }
 
-/** A node that is silent for longer is not heard any more, though it may not be gone. */
-export function heardLatelyMs ({ heartbeatMs }: Pace): number {
+/**
+ * A node that is silent for longer no longer counts as recently seen, though it may not count as
+ * down yet.
+ */
+export function recentlySeenMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs * 2
 }
 
 /**
- * For how long partial heartbeats tell a change at least. A listener that has missed all of them
- * has taken their node for gone, a sweep and a heartbeat after the failure timeout at the latest.
+ * The least time for which partial heartbeats repeat a change. A listener that misses all of them
+ * has declared the node down by then: at the latest one sweep and one heartbeat after the failure
+ * timeout.
  */
 export function changeSpanMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
   return failureTimeoutMs + heartbeatMs * 2
 }
 
-/** How often a node sends a whole heartbeat that nobody has asked for. */
-export function wholeEveryMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+/** How often a node sends a full heartbeat without being asked. */
+export function fullHeartbeatEveryMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
   return heartbeatMs * intervals.wholeEveryBeats
 }
 
-/** How often the view is searched for silent members: a silence is seen one heartbeat late. */
+/**
+ * How often the view is checked for silent members. A silence is thus noticed up to one heartbeat
+ * late.
+ */
 export function sweepIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs
 }
 
-/** The delay after so many failures in a row, of a handler or of a connector. */
+/** The backoff of a handler or connector after this many consecutive failures. */
 export function handlerBackoffMs (firstMs: number, failures: number): number {
   return Math.min(firstMs * 2 ** (failures - 1), intervals.maxHandlerBackoffMs)
 }
 
-/** How often a member of a consumer group beats: more often while it waits for slices. */
-export function memberBeatMs ({ heartbeatMs }: Pace, isStable: boolean): number {
+/**
+ * The heartbeat interval of a consumer group member. It is shorter while the member waits for
+ * slices.
+ */
+export function memberHeartbeatMs ({ heartbeatMs }: Pace, isStable: boolean): number {
   return heartbeatMs / (isStable ? 2 : 10)
 }
 
 /**
- * How long a member waits for its coordinator, and the next one then for the other members. Both
- * together are the time in which a member that died with its coordinator has to be replaced.
+ * How long a member waits for its coordinator, and how long the next coordinator then waits for the
+ * other members. The sum is the time within which a member that died with its coordinator must be
+ * replaced.
  */
-export function coordinatorPatienceMs ({ failureTimeoutMs }: Pace): number {
+export function coordinatorTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return failureTimeoutMs / 2
 }
 
-/** How long a node that joins listens: longer than it was set to where the pace is slower. */
+/**
+ * How long a joining node listens. It is longer than configured if the cluster's pace is slower.
+ */
 export function joinWaitMs (timing: Timing, { heartbeatMs }: Pace): number {
   return heartbeatMs <= timing.heartbeatMs
     ? timing.joinWaitMs
-    : Math.max(timing.joinWaitMs, heartbeatMs * BEATS_TO_JOIN)
+    : Math.max(timing.joinWaitMs, heartbeatMs * HEARTBEATS_TO_JOIN)
 }
 
 /**
- * How long the other holders are waited for once the network is back that was away: each has found
- * a server and is heard once by then, or is gone.
+ * How long to wait for the other replicas after the network returns. By then each has reconnected
+ * and sent a heartbeat, or is down.
  */
-export function reunionMs ({ settleMs }: Pick<Timing, 'settleMs'>, { heartbeatMs }: Pace): number {
-  return Math.max(MIN_JOIN_WAIT_MS, heartbeatMs * BEATS_TO_JOIN, settleMs)
+export function resyncMs ({ settleMs }: Pick<Timing, 'settleMs'>, { heartbeatMs }: Pace): number {
+  return Math.max(MIN_JOIN_WAIT_MS, heartbeatMs * HEARTBEATS_TO_JOIN, settleMs)
 }
 
 /**
- * How long a placement group waits for a holder that takes nothing more of what this node brought:
- * it was asked again and again by then, and had twice the time that it rests after a refusal.
+ * How long a placement group waits for a replica that has stopped fetching this node's recovered
+ * state. By then the replica has been asked repeatedly, and has had twice its backoff after a
+ * refusal.
  */
-export function broughtPatienceMs ({ heartbeatMs }: Pace): number {
-  return Math.max(heartbeatMs * BEATS_TO_TAKE, intervals.refusedRestMs * 2)
+export function recoveryTimeoutMs ({ heartbeatMs }: Pace): number {
+  return Math.max(heartbeatMs * HEARTBEATS_TO_FETCH, intervals.refusedRestMs * 2)
 }
 
 /**
- * After so long a silence no node is preferred for being near (SPEC R41): two heartbeats have
- * failed to come, or more where the failure timeout says that they often do.
+ * After this much silence a node is no longer preferred for being near (SPEC R41). That is two
+ * missed heartbeats, or more if a long failure timeout suggests that they are often late.
  */
-export function lateBeatMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
+export function lateHeartbeatMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
   return Math.max(heartbeatMs * 2, failureTimeoutMs / 2)
 }
 
-/** How long a gap may close by itself: a batch that the next one overtook is a flush behind. */
-export function gapPatienceMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
+/** How long to wait for a gap to close by itself. A reordered batch is about one flush late. */
+export function gapTimeoutMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
   return flushIntervalMs * 4
 }
 
-/** The pause after so many things were sent on together (calls/gathering.ts). */
-export function gatherPauseMs (intervalMs: number, count: number): number {
+/** The linger time after a batch of `count` items was sent (calls/gathering.ts). */
+export function lingerMs (intervalMs: number, count: number): number {
   const { fewGathered, manyGathered, maxPauseCutMs } = intervals
   const share = Math.min(1, Math.max(fewGathered, count) / manyGathered)
   return intervalMs - Math.min(intervalMs, maxPauseCutMs) * (1 - share)
 }
 
-/** The part of the time for an answer that its way back may take: the rest is the replicas'. */
+/**
+ * The part of a timeout that is reserved for the reply to travel back. The replicas get the
+ * remainder.
+ */
 export function answerReserveMs (waitMs: number): number {
   return Math.min(intervals.maxAnswerReserveMs, waitMs / 4)
 }
 
 /**
- * How long one of several nodes may take that could all answer: a silent one leaves the others as
- * much of the time. It is twice as long with each time that the node has not answered yet: a lost
- * message costs little, and a slow answer comes at last.
+ * The timeout for one attempt if several nodes could answer. The remaining time is shared equally,
+ * so that a silent node leaves enough for the others. The timeout doubles each time the node fails
+ * to answer, so a lost message costs little and a slow reply eventually arrives.
  * @param silences how often the node did not answer in time
  */
 export function attemptMs (
@@ -390,56 +421,63 @@ export function attemptMs (
 }
 
 /** The time between two offers of a node to other regions while nothing changes. */
-export function regionBeatMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+export function regionHeartbeatMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
   return 2 * heartbeatMs
 }
 
-/** The longest wait for an answer of another region. By default 256 KiB come at 25 kbit/s in it. */
+/**
+ * The longest wait for a reply from another region. By default it is enough for 256 KiB at 25
+ * kbit/s.
+ */
 export function regionAnswerMs ({ requestTimeoutMs }: Pick<Timing, 'requestTimeoutMs'>): number {
   return 30 * requestTimeoutMs
 }
 
-/** Pause before a write is tried elsewhere, after so many attempts. */
+/** The backoff before a write is retried on another replica. */
 export function writeRetryMs (attempts: number): number {
   return Math.min(intervals.maxWriteRetryMs, intervals.minWriteRetryMs * 2 ** (attempts - 1))
 }
 
-/** Pause before the reminder of this number, from 1 up, of a request without an answer. */
+/** The backoff before the nth reminder (from 1) of an unanswered request. */
 export function reminderMs (number: number): number {
   return Math.min(intervals.maxReminderMs, intervals.minReminderMs * 2 ** (number - 1))
 }
 
-/** Pause before holders that could not answer are asked again, after so many rounds. */
+/** The backoff before replicas that could not answer are asked again. */
 export function readRetryMs (rounds: number): number {
   return Math.min(intervals.maxReadRetryMs, intervals.minReadRetryMs * 2 ** (rounds - 1))
 }
 
-/** Pause before a commit is tried again, after so many failures in a row. */
+/** The backoff before a failed commit is retried. */
 export function storeRetryMs (failures: number): number {
   return Math.min(intervals.maxStoreRetryMs, intervals.minStoreRetryMs * 2 ** (failures - 1))
 }
 
-/** Pause after a flush: flushing costs a bounded share of the time, and latency stays bounded. */
-export function flushRestMs (tookMs: number): number {
+/**
+ * The pause after a flush. It bounds the share of time spent flushing, and its cap bounds the
+ * latency.
+ */
+export function flushPauseMs (tookMs: number): number {
   return Math.min(intervals.maxFlushRestMs, tookMs * intervals.flushRestFactor)
 }
 
 /**
- * The further rest of a split whose timer was so late. The event loop is busy then, and each step
- * would add to the backlog of the writers. A timer of an idle loop is up to a millisecond late.
+ * The extra pause of a split whose timer fired `lateMs` late. A late timer means a busy event loop,
+ * where each step would add to the writers' backlog. Even on an idle loop, a timer is up to a
+ * millisecond late.
  */
 export function splitYieldMs (lateMs: number): number {
   return Math.min(intervals.maxSplitYieldMs, Math.max(0, lateMs - 1) * intervals.splitYieldFactor)
 }
 
-/** How long another node may take to publish what it has taken. */
+/** How long another node may take to publish a write that it has accepted. */
 export function flushedMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
   return flushIntervalMs + intervals.maxFlushRestMs
 }
 
 /**
- * How long changes of the roster gather before they are written down: a slow disk, for which the
- * event loop waits, is asked less often.
+ * How long roster changes are batched before they are saved. The event loop waits for the disk, so
+ * a slow disk is written less often.
  */
 export function rosterSaveMs (lastTookMs: number): number {
   const { minRosterSaveMs, maxRosterSaveMs, rosterRestFactor } = intervals
@@ -447,71 +485,77 @@ export function rosterSaveMs (lastTookMs: number): number {
 }
 
 /**
- * How often a consumer looks for lost hints. Two looks in a row must see different heartbeats, or
- * every change would look like a lost hint; and two looks end within five heartbeats (SPEC C6).
+ * How often a consumer checks for lost hints. Two consecutive checks must see different heartbeats,
+ * or every change would look like a lost hint. They must also both finish within five heartbeats
+ * (SPEC C6).
  */
 export function hintCheckIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs * 2
 }
 
 /**
- * How long a shard may be ahead of every replica before it is read again from the start: longer
- * than a node that has the rest may be away without being given up.
+ * How long a cursor may be ahead of every replica before its shard is read again from the start. It
+ * is longer than a node with the missing entries may be away without counting as down.
  */
-export function behindPatienceMs ({ failureTimeoutMs }: Pace): number {
+export function behindTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return failureTimeoutMs * 3
 }
 
 /**
- * How long a consumer that ends when it is idle waits while no holder can answer: one that is gone
- * has been noticed by then, and another has taken over.
+ * How long a consumer that stops when idle waits while no replica can answer. By then a dead
+ * replica has been noticed, and another has taken over.
  */
-export function stalledPatienceMs ({ failureTimeoutMs }: Pace): number {
+export function stalledTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return failureTimeoutMs * 2
 }
 
 /**
- * How long `consume --until-idle` waits through an outage: a node can restart meanwhile. It is
- * longer than behindPatienceMs, which begins anew with each consumer.
+ * How long `consume --until-idle` waits through an outage, which is enough for a node to restart.
+ * It is longer than behindTimeoutMs, which restarts with each consumer.
  */
-export function outagePatienceMs ({ failureTimeoutMs }: Pace): number {
+export function outageTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return Math.max(10_000, failureTimeoutMs * 10)
 }
 
-/** How long to wait for the heartbeat of a node that another node named: then the node is gone. */
-export function namedNodePatienceMs ({ failureTimeoutMs }: Pace): number {
+/**
+ * How long to wait for a heartbeat from a node that another node mentioned, before it counts as
+ * down.
+ */
+export function namedNodeTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return failureTimeoutMs
 }
 
-/** How long `ingest` gives a write: to notice that a node died and to find the next one. */
+/**
+ * The timeout of a write in `ingest`: enough to notice that a node died and to find the next one.
+ */
 export function ingestTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return Math.max(20_000, failureTimeoutMs * 3)
 }
 
 /** How long `consume --until-idle` tries to commit while no replica answers. */
-export function commitPatienceMs ({ failureTimeoutMs }: Pace): number {
+export function commitTimeoutMs ({ failureTimeoutMs }: Pace): number {
   return Math.max(10_000, failureTimeoutMs * 3)
 }
 
 /**
- * How long a shard is said to be blocked by an entry that it cannot read, after it last met that
- * entry: peers are asked for it once in newerReleaseToldMs, and one of them may be late.
+ * How long a shard counts as blocked after it last refused an unreadable entry. Peers are asked for
+ * that entry once per newerReleaseToldMs, and one of them may be late.
  */
-export function newerFormMemoryMs (): number {
+export function blockedMemoryMs (): number {
   return intervals.newerReleaseToldMs * 2
 }
 
-/** The date on which a consumer group was in use is renewed when it is so old. */
+/** The last-used time of a consumer group is renewed once it is this old. */
 export function groupRenewalMs (timing: Timing): number {
   return Math.min(timing.consumerGroupIdleMs, timing.consumerGroupAbandonedMs) / 8
 }
 
-/** How often nodes look for idle consumer groups. */
+/** How often nodes check for idle consumer groups. */
 export function groupSweepMs (timing: Timing): number {
   return Math.min(groupRenewalMs(timing), intervals.maxAliveMs * 2)
 }
 
-/** How often a consumer says that it runs: twice between two of these looks. */
+/** How often a consumer reports that it is running: twice per check for idle groups. */
 export function groupAliveMs (timing: Timing): number {
   return Math.floor(groupSweepMs(timing) / 2)
 }
@@ -528,249 +572,313 @@ export const intervals = Object.freeze({
    * resync, with the compacted tombstones.
    */
   replicaTombstoneWaitMs: 7 * DAY_MS,
-  /** Between two requests of `purge`, each of which lets a node try its waiting shards again. */
+  /** The time between two requests of `purge`. Each lets a node retry its waiting shards. */
   purgePollMs: 500,
   /**
-   * How long the removal of an element takes back repeated adds of one id: as long as tombstones
-   * stay usually (tombstoneMinAgeMs), because a longer memory costs each change of the set. It
-   * decides what a set shows, so it is part of the form: releases with another value would show
-   * other elements, and no repair would find the difference.
+   * How long the removal of a set element also cancels retried adds with the same id. It equals the
+   * default tombstoneMinAgeMs, because a longer time would cost every change of the set. This value
+   * decides what a set contains, so it is part of the data format: releases with another value
+   * would show other elements, and no repair would find the difference.
    */
   removalMemoryMs: 600_000,
   /**
-   * Such a removal is kept for this much longer than it counts: clocks differ by less. An add with
-   * an id that is older than this is dated anew where it is taken, for its removal may be gone. So
-   * this is part of the form as well.
+   * Such a removal is kept this much longer than it applies, to allow for clock skew. An add with
+   * an id that is older than this is restamped when it reaches a replica, because its removal may
+   * be gone. So this is part of the data format too.
    */
   removalMarginMs: 60_000,
   /**
-   * The age that such an add may have at most once it is dated anew: well below removalMarginMs, so
-   * that it is not too old again when it reaches its holder.
+   * The greatest age of such an add after it is restamped. It is well below removalMarginMs, so
+   * that the add is not too old again when it reaches its replica.
    */
   maxAgeAnewMs: 30_000,
   /**
-   * How far the time that nodes agree on may go back. A field that expires within this time may
-   * have expired before: then its tombstone is as old as that.
+   * How far the cluster time may go back. A field that expires within this time may already have
+   * expired once, in which case its tombstone is that old.
    */
   clockMarginMs: 60_000,
-  /** How often the command that runs a node says what the node waits for while it is not ready. */
+  /**
+   * How often the command that runs a node reports what the node is waiting for, until it is ready.
+   */
   readyReportMs: 5000,
   /**
-   * Signals that follow each other within this time are one: npm passes Ctrl-C on to a command that
-   * has had it from the terminal already.
+   * Signals within this time count as one, because npm forwards Ctrl-C to a command that has
+   * already received it from the terminal.
    */
   sameSignalMs: 1000,
   /**
-   * How long the calls of a process follow its last write to a record: by then its holder has
-   * published it, which takes a flush and its rest, and the others have merged it.
+   * How long the calls of a process go to the replica that took its last write to a record. By then
+   * that replica has published the write (one flush interval plus the pause after a flush), and the
+   * others have merged it.
    */
-  followMs: MAX_FLUSH_INTERVAL_MS + MAX_FLUSH_REST_MS + MERGED_WITHIN_MS,
-  /** A node that is back for longer has not crashed again: its next absence is a new one. */
+  followMs: MAX_FLUSH_INTERVAL_MS + MAX_FLUSH_PAUSE_MS + MERGED_WITHIN_MS,
+  /**
+   * If a node has been back for longer than this, its next absence counts as a new one and not as a
+   * crash loop.
+   */
   backForGoodMs: 30_000,
   /**
-   * How often a node looks whether others have taken over a placement group that it hands over,
-   * while it runs and when it leaves.
+   * How often a node checks whether others have taken over a placement group that it is handing
+   * over, both while it runs and when it leaves.
    */
   drainLookMs: 50,
-  /** Between two steps of a split, each of a few milliseconds: others have their turns. */
+  /** The pause between two steps of a split, which take a few milliseconds each. */
   splitRestMs: 4,
-  /** A split rests so many times as long as other work has kept its timer waiting ... */
+  /** A split pauses this many times as long as other work has delayed its timer. */
   splitYieldFactor: 16,
-  /** ... and this long at most: it ends also on a node that is never idle. */
+  /** The cap on that pause, so that a split finishes even on a node that is never idle. */
   maxSplitYieldMs: 100,
-  /** After so long a live delta has the rest of its heir made at once: gets lack it meanwhile. */
+  /**
+   * If a live delta has waited this long for its child shard, the shard is materialized at once.
+   * Gets do not see the delta until then.
+   */
   maxDeltaWaitForHeirMs: DEFAULT_HEARTBEAT_MS,
-  /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
+  /** The least time that roster changes are batched before they are saved (rosterSaveMs). */
   minRosterSaveMs: 100,
-  /** They gather at most so long: a node that crashes meanwhile starts with the roster before. */
+  /**
+   * The most time that they are batched. A node that crashes meanwhile restarts with the previous
+   * roster.
+   */
   maxRosterSaveMs: 3000,
-  /** A save of the roster is put off by this many times what the last one took. */
+  /** A save of the roster is delayed by this many times the duration of the last one. */
   rosterRestFactor: 10,
-  /** Pause before a peer is asked again whether it has written down that this node is there. */
+  /** The pause before a peer is asked again whether it has saved this node in its roster. */
   rememberedRetryMs: 100,
   /**
-   * Heartbeats in a row with the same difference between two replicas before it is repaired. Under
-   * load replicas differ in most heartbeats, because something is on its way; that is not the same
-   * difference twice.
+   * Consecutive heartbeats with the same difference between two replicas before it is repaired.
+   * Under load, replicas differ in most heartbeats because deltas are in flight, but not by the
+   * same difference twice.
    */
   stillBeats: 2,
-  /** Heartbeats in a row with any difference before it is repaired: at 500 ms, every 10 s. */
+  /**
+   * Consecutive heartbeats with any difference before it is repaired: 10 s at the default interval.
+   */
   movingBeats: 20,
   /**
-   * Heartbeats of a peer for which its repair lets that of another peer go first: at 500 ms, 10 s.
-   * Then both may send the same, but a slow peer keeps back no longer what only this one has.
+   * For this many heartbeats (10 s by default), the repair from one peer waits for that from
+   * another. After that both may send the same data, but a slow peer no longer delays what only the
+   * other one has.
    */
   turnBeats: 20,
   /**
-   * A consumer that has left a near holder which could not answer tries it again after so long. A
-   * try may cost the time of a request.
+   * A consumer that left a near replica because it could not answer tries it again after this long.
+   * Each try may cost a request timeout.
    */
   nearAgainMs: 30_000,
-  /** So many things in one message earn a pause of the whole interval (gatherPauseMs). */
+  /** A message with this many items is followed by a linger of the whole interval (lingerMs). */
   manyGathered: 128,
-  /** Fewer count as so many: an interval has 16 messages at most. */
+  /** Fewer items count as this many, so that an interval has at most 16 messages. */
   fewGathered: 8,
-  /** The most that few things take off a pause: a longer interval was set to save messages. */
-  maxPauseCutMs: 10,
-  /** A flush is put off by this many times what the last one took ... */
-  flushRestFactor: 10,
-  /** ... but never by more than this (flushRestMs). */
-  maxFlushRestMs: MAX_FLUSH_REST_MS,
   /**
-   * How long work may keep a turn of the event loop before timers and messages get theirs
-   * (turns.ts). A turn may have several such budgets and a piece of 20 ms, and must end within
-   * 50 ms on a slow machine too. It is large beside the few microseconds that a turn costs.
+   * The most by which a small batch shortens the linger, since a long interval was set in order to
+   * save messages.
+   */
+  maxPauseCutMs: 10,
+  /** The pause after a flush is this many times as long as the flush took. */
+  flushRestFactor: 10,
+  /** The cap on that pause (flushPauseMs). */
+  maxFlushRestMs: MAX_FLUSH_PAUSE_MS,
+  /**
+   * The length of a time slice: how long work may run before timers and messages get to run
+   * (turns.ts). One turn of the event loop may hold several such budgets plus a chunk of 20 ms, and
+   * must end within 50 ms even on a slow machine. Yielding costs only a few microseconds.
    */
   turnBudgetMs: 5,
-  /** Writers may keep a flush of the program from its end. Then it does the rest at once. */
+  /**
+   * Writers may keep a program's `flush` from finishing. After this long, it does the remainder at
+   * once.
+   */
   maxSpreadFlushMs: 2000,
-  /** A turn that took longer was made long by what has no budget: messages, or the program. */
+  /**
+   * A turn of the event loop that takes longer was prolonged by work without a budget: messages, or
+   * the program.
+   */
   longTurnMs: 50,
-  /** After such a turn commits and repairs get this much at most: a fifth of a usual heartbeat. */
+  /**
+   * The most extra time that commits and repairs get after such a turn: a fifth of the default
+   * heartbeat interval.
+   */
   maxTurnCreditMs: 100,
   /**
-   * How often fields that have expired are written down, for consumers to hear of it; reads leave
-   * them out on time without that.
+   * How often expired fields are unset, so that consumers see the change. Reads omit them on time
+   * regardless.
    */
   expirySweepMs: 1000,
   /** The pause within a long sweep, so that the node does other things most of the time. */
   expiryRestMs: 12,
-  /** How soon shards that have changed are weighed, and those beyond the budget are spilled. */
+  /** How soon changed shards are measured, and those over the budget are spilled. */
   spillSoonMs: 10,
-  /** How often a node looks for idle shards, and for tails that a start would have to read. */
+  /**
+   * How often a node checks for idle shards, and for delta logs that a restart would have to read.
+   */
   residencySweepMs: 1000,
-  /** How long a shard that became hot is not pushed out by a hotter one. */
+  /** How long a newly loaded shard is safe from eviction by a hotter one. */
   minResidenceMs: 1000,
-  /** Uses of a shard count half after so long, or sooner where there are many. */
+  /** The half-life of a shard's use count. It is shorter if there are many uses. */
   heatHalfLifeMs: 30_000,
-  /** How often the hot set is written down, where it has changed. */
+  /** How often the hot set is saved, if it has changed. */
   hotSetSaveMs: 2000,
-  /** How long a request or delta waits for a cold shard: as replyWaitMs, so that it is answered. */
+  /**
+   * How long a request or delta waits for a cold shard. It equals replyWaitMs, so that the request
+   * still gets a reply.
+   */
   coldWaitMs: 2000,
-  /** How long the records for the next pages of a scan wait for their reader. */
+  /** How long the records for the next pages of a scan are kept for their reader. */
   keyWindowMs: 30_000,
-  /** After so long a reply goes to no further cold shard. */
+  /** After this long, a reply reads no further cold shard. */
   coldReplyMs: 100,
-  /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */
+  /**
+   * The delay before the first check for ended incarnations. It doubles each time, up to
+   * collectIntervalMs.
+   */
   firstLivesLookMs: 1000,
-  /** Changes are offered to other regions so long after the first. Longer makes larger batches. */
+  /**
+   * Changes are offered to other regions this long after the first one. A longer time makes larger
+   * batches.
+   */
   regionBatchMs: 50,
-  /** Tombstones wait so long for a transfer between regions: six times their usual least age. */
+  /**
+   * The longest that purging waits for a transfer between regions: six times the default
+   * tombstoneMinAgeMs.
+   */
   maxSparedMs: 3_600_000,
-  /** An offer names the beat of its sender, and counts for three beats. No beat is longer. */
+  /**
+   * The cap on the heartbeat interval that an offer states for its sender. An offer is valid for
+   * three such intervals.
+   */
   maxRegionBeatMs: 120_000,
-  /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
+  /** The shortest pause with which writer compactions keep to limits.maxTakeoverBytesPerMs. */
   takeoverRestMs: 50,
-  /** The first shard of a life is scrubbed by then: lives may be short, and a start is busy. */
+  /**
+   * A process scrubs its first shard within this time. Processes may be short-lived, but startup is
+   * busy.
+   */
   firstScrubMs: 600_000,
-  /** The shortest rest of a scrub, and its pause while it waits for a delta or a fold. */
+  /** The shortest pause of a scrub, also used while it waits for a delta or a compaction. */
   scrubRestMs: 10,
-  /** A holder that has not added a shard up by then has no vote: 10 GB at the scrub's speed. */
+  /**
+   * A replica that has not computed a shard's checksums in this time gets no vote. It is enough for
+   * 10 GB at the scrub's speed.
+   */
   scrubPassMs: 600_000,
   /**
-   * How often it is told again that a shard cannot read what a newer release wrote, and that a
-   * peer is asked for such a shard again: it may have become history meanwhile.
+   * How often a shard reports again that it cannot read what a newer release wrote. A peer is asked
+   * for such a shard as often, because the entry may have been superseded meanwhile.
    */
   newerReleaseToldMs: 60_000,
   /**
-   * How often a placement group with such a shard, or with one that refuses what a peer has for
-   * another reason, is compared with that peer, for the sake of its other shards: their deltas are
-   * merged as they come, and a gap in them is mended at once. A shard of the second sort is fetched
-   * as often: each time costs its whole difference.
+   * How often a placement group is compared with a peer if one of its shards refuses that peer's
+   * data, because of a newer release or for another reason. The comparison serves its other shards,
+   * whose deltas are merged as they arrive and whose gaps are repaired at once. A shard that
+   * refuses for another reason is also fetched this often, and each time costs its whole diff.
    */
   refusedRestMs: 10_000,
   /**
-   * How long a large answer may wait until those before it have left: less than one is waited for
-   * by default (requestTimeoutMs), so that its first part comes in time. A request waits no longer
-   * for its turn either.
+   * How long a large reply may wait for earlier ones to be sent. It is below the default
+   * requestTimeoutMs, so that its first part arrives in time. A request waits no longer in the
+   * queue either.
    */
   replyWaitMs: 2000,
   /**
-   * How long the blocks of a transfer that broke off are kept. A silent connection is replaced
-   * within 15 s, and the next exchange follows within seconds.
+   * How long the blocks of an interrupted transfer are kept. A silent connection is replaced within
+   * 15 s, and the next exchange follows within seconds.
    */
   brokenTransferMs: 60_000,
   /**
-   * How long an answer of a repair should take on its link. Heartbeats and live deltas wait for as
-   * long: one usual heartbeat, of the six after which a node counts as gone.
+   * The target time for a repair reply to cross its link. Heartbeats and live deltas wait behind
+   * it, so it is one default heartbeat interval of the six in the failure timeout.
    */
   answerOnLinkMs: 500,
-  /** A question that waits for a limit of repair is looked at so often: it may be urgent by now. */
+  /**
+   * How often a request that waits for the repair rate limit is checked, since it may have become
+   * urgent.
+   */
   rateLookMs: 100,
-  /** A diff that takes longer under a limit of repair is fetched after the other groups. */
+  /**
+   * A diff that would take longer under the repair rate limit is fetched after the other placement
+   * groups.
+   */
   promptDiffMs: 2000,
-  /** The speed of a link that was not used for so long is measured anew. */
+  /** The speed of a link is measured again after it has been idle for this long. */
   linkMemoryMs: 30_000,
   /**
-   * Writes that are on their way to a holder for so long take no room any more
-   * (maxWriteBytesAhead) once they have left: the holder has them, and waits for its replicas.
+   * Writes that have been sent and in flight for this long stop counting toward maxWriteBytesAhead.
+   * The replica has them by then, and is waiting for its peers.
    */
   sendRoomMs: 500,
   /**
-   * Within this time it is told at most timingToldTimes whether nodes agree on their timing: a
-   * rolling change is told at once, and a node that starts again and again does not fill the log.
-   * Whether the own clock differs is told once in it.
+   * Within this time, a node reports at most timingToldTimes times whether the nodes agree on their
+   * timing. A rolling change is thus reported at once, and a node in a restart loop does not fill
+   * the log. Skew of the node's own clock is reported once in this time.
    */
   timingToldMs: 60_000,
   timingToldTimes: 4,
   /**
-   * A wall clock that differs by more from those of the nodes is told of. A late heartbeat makes a
-   * clock look off by less than this, and a clock that is off by this much still dates its writes
-   * within limits.maxFutureMs.
+   * A wall clock that differs from those of the nodes by more than this is reported. A late
+   * heartbeat causes a smaller apparent skew, and a clock that is off by this much still timestamps
+   * its writes within limits.maxFutureMs.
    */
   clockDiffersMs: 10_000,
-  /** It is right again when it differs by less: a clock near the bound is not told of each time. */
+  /**
+   * The clock counts as correct again below this skew, so that one near the threshold is not
+   * reported repeatedly.
+   */
   clockAgreesMs: 5000,
-  /** How far `latest` reaches back at most, for writers that hear the time of the nodes late. */
+  /** The furthest that `latest` reaches back, for writers that receive the cluster time late. */
   slowestLinkMs: 1000,
   /**
-   * A node's clock is taken from the fastest of its last 4 heartbeats, because a late heartbeat
-   * makes a clock look slow. A clock that was set back is known after as many.
+   * A node's clock is estimated from the fastest of its last 4 heartbeats, because a late heartbeat
+   * makes a clock look slow. A clock that was set back is noticed after as many heartbeats.
    */
   clockBeats: 4,
   /**
-   * A process that stands still while it waits to judge silence asks the network anew, 4 times in
-   * all. One that is always late has to notice a dead node as well.
+   * Before it declares a silent node down, a process probes the network. If the process stalls
+   * during the probe it probes again, up to this many times in all, since even a process that
+   * always stalls has to notice a dead node.
    */
   hearingTries: 4,
-  /** Heartbeats that have waited for a whole interval, and are taken in as one piece of work. */
+  /** Heartbeats that have been queued for a whole interval are processed this many at a time. */
   overdueBeatsAtOnce: 8,
   /**
-   * At least one of so many heartbeats is whole: at 500 ms, one in 10 s. It serves a listener whose
-   * hellos are lost.
+   * At least one in this many heartbeats is full: one in 10 s by default. That serves a listener
+   * whose hellos are lost.
    */
   wholeEveryBeats: 20,
   /**
-   * How long the clock of a node that has left still counts: longer than a restart takes, or than
-   * the network is away as a rule.
+   * How long the clock of a departed node still counts: longer than a restart or a typical network
+   * outage.
    */
   silentClockMs: 600_000,
   /**
-   * Heartbeats of a later process under the name of a node before the node gives way. A single one
-   * may have waited in the network while its process ended.
+   * A node gives up its name after this many heartbeats from a newer process with the same name. A
+   * single one may have been delayed in the network while its process ended.
    */
   beatsToGiveWay: 2,
   /**
-   * A step of the wall clock, or a suspension of the machine, that is shorter than this is not told
-   * apart from the rounding of the clocks that it is read from.
+   * A shorter jump of the wall clock, or suspension of the machine, cannot be distinguished from
+   * the rounding of the clocks.
    */
   clockStepMs: 100,
   /**
-   * A timer of a program's own that is shorter than this says nothing about its clock, which may
-   * count in larger steps.
+   * A shorter timer proves nothing about a clock that the program supplied, which may tick in
+   * larger steps.
    */
   tellingTimerMs: 20,
   /**
-   * How much longer than the failure timeout a write may take if its caller does not say, and a
-   * closing node waits for its writes.
+   * The default timeout of a write is the failure timeout plus this. A closing node waits as long
+   * for its writes.
    */
   writeTimeoutMs: 5000,
   /**
-   * How long the waiting writes of a key go on to the replica that took the earlier ones, once
-   * another replica is to be asked first. Only with a write concern that leaves replicas out.
+   * How long the queued writes of a key keep going to the replica that took the earlier ones, after
+   * another replica has become preferred. It applies only to write concerns that do not wait for
+   * all replicas.
    */
   maxFollowWritesMs: 200,
-  /** The longest that writes gather behind unanswered batches, which may wait for other reasons. */
+  /**
+   * The longest that writes linger behind unanswered batches, which may be waiting for other
+   * reasons.
+   */
   maxWriteGatherMs: 10,
   /**
    * Writers slow down if their batches queue at a replica for longer. Far below any timeout, and
@@ -778,106 +886,137 @@ export const intervals = Object.freeze({
    */
   writeQueueTargetMs: 150,
   /**
-   * The time that a holder is given for a write counts in such steps, so that writes of nearly the
-   * same time share a batch: finer than the patience of any caller, coarser than maxWriteGatherMs.
+   * The timeout that a replica gets for a write is rounded to this step, so that writes with
+   * similar timeouts share a batch. It is finer than any caller's timeout, and coarser than
+   * maxWriteGatherMs.
    */
   writeWaitStepMs: 50,
-  /** The most of a write's time that is left to the answer of its holder: a busy loop's turn. */
+  /**
+   * The most of a write's timeout that is reserved for the replica's reply: one turn of a busy
+   * event loop.
+   */
   maxAnswerReserveMs: 100,
-  /** The longest that a caller may give a call, as every interval of a configuration. */
+  /**
+   * The longest timeout that a caller may set. It is the usual maximum of a configured interval.
+   */
   maxCallTimeoutMs: HOUR_MS,
-  /** The first pause before a write is tried elsewhere; it doubles each time (writeRetryMs). */
+  /**
+   * The first backoff before a write is retried on another replica. It doubles each time
+   * (writeRetryMs).
+   */
   minWriteRetryMs: 10,
   /**
-   * The longest such pause. Trying goes on until the time the write was given is up: a server that
-   * restarts takes seconds.
+   * The cap on that backoff. Retries continue until the write times out, since a server takes
+   * seconds to restart.
    */
   maxWriteRetryMs: 500,
   /**
-   * How long a batch of writes, or a question for a few missing deltas, has no answer before the
-   * first reminder; the pause doubles each time (reminderMs). An answer takes less as a rule.
-   * Receivers that owe a confirmation are asked as often.
+   * How long a batch of writes, or a request for a few missing deltas, goes unanswered before the
+   * first reminder. Replies are normally faster. The delay doubles each time (reminderMs).
+   * Receivers that owe a confirmation are reminded on the same schedule.
    */
   minReminderMs: 500,
-  /** The longest such pause: how much a lost message costs a write with much time. */
+  /** The cap on that delay, which is what a lost message costs a write with a long timeout. */
   maxReminderMs: 2000,
   /**
-   * How much longer than its time a writer may seem to wait for the outcome of a batch: its answer
-   * or the next reminder may be late while connections break and come back.
+   * How long after its timeout a writer may still be waiting for the outcome of a batch. The reply
+   * or the next reminder may be delayed while connections break and recover.
    */
   lateReminderMs: 30_000,
   /**
-   * The first pause before the holders of a placement group are asked again because none could
-   * answer; it doubles each time (readRetryMs).
+   * The first backoff after no replica of a placement group could answer. It doubles each time
+   * (readRetryMs).
    */
   minReadRetryMs: 10,
   /**
-   * The longest such pause: how long a holder may be ready before a reader that waits for it asks.
+   * The cap on that backoff, which is how long a waiting reader may take to notice a ready replica.
    */
   maxReadRetryMs: 500,
   /**
-   * The longest that the rate of a consumer may leave between two records: 0.001 in a second. A
-   * smaller rate is a mistake in a unit, and would look like a consumer that hangs.
+   * The longest gap between two records that a consumer's rate may imply: 0.001 records per second.
+   * A lower rate is a mistake of units, and would look like a hung consumer.
    */
   maxRecordGapMs: 1_000_000,
   /**
-   * A consumer with a rate saves up the records of so much time, and reads them in two portions:
-   * a fast rate does not turn into a request per record.
+   * A rate-limited consumer accumulates this much time's worth of records and reads them in two
+   * portions, so that a high rate does not cause one request per record.
    */
   rateBurstMs: 100,
   /**
-   * Pause of a consumer where no holder could answer or continue its cursor, and between two looks
-   * for the cursors that its consumer group committed.
+   * The backoff of a consumer if no replica could answer or continue its cursor, and between two
+   * attempts to find the committed cursors of its group.
    */
   consumerRetryMs: 20,
-  /** How long the shards of a static member wait for it: a pod is started anew by then. */
+  /** How long the shards of a static member wait for it: a pod is started again by then. */
   memberAwayMs: 30_000,
   maxMemberAwayMs: 3_600_000,
   /** How long a live member may go on working on a shard that is to move, by default. */
   handOverMs: 300_000,
-  /** A consumer whose filter lets nothing through is given a batch to commit so often. */
+  /** How often a consumer whose filter matches nothing gets an empty batch to commit. */
   emptyBatchMs: 1000,
-  /** Members of a new group that start so soon after each other share their earliest time. */
+  /**
+   * Members of a new group that start within this time of each other share the earliest start time.
+   */
   sharedBeginningMs: 30_000,
-  /** A Source sends a mark within so long, by default: as much comes again after a kill. */
+  /**
+   * The default for the longest time between two checkpoint barriers of a Source. That much is
+   * redelivered after a kill.
+   */
   markEveryMs: 1000,
-  /** A Source waits so long for the commit of a mark, by default. Slow targets need minutes. */
+  /**
+   * The default time that a Source waits for the commit of a checkpoint barrier. Slow targets need
+   * minutes.
+   */
   markTimeoutMs: 600_000,
   /** The first delay before a connector tries again. It doubles (handlerBackoffMs). */
   connectorBackoffMs: 100,
   /** The time that a database sink aims at for one transaction, by default. */
   transactionMs: 1000,
-  /** PostgreSQL ends the transaction of a database sink that has sent nothing for so long. */
+  /** PostgreSQL ends the transaction of a database sink that has sent nothing for this long. */
   idleTransactionMs: 30_000,
-  /** An event of a sink that is further ahead is a mistake of its own, and of no clock or zone. */
+  /**
+   * If a sink's event is further in the future, the event itself is wrong. No clock skew or time
+   * zone explains it.
+   */
   farAheadMs: 86_400_000,
-  /** The rows of a CSV wait so long for their sample before the user is told why. */
+  /** If the rows of a CSV wait this long for their type sample, the user gets an explanation. */
   csvSampleMs: 3000,
-  /** A database change that is so much later than another one cannot come before it in the log. */
+  /** A database change that is this much later than another one cannot precede it in the log. */
   changeTimeMarginMs: 60_000,
-  /** A shard without a record for so long holds back no watermark, by default. */
+  /** By default, a shard without a record for this long does not hold back the watermark. */
   shardQuietMs: 5000,
-  /** One attempt of an AsyncMap, or one request, by default: a holder is replaced within it. */
+  /**
+   * The default timeout of a request, or of one attempt of an AsyncMap. A failover fits within it.
+   */
   lookupTimeoutMs: 10_000,
-  /** A request without an answer is written again after so long, and then ever more seldom. */
+  /** An unanswered request is written again after this long, and then at growing intervals. */
   requestAgainMs: 1000,
-  /** An answer is kept so long, by default, for a request that is repeated. */
+  /** The default time that an answer is kept for a repeated request. */
   answerMemoryMs: 600_000,
-  /** Between two looks at the lag of groups. Each walks through all that waits. */
+  /**
+   * The time between two measurements of consumer group lag. Each walks through the whole backlog.
+   */
   monitorMs: 10_000,
-  /** A replay of a dead letter waits so long for its member, and then as long for its record. */
+  /** How long the replay of a dead letter waits for its member, and then again for its record. */
   replayMs: 30_000,
-  /** Between two attempts of a member to read the record of a replay. */
+  /** The pause between two attempts of a member to read the record of a replay. */
   replayRetryMs: 250,
-  /** A dashboard waits so long for the outcome of a replay. The usual retries take 1.5 s. */
+  /** How long a dashboard waits for the outcome of a replay. The default retries take 1.5 s. */
   dashboardReplayWaitMs: 5000,
-  /** A status lists a node that has left for so long, and longer while a cache lacks nodes. */
+  /**
+   * How long the status lists a node that has left. It is listed longer while a cache lacks nodes.
+   */
   departedNodeMs: 3_600_000,
-  /** A node counts writes by shard and key for so long after the last request for its heat. */
+  /**
+   * How long a node keeps counting writes by shard and key after the last request for its heat map.
+   */
   heatIdleMs: 30_000,
-  /** Between two points of a dashboard's fine history, and between two samples of its shards. */
+  /**
+   * The time between two points of a dashboard's fine history, and between two samples of its
+   * shards.
+   */
   dashboardTickMs: 1000,
-  /** Between two points of its coarse history. */
+  /** The time between two points of its coarse history. */
   dashboardMinuteMs: 60_000,
   /** The least pause between two requests of a dashboard for a status, the heat or the lag. */
   dashboardPollMs: 2000,
@@ -885,53 +1024,67 @@ export const intervals = Object.freeze({
   dashboardMaxCountAgeMs: 120_000,
   /** A dashboard drops a result that no viewer has asked for in this time. */
   dashboardIdleMs: 10_000,
-  /** A dashboard takes failures in this time after an incident for its effects. */
+  /** A dashboard attributes failures within this time after an incident to that incident. */
   dashboardSettleMs: 10_000,
   /** A read of records by a dashboard ends after this time. */
   dashboardCallMs: 10_000,
-  /** A dashboard follows a record for so long, and the page asks again: a viewer may be gone. */
+  /**
+   * How long a dashboard follows a record before the page has to ask again, since the viewer may be
+   * gone.
+   */
   dashboardStreamMs: 300_000,
-  /** A dashboard tells of a failure for so long after its last event ... */
+  /** How long a dashboard shows a failure after its last event. */
   dashboardRecentMs: 60_000,
-  /** ... and for so long of a loss, of damage or of a conflict, as the alert rules do. */
+  /** How long it shows a loss, damage or a conflict. The alert rules use the same time. */
   dashboardLastingMs: 3_600_000,
-  /** A scrape waits so long for the sizes of files. Prometheus gives it 10 s in all. */
+  /** How long a scrape waits for file sizes. Prometheus allows 10 s for the whole scrape. */
   storeSizesTimeoutMs: 2000,
-  /** How old a record of a near cache gets at most, where no change reaches the process. */
+  /** The greatest age of a record in a near cache, in case no change reaches the process. */
   nearAgeMs: 60_000,
-  /** The longest pause of a key whose handler throws. Its group commits nothing meanwhile. */
+  /** The cap on the backoff of a key whose handler throws. Its group commits nothing meanwhile. */
   maxHandlerBackoffMs: 30_000,
-  /** The same among thousands of consumers of one process, which would retry all the time. */
+  /**
+   * The cap on a consumer's backoff if a process has thousands of them, which would otherwise retry
+   * constantly.
+   */
   maxConsumerRetryMs: 2000,
-  /** A consumer lets others ask once a holder has answered nothing for so long. */
+  /** A consumer gives its poll slot to others once a replica has not answered for this long. */
   askingSlotMs: 100,
   /** A node answers limits.maxAskingConsumers small polls in about this time. */
   nearTripMs: 4,
-  /** A page that may wait for less does not wait for an order of keys: one turn may be as long. */
+  /**
+   * A page with less time than this does not wait for the keys to be sorted, since one turn of the
+   * event loop may take as long.
+   */
   minOrderWaitMs: 100,
-  /** A page fetched ahead is not used after so long: a slow program gets current ones. */
+  /**
+   * A prefetched page is discarded after this long, so that a slow program gets current records.
+   */
   prefetchedMs: 50,
-  /** A consumer says so often at least that it runs (groupAliveMs). */
+  /** A consumer reports at least this often that it is running (groupAliveMs). */
   maxAliveMs: HOUR_MS / 2,
-  /** How often it looks whether that is due: nodes may want it sooner, or may not have answered. */
+  /**
+   * How often it checks whether that report is due. Nodes may want it sooner, or may not have
+   * answered.
+   */
   aliveLookMs: 10_000,
-  /** How long a batch of an import may take, where the caller does not say: a node may die. */
+  /** The default timeout for one batch of an import. It allows for a node to die. */
   importTimeoutMs: 30_000,
-  /** How often a tally is told: of events that may come thousands of times a second. */
+  /** How often events that may occur thousands of times a second are reported. */
   tallyMs: 1000,
   /**
-   * Pause before a failed commit is tried again; it doubles with every failure, and a full disk is
-   * nothing to hammer on.
+   * The first backoff before a failed commit is retried. It doubles with every failure, so that a
+   * full disk is not hammered.
    */
   minStoreRetryMs: 100,
   /**
-   * The longest such pause: how late it may be noticed that space was freed. A writer that is
-   * faster than the store, and an exchange, wait no longer for a commit.
+   * The cap on that backoff, which is how long it may take to notice freed space. It is also the
+   * longest that a repair exchange, or a writer that outruns the store, waits for a commit.
    */
   maxStoreRetryMs: 5000,
   /**
-   * Opening a store waits this long for another process to let go of the file; its thread stands
-   * still meanwhile.
+   * How long opening a store waits for another process to release the file. Its thread is blocked
+   * meanwhile.
    */
   storeLockWaitMs: 250,
   /**
@@ -940,26 +1093,35 @@ export const intervals = Object.freeze({
    */
   storeAnswerWaitMs: 60_000,
   /**
-   * A commit to SQLite that takes longer stops the event loop until it is done, so that the others
-   * take the node for gone. They do so this much later than for a process that is stopped. A disk
-   * that is only slow must stay below it: its node would leave and join with each commit.
+   * If a commit to SQLite takes longer, the event loop is blocked until it finishes, so that other
+   * nodes declare this one down. They do so this much later than for a stopped process. A disk that
+   * is merely slow must stay below this time, or its node would leave and rejoin with each commit.
    */
   storeStallMs: 10_000,
-  /** A commit or setting that waits longer for SQLite is told of: healthy ones take a few ms. */
+  /**
+   * A commit or setting that waits longer for SQLite is reported. Healthy ones take a few
+   * milliseconds.
+   */
   storeSlowMs: 1000,
   /**
-   * How long a client looks for the cluster's nodes, where it does not say. Nodes answer a hello
-   * within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS; the rest is for nodes that start at the same
-   * time and for processes that are busy.
+   * The default time that a client waits to find the cluster's nodes. Nodes answer a hello within
+   * MAX_HELLO_LINGER_MS plus MAX_HEARTBEAT_SOON_MS. The remainder allows for busy processes, and
+   * for nodes that start at the same time.
    */
   connectTimeoutMs: 3000,
   /** How long the first connection to NATS may take, over all servers. */
   natsConnectTimeoutMs: 3000,
-  /** How long a server has at first to greet. Another one must fit into natsConnectTimeoutMs. */
+  /**
+   * How long a server initially has to send its greeting. An attempt at another server must still
+   * fit into natsConnectTimeoutMs.
+   */
   natsDialTimeoutMs: 2000,
-  /** Between two attempts at the same server ... */
+  /** The pause between two connection attempts to the same server. */
   natsReconnectWaitMs: 250,
-  /** ... and up to so much more, at random: clients do not all meet a restarted server at once. */
+  /**
+   * The most random jitter added to that pause, so that clients do not all hit a restarted server
+   * at once.
+   */
   natsReconnectJitterMs: 750,
   /** How often a NATS server is pinged; after two without an answer the connection is dead. */
   natsPingIntervalMs: 5000,
@@ -969,45 +1131,53 @@ export const intervals = Object.freeze({
    */
   maxHoldBackMs: 10,
   /**
-   * Before a subscription that a NATS server refused is asked for again. Each attempt is a line in
-   * the log of the server, and a node has a dozen subscriptions.
+   * The pause before a subscription that a NATS server refused is retried. Each attempt adds a line
+   * to the server's log, and a node has a dozen subscriptions.
    */
   natsRefusedRetryMs: 5000,
   /** How long closing waits for published messages to reach the server. */
   natsCloseTimeoutMs: 2000,
   /**
-   * How long a network of the program's own may take to close before closing fails by name: longer
-   * than NATS takes, for a network that also waits for its last messages.
+   * How long a custom transport may take to close before closing fails with an error that names it.
+   * It is longer than NATS takes, since such a transport may also wait for its last messages.
    */
   adapterCloseTimeoutMs: 5000,
   /**
-   * How long a closing node waits for a store to write what is left and to close, together, before
-   * closing fails by name: longer than a full buffer takes on a slow disk, shorter than the 30 s
-   * that supervisors commonly give a process to end.
+   * How long a closing node waits for a store to write what is left and close, before closing fails
+   * with an error that names the store. It is longer than a full buffer takes on a slow disk, and
+   * shorter than the 30 s that supervisors commonly allow.
    */
   storeCloseTimeoutMs: 12_000,
-  /** How long each step back may take where opening failed: the caller waits for the reason. */
+  /**
+   * The timeout of each cleanup step after opening has failed. The caller is waiting for the error.
+   */
   undoTimeoutMs: 2000,
-  /** Between two looks of `consume --until-idle` for signs of an outage (outagePatienceMs). */
+  /** How often `consume --until-idle` checks for signs of an outage (outageTimeoutMs). */
   outageLookMs: 250,
-  /** A link had stalled where an answer takes so much longer than the next one. Less is noise. */
+  /**
+   * A link counts as having stalled if a reply takes this much longer than the next one. Less is
+   * noise.
+   */
   heldUpAnswerMs: 100,
-  /** Pause between attempts of `consume` to commit (commitPatienceMs). */
+  /** Pause between attempts of `consume` to commit (commitTimeoutMs). */
   commitRetryMs: 250,
-  /** Between two looks of `top` and `status --watch`, where the user does not say. */
+  /** The default refresh interval of `top` and `status --watch`. */
   liveViewMs: 1000,
-  /** How old the counts of records may be there: each count walks all records of a node. */
+  /** How old their record counts may be. Each count walks all records of a node. */
   liveCountAgeMs: 5000,
-  /** How often `consume` looks whether its reader has left, where its output is a socket. */
+  /** How often `consume` checks whether its reader has left, if its output is a socket. */
   readerCheckMs: 1000,
-  /** How long `consume` waits for its reader to take a batch, once it was told to end. */
+  /** How long `consume` waits for its reader to take a batch after it was asked to stop. */
   slowReaderMs: 2000,
-  /** How often `dump` looks whether a node was heard by now (namedNodePatienceMs). */
+  /** How often `dump` checks whether a node's heartbeat has arrived (namedNodeTimeoutMs). */
   namedNodePollMs: 10,
   /** The demo's nodes are alone on their network: there is hardly anything to listen for. */
   demoJoinWaitMs: 50,
-  /** How often the demo looks whether its nodes are ready, or have settled. */
+  /** How often the demo checks whether its nodes are ready, or have settled. */
   demoPollMs: 5,
-  /** How long the demo lets replicas and consumers settle, beside the time its slow one needs. */
+  /**
+   * How long the demo lets replicas and consumers settle, in addition to the time that its slow
+   * consumer needs.
+   */
   demoSettleMs: 20_000
 })

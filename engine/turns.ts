@@ -4,7 +4,7 @@
  * A promise that is resolved already goes on in the same turn. So a loop of awaited writes, or of
  * pages that this node has in memory, runs without timers and messages until it ends: no flush, no
  * heartbeat, and other nodes take this one for dead. Work of that kind asks here between its
- * pieces, and waits for the next turn once the work of this one has taken its budget. All work on
+ * chunks, and waits for the next turn once the work of this one has taken its budget. All work on
  * one event loop shares the budget, but for flushes and the work on other members, which have their
  * own (replication/deltas/flush-schedule.ts, replication/membership/hearing.ts).
  *
@@ -12,28 +12,28 @@
  *                    |                                                                 ^
  *                    +-- the loop went on by itself -----------------------------------+
  *
- * There are three queues. Requests are many, and each is one piece. A commit or a fetch is one work
- * of many pieces, and would wait behind all requests with each of them: it goes ahead. Puts and
+ * There are three queues. Requests are many, and each is one chunk. A commit or a fetch is one work
+ * of many chunks, and would wait behind all requests with each of them: it goes ahead. Puts and
  * gets of the program take microseconds, and wait behind neither (calls/paced-queue.ts).
  *
  * Messages that arrive have no budget. Where they make a turn long, one budget is a fiftieth of the
- * time, and a recovery takes as many turns as it has pieces. So after a long turn the work that
+ * time, and a recovery takes as many turns as it has chunks. So after a long turn the work that
  * goes ahead has credit: half the time for which it had to wait.
  *
- * A piece is never cut: the longest turn is the budget or the credit, and one piece, whose size has
+ * A chunk is never cut: the longest turn is the budget or the credit, and one chunk, whose size has
  * bounds of its own (limits.ts).
  */
 import { PacedQueue } from './calls/paced-queue.js'
 import type { Ports } from './ports.js'
 import { intervals } from './timing.js'
 
-/** Small pieces between two looks at the clock: a look costs a twentieth of a buffered write. */
-const SMALL_PIECES_PER_LOOK = 32
+/** Small chunks between two clock reads. A read costs a twentieth of a buffered write. */
+const SMALL_CHUNKS_PER_CHECK = 32
 
-export type TurnPorts = Pick<Ports, 'clock' | 'timers'>
+export type SlicerPorts = Pick<Ports, 'clock' | 'timers'>
 
-/** Those that wait for the next turn, in the order in which they came. */
-class TurnQueue {
+/** The callers that wait for the next time slice. They resume in order of arrival. */
+class WaitQueue {
   #woken: Promise<void> | undefined
   #resolve: () => void = () => {}
 
@@ -49,31 +49,35 @@ class TurnQueue {
   }
 }
 
-export class Turns {
-  readonly #ports: TurnPorts
-  /** When work first asked in this turn; undefined before. */
+export class TimeSlicer {
+  readonly #ports: SlicerPorts
+  /** When the current slice began, which is at the first call. Undefined before that. */
   #beganMs: number | undefined
-  #pieces = 0
-  /** Whether a small piece has found this turn over: it is so for all that follow. */
+  #chunks = 0
+  /**
+   * Set once a small chunk has found this slice used up, so that later ones need not read the
+   * clock.
+   */
   #isFull = false
   readonly #calls = new PacedQueue()
-  readonly #ahead = new TurnQueue()
-  readonly #behind = new TurnQueue()
-  /** Whether work that goes ahead has used this turn up: the others begin the next one then. */
-  #isFilledAhead = false
-  /** When the last piece ended that went ahead. */
-  #wentAheadMs = -Infinity
-  /** Until then work goes ahead although the turn is over. */
+  readonly #priority = new WaitQueue()
+  readonly #normal = new WaitQueue()
+  /**
+   * Whether priority work has used up this slice. If so, the other work goes first in the next one.
+   */
+  #isFilledByPriority = false
+  /** When the last priority chunk ended. */
+  #priorityEndedMs = -Infinity
+  /** Until this time, priority work runs even if the slice is used up. */
   #creditEndsMs = -Infinity
 
-  constructor (ports: TurnPorts) {
+  constructor (ports: SlicerPorts) {
     this.#ports = ports
   }
 
   /**
-   * Whether the work of this turn has taken its budget.
-   * @param dueMs a timer that must not be late, on the monotonic clock: from then on the turn is
-   *   over too
+   * Whether the current slice has used up its budget.
+   * @param dueMs the monotonic time of a timer that must not be late. The slice also ends then
    */
   isOver (dueMs = Infinity): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
@@ -81,30 +85,34 @@ export class Turns {
     return nowMs - this.#beganMs >= intervals.turnBudgetMs || nowMs >= dueMs
   }
 
-  /** As isOver, for pieces of microseconds: it looks at the clock once in a few. */
-  isOverAtLast (dueMs?: number): boolean {
+  /**
+   * Like `isOver`, for chunks that take microseconds. It reads the clock only once in a few calls.
+   */
+  isOverSampled (dueMs?: number): boolean {
     if (this.#isFull) return true
-    if (++this.#pieces < SMALL_PIECES_PER_LOOK) return false
-    this.#pieces = 0
+    if (++this.#chunks < SMALL_CHUNKS_PER_CHECK) return false
+    this.#chunks = 0
     return this.#isFull = this.isOver(dueMs)
   }
 
-  /** A piece that passed for small is about to take long: the next one looks at the clock. */
-  beforeLargePiece (): void {
+  /**
+   * Announces that a supposedly small chunk will take long, so that the next check reads the clock.
+   */
+  beforeLargeChunk (): void {
     this.isOver()
-    this.#pieces = SMALL_PIECES_PER_LOOK
+    this.#chunks = SMALL_CHUNKS_PER_CHECK
   }
 
   #begin (nowMs: number): number {
     this.#ports.timers.after(0, () => {
-      this.#giveCredit(Math.max(nowMs, this.#wentAheadMs))
+      this.#giveCredit(Math.max(nowMs, this.#priorityEndedMs))
       this.#beganMs = undefined
       this.#isFull = false
-      if (this.#isFilledAhead) this.#behind.wake()
-      this.#isFilledAhead = false
-      this.#ahead.wake()
-      this.#behind.wake()
-      if (!this.#calls.isEmpty) void this.#letCallsGo()
+      if (this.#isFilledByPriority) this.#normal.wake()
+      this.#isFilledByPriority = false
+      this.#priority.wake()
+      this.#normal.wake()
+      if (!this.#calls.isEmpty) void this.#releaseCalls()
     })
     return nowMs
   }
@@ -117,20 +125,24 @@ export class Turns {
       : -Infinity
   }
 
-  /** For a budget after the pieces that have waited: these may use up every turn. */
-  async #letCallsGo (): Promise<void> {
+  /**
+   * Queued calls get their own budget after the waiting chunks, which might otherwise use up every
+   * slice.
+   */
+  async #releaseCalls (): Promise<void> {
     const { clock } = this.#ports
     await Promise.resolve()
     const fromMs = clock.monotonicMs()
     const isFull = (): boolean =>
       this.#isFull || clock.monotonicMs() - fromMs >= intervals.turnBudgetMs
-    await this.#calls.letGo(fromMs, isFull)
+    await this.#calls.releaseWaiting(fromMs, isFull)
     if (!this.#calls.isEmpty) this.#beganMs ??= this.#begin(fromMs)
   }
 
   /**
-   * As next, for a small call of the program: where many wait, it may be some turns later.
-   * @param timeoutMs of the call. It waits for half of that at most, and the rest of a turn
+   * Like `next`, for a small API call. If many are waiting, it may resolve several slices later.
+   * @param timeoutMs the timeout of the call. It waits at most half of that, plus the remainder of
+   *   a slice
    */
   nextForCall (timeoutMs: number): Promise<void> {
     const nowMs = this.#ports.clock.monotonicMs()
@@ -138,15 +150,15 @@ export class Turns {
     return this.#calls.wait(nowMs + timeoutMs / 2)
   }
 
-  /** As nextForCall where this turn is over; else it resolves at once. */
+  /** Waits like `nextForCall` if the slice is used up, and otherwise resolves at once. */
   async giveWay (timeoutMs: number): Promise<void> {
     if (this.isOver()) await this.nextForCall(timeoutMs)
   }
 
   /**
-   * Ends as the call does, and gives way before. A call may end in many ways without having waited,
-   * and its program may repeat it at once.
-   * @param timeoutMs as for nextForCall. Default: 0, since the call may have used its time up
+   * Settles like `call`, but first yields if the slice is used up. A call can finish in many ways
+   * without ever having waited, and the program may repeat it at once.
+   * @param timeoutMs as for `nextForCall`. Default: 0, since the call may have used up its time
    */
   async atEnd<T> (call: Promise<T>, timeoutMs = 0): Promise<T> {
     try {
@@ -156,45 +168,46 @@ export class Turns {
     }
   }
 
-  /** Resolves in the next turn, after the messages and timers that are already due. */
+  /** Resolves in the next slice, after the messages and timers that are already due. */
   next (): Promise<void> {
     this.#beganMs ??= this.#begin(this.#ports.clock.monotonicMs())
-    return this.#behind.wait()
+    return this.#normal.wait()
   }
 
   /**
-   * Does a piece of work, at once or in the first turn that has room for it. Those that wait go on
-   * in the order in which they came.
-   * @param waitsOn is called in each later turn that has no room, and throws to end the wait
-   * @throws what the piece throws, or `waitsOn`
+   * Runs a chunk of work now, or in the first slice that has budget left. Waiting chunks run in
+   * order of arrival.
+   * @param waitsOn called in each later slice that has no budget left. It may throw to end the wait
+   * @throws whatever the chunk or `waitsOn` throws
    */
-  async run<T> (piece: () => T, waitsOn?: () => void): Promise<T> {
+  async run<T> (chunk: () => T, waitsOn?: () => void): Promise<T> {
     for (let waits = 0; this.isOver(); waits++) {
       if (waits > 0) waitsOn?.()
       await this.next()
     }
-    return piece()
+    return chunk()
   }
 
   /**
-   * As run, but before those that wait there. They get at least every other turn.
-   * @throws what the piece throws
+   * Like `run`, but ahead of the chunks that wait there. Those still get at least every other
+   * slice.
+   * @throws whatever the chunk throws
    */
-  async runAhead<T> (piece: () => T): Promise<T> {
+  async runWithPriority<T> (chunk: () => T): Promise<T> {
     const { clock } = this.#ports
-    while (this.isOver() && clock.monotonicMs() >= this.#creditEndsMs) await this.#ahead.wait()
-    const result = piece()
-    this.#wentAheadMs = clock.monotonicMs()
-    this.#isFilledAhead ||= this.isOver()
+    while (this.isOver() && clock.monotonicMs() >= this.#creditEndsMs) await this.#priority.wait()
+    const result = chunk()
+    this.#priorityEndedMs = clock.monotonicMs()
+    this.#isFilledByPriority ||= this.isOver()
     return result
   }
 }
 
-const known = new WeakMap<TurnPorts, Turns>()
+const slicers = new WeakMap<SlicerPorts, TimeSlicer>()
 
-/** The turns of the event loop behind these ports. */
-export function turnsOf (ports: TurnPorts): Turns {
-  let turns = known.get(ports)
-  if (turns === undefined) known.set(ports, turns = new Turns(ports))
-  return turns
+/** The time slicer of the event loop behind these ports. */
+export function timeSlicerOf (ports: SlicerPorts): TimeSlicer {
+  let slicer = slicers.get(ports)
+  if (slicer === undefined) slicers.set(ports, slicer = new TimeSlicer(ports))
+  return slicer
 }

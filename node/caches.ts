@@ -1,14 +1,17 @@
-/** The caches of one node or client: each is made when it is asked for, over the view it shares. */
+/**
+ * The caches of one node or client, and its administrative calls. Each cache is created on first
+ * use, and all share one view of the cluster.
+ */
 import { settledWithin } from '../engine/base/settled-within.js'
 import { describe } from '../engine/checks/plain.js'
-import { everyStepInTurn } from '../engine/base/every-step.js'
+import { runAllStepsInOrder } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
 import { allOf } from '../engine/calls/all-of.js'
 import { assertSignal, checkCall, checkCallOptions,
   type CallOptions } from '../engine/calls/call.js'
 import { assertKnown } from '../engine/checks/known.js'
 import type { HybridClock } from '../engine/base/hlc.js'
-import { turnsOf } from '../engine/turns.js'
+import { timeSlicerOf } from '../engine/turns.js'
 import type { Membership } from '../replication/membership/membership.js'
 import type { Replicator } from '../replication/replicator.js'
 import { defaultWriteTimeoutMs } from '../replication/deltas/write-concern.js'
@@ -26,15 +29,15 @@ import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
 import { TracedDispatcher } from './tracing/traced-dispatcher.js'
 import type { Pace } from '../engine/timing.js'
-import { changeShards, type ShardsWish } from '../pubsub/admin/change-shards.js'
+import { changeShards, type ShardChange } from '../pubsub/admin/change-shards.js'
 import { purge, type PurgeOptions } from '../pubsub/admin/purge.js'
-import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
+import { RequestSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
 import { Distances } from '../replication/places/distances.js'
-import type { Whereabouts } from '../replication/places/nearness.js'
+import type { Locality } from '../replication/places/nearness.js'
 import { CacheWatch } from '../pubsub/hints/cache-watch.js'
-import type { Asked } from '../pubsub/requests/request-protocol.js'
+import type { RequestBody } from '../pubsub/requests/request-protocol.js'
 
 export interface StatusOptions extends CallOptions {
   /**
@@ -45,7 +48,7 @@ export interface StatusOptions extends CallOptions {
   readonly maxCountAgeMs?: number
 }
 
-/** The node that caches live on. */
+/** The local node, if the caches belong to one. */
 export interface CachesNode {
   readonly id: string
   readonly incarnation: number
@@ -61,7 +64,7 @@ export interface ForgottenStore {
   readonly node: string
 }
 
-/** @throws TypeError when it can be the name of no cache at all */
+/** @throws TypeError if the name is not a string */
 export function assertCacheName (name: unknown): asserts name is string {
   if (typeof name === 'string') return
   throw new TypeError(`cache takes the name of a cache, got ${describe(name)}`)
@@ -82,7 +85,7 @@ export class Caches {
     { readonly cache: Cache, readonly forwarder: WriteForwarder, readonly kinds: FieldKinds }
   >()
 
-  /** The life of this process: operations that enter here are told by it. */
+  /** The incarnation of this process, which is part of the identity of its operations. */
   readonly #writer: number
   #operations = 0
   readonly #failures: WriteFailures
@@ -93,11 +96,11 @@ export class Caches {
     context: NodeContext,
     membership: Membership,
     clock: HybridClock,
-    place: Whereabouts,
+    place: Locality,
     self?: CachesNode
   ) {
     this.#context = context
-    this.#failures = new WriteFailures(turnsOf(context.ports), context.onEvent)
+    this.#failures = new WriteFailures(timeSlicerOf(context.ports), context.onEvent)
     this.#membership = membership
     this.#clock = clock
     this.#self = self
@@ -118,7 +121,7 @@ export class Caches {
   statusOf (node: string, options: StatusOptions = {}): Promise<NodeStatus> {
     assertNodeName(node)
     checkStatusOptions(options)
-    return turnsOf(this.#context.ports).atEnd(this.#statusOf(node, options))
+    return timeSlicerOf(this.#context.ports).atEnd(this.#statusOf(node, options))
   }
 
   async #statusOf (node: string, options: StatusOptions): Promise<NodeStatus> {
@@ -127,17 +130,17 @@ export class Caches {
     return await this.requests.ask(node, 'status', request, this.requests.begin(options))
   }
 
-  /** As MillpondClient.place. */
+  /** See MillpondClient.place. */
   place (node: string, change: PlaceChange, options: CallOptions = {}): Promise<NodePlace> {
     assertNodeName(node)
     checkCallOptions(options, 'place')
     const asked = { change: checkPlaceChange(change, this.#context.limits) }
     const { requests } = this
     const ask = async () => await requests.ask(node, 'place', asked, requests.begin(options))
-    return turnsOf(this.#context.ports).atEnd(ask())
+    return timeSlicerOf(this.#context.ports).atEnd(ask())
   }
 
-  /** As MillpondClient.setReplicas. */
+  /** See MillpondClient.setReplicas. */
   setReplicas (cache: string, replicas: number, options: CallOptions = {}): Promise<void> {
     assertCacheName(cache)
     checkCallOptions(options, 'setReplicas')
@@ -147,10 +150,10 @@ export class Caches {
         `setReplicas takes a whole number from 1 to ${maxReplicas}, got ${describe(replicas)}`
       )
     }
-    return turnsOf(ports).atEnd(this.#setReplicas({ cache, replicas }, options))
+    return timeSlicerOf(ports).atEnd(this.#setReplicas({ cache, replicas }, options))
   }
 
-  /** As MillpondClient.purge. */
+  /** See MillpondClient.purge. */
   purge (cache: string, options: PurgeOptions = {}): Promise<void> {
     assertCacheName(cache)
     assertKnown(options, new Set(['force', 'onProgress', 'signal']), 'purge')
@@ -161,10 +164,10 @@ export class Caches {
     if (signal !== undefined) assertSignal(signal)
     const [{ requests }, { ports }] = [this, this.#context]
     const nodes = () => this.#running(cache).map(({ id }) => id)
-    return turnsOf(ports).atEnd(purge({ requests, ports, nodes }, cache, options))
+    return timeSlicerOf(ports).atEnd(purge({ requests, ports, nodes }, cache, options))
   }
 
-  /** As MillpondClient.split and merge. */
+  /** See MillpondClient.split and MillpondClient.merge. */
   changeShards (
     how: 'split' | 'merge',
     cache: string,
@@ -177,15 +180,15 @@ export class Caches {
       throw new TypeError(`${how} takes the new number of shards, got ${describe(shards)}`)
     }
     const changing = this.#changeShards({ how, asked: { cache, shards } }, options)
-    return turnsOf(this.#context.ports).atEnd(changing)
+    return timeSlicerOf(this.#context.ports).atEnd(changing)
   }
 
-  async #changeShards (wish: Omit<ShardsWish, 'nodes'>, options: CallOptions): Promise<void> {
-    const [nodes, { timers }] = [this.#running(wish.asked.cache), this.#context.ports]
-    await changeShards(this.requests, timers, { ...wish, nodes }, this.requests.begin(options))
+  async #changeShards (change: Omit<ShardChange, 'nodes'>, options: CallOptions): Promise<void> {
+    const [nodes, { timers }] = [this.#running(change.asked.cache), this.#context.ports]
+    await changeShards(this.requests, timers, { ...change, nodes }, this.requests.begin(options))
   }
 
-  async #setReplicas (asked: Asked<'replicas'>, options: CallOptions): Promise<void> {
+  async #setReplicas (asked: RequestBody<'replicas'>, options: CallOptions): Promise<void> {
     const [{ id }] = this.#running(asked.cache)
     await this.requests.ask(id, 'replicas', asked, this.requests.begin(options))
   }
@@ -194,7 +197,8 @@ export class Caches {
   #running (cache: string) {
     this.requests.assertOpen()
     const running = [...this.#membership.members.values()].filter(({ caches }) => cache in caches)
-    // One that was heard last is the least likely to be dead, and one that leaves tells nobody.
+    // The node with the latest heartbeat is the least likely to be dead. A leaving node is skipped,
+    // because it would not pass the change on.
     const [first, ...others] = running.filter(({ weight }) => weight > 0)
       .sort((a, b) => b.lastHeardMs - a.lastHeardMs)
     if (first === undefined) throw this.#route(cache, undefined).unheard()
@@ -209,7 +213,7 @@ export class Caches {
       )
     }
     checkCallOptions(options, 'forget')
-    return turnsOf(this.#context.ports).atEnd(this.#forget(store, options))
+    return timeSlicerOf(this.#context.ports).atEnd(this.#forget(store, options))
   }
 
   async #forget (store: string, options: CallOptions): Promise<ForgottenStore[]> {
@@ -229,8 +233,8 @@ export class Caches {
   }
 
   /**
-   * A cache that is first asked for after close is made closed, as one that was asked for before.
-   * @throws ConfigError when the schema is none, or contradicts an earlier declaration
+   * A cache that is first requested after `close` is created closed.
+   * @throws ConfigError if the schema is invalid, or contradicts an earlier declaration
    */
   get<S extends Schema> (name: string, schema?: S): Cache<S> {
     const { cache, kinds } = this.#caches.get(name) ?? this.#make(name)
@@ -257,7 +261,7 @@ export class Caches {
       dispatcherOf: tracing && (options => new TracedDispatcher(options, tracing)),
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
-      readers: { ...this.#readers(router), holderToRead: key => forwarder.holderToRead(key) },
+      readers: { ...this.#readers(router), replicaToRead: key => forwarder.replicaToRead(key) },
       meter: this.#context.metering?.of(name).put,
       onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }
@@ -272,7 +276,7 @@ export class Caches {
     const { messenger, subjects, ports, limits, onEvent } = this.#context
     const { requests, consumers } = this
     const pace = (): Pace => this.#membership.pace
-    const slots = new AskingSlots({ ports, limits, consumers, requests })
+    const slots = new RequestSlots({ ports, limits, consumers, requests })
     const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }
     const watch = new CacheWatch({ ...shared, messenger, subjects })
     const [meters, { tracing }] = [this.#context.metering?.of(router.cache), this.#context]
@@ -292,24 +296,24 @@ export class Caches {
       self: {
         id: self.id,
         incarnation: self.incarnation,
-        ...local.upkeep.idleGroups.wish,
+        ...local.maintenance.idleGroups.wish,
         phase: group => local.held.phase(group),
         root: group => local.shards.loggedRoot(group)
       }
     })
   }
 
-  /** Writes sent to holders and not answered for yet, over all caches. */
-  get writesOnTheirWay (): number {
+  /** The number of forwarded writes that have no answer yet, over all caches. */
+  get writesInFlight (): number {
     let count = 0
-    for (const { forwarder } of this.#caches.values()) count += forwarder.onTheirWay
+    for (const { forwarder } of this.#caches.values()) count += forwarder.pendingCalls
     return count
   }
 
   /**
-   * Takes no more calls, and resolves when the writes on their way arrived or failed. Reads that
-   * wait for an answer then fail.
-   * @param waitMs for how long writes are waited for. Default: as long as their callers gave them
+   * Rejects new calls, and resolves when the writes in flight have finished. Pending reads then
+   * fail.
+   * @param waitMs how long to wait for writes. Default: until their own timeouts
    */
   async close (waitMs = Infinity): Promise<void> {
     const { timers } = this.#context.ports
@@ -318,7 +322,7 @@ export class Caches {
     const all = [...this.#caches.values()]
     const ended = Promise.all(all.map(({ cache }) => cache.close()))
       .then(() => Promise.all(all.map(({ forwarder }) => forwarder.idle())))
-    await everyStepInTurn([
+    await runAllStepsInOrder([
       async () => {
         if (waitMs === Infinity) await ended
         else await settledWithin(ended, timers, waitMs)

@@ -1,15 +1,15 @@
-/** A client: writes, reads and consumes over the cluster's nodes, and holds nothing itself. */
+/** A client writes, reads and consumes through the nodes of a cluster, and holds no data itself. */
 import type { PurgeOptions } from '../pubsub/admin/purge.js'
 import { settledWithin } from '../engine/base/settled-within.js'
-import { turnsOf } from '../engine/turns.js'
+import { timeSlicerOf } from '../engine/turns.js'
 import { assertNoOptions, type CallOptions } from '../engine/calls/call.js'
-import { everyStepInTurn } from '../engine/base/every-step.js'
+import { runAllStepsInOrder } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
 import type { Timers } from '../engine/ports.js'
 import type { Pace } from '../engine/timing.js'
 import { HybridClock } from '../engine/base/hlc.js'
 import { checkToken } from '../replication/messages/subjects.js'
-import { isProven } from '../replication/membership/phase-names.js'
+import { isInSync } from '../replication/membership/phase-names.js'
 import { cachesRunBy } from '../replication/membership/heartbeat.js'
 import { Membership } from '../replication/membership/membership.js'
 import type { PlaceChange } from '../pubsub/requests/place-protocol.js'
@@ -25,7 +25,7 @@ import type { Network } from './network.js'
 import type { WithNewClient } from './node-context.js'
 import { vitalsOf } from './observe/health.js'
 import { undoAll } from './undoing.js'
-import { surroundingsOf, tellInside, type Surroundings, type Wiring } from './wiring.js'
+import { environmentOf, notifyInside, type Environment, type Wiring } from './wiring.js'
 
 export interface MillpondClient {
   /** The caches that the nodes of the cluster run, sorted by name. */
@@ -120,10 +120,10 @@ export interface MillpondClient {
  *   `connectTimeoutMs`
  */
 export async function connect (config: ClientConfig, wiring: Wiring = {}): Promise<MillpondClient> {
-  const surroundings = surroundingsOf(wiring, 'connect')
-  const { limits, ports } = surroundings
+  const environment = environmentOf(wiring, 'connect')
+  const { limits, ports } = environment
   const checked = checkClientConfig(config, limits)
-  const { cluster, nats, connectTimeoutMs, timing, paceFloor, ...rest } = checked
+  const { cluster, nats, connectTimeoutMs, timing, minimumPace, ...rest } = checked
   const name = rest.name ?? `client-${ports.random.uint32().toString(36)}`
   const { network, onInside } = wiring
   const context = await openContext({
@@ -133,7 +133,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     nats,
     network,
     connectTimeoutMs
-  }, surroundings)
+  }, environment)
   const { messenger } = context
   /** The steps that close whatever is open, the last opened first. */
   const open: Array<() => Promise<void> | void> = [
@@ -141,22 +141,23 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     () => messenger.transport.close()
   ]
   try {
-    const membership = new Membership(context, { paceFloor })
+    const membership = new Membership(context, { minimumPace })
     open.unshift(() => membership.close())
     const clock = new HybridClock(ports.clock, limits, membership.time)
-    const withNewClient = newClientsOf(config, { ...surroundings, network })
+    const withNewClient = newClientsOf(config, { ...environment, network })
     const caches = new Caches({ ...context, withNewClient }, membership, clock, rest)
     open.unshift(() => caches.close())
-    tellInside(onInside, { messenger, membership, caches, replicas: new Map() })
+    notifyInside(onInside, { messenger, membership, caches, replicas: new Map() })
     messenger.transport.onConnection(connected => {
       context.onEvent({ type: 'connection', connected })
       if (connected) membership.hello()
     })
-    const client = new Client(membership, caches, () => everyStepInTurn(open))
-    // A denial comes before the answer to a flush, and is told within that turn.
+    const client = new Client(membership, caches, () => runAllStepsInOrder(open))
+    // NATS sends a permission error before it answers a flush, and the error is reported in the
+    // same turn of the event loop.
     const isDenied = nats && messenger.transport.flush().catch(() => {})
-      .then(() => turnsOf(ports).next()).then(() => messenger.denial !== undefined)
-    await heard(membership, ports.timers, connectTimeoutMs, isDenied)
+      .then(() => timeSlicerOf(ports).next()).then(() => messenger.denial !== undefined)
+    await waitForCluster(membership, ports.timers, connectTimeoutMs, isDenied)
     if (isDenied !== undefined) await settledWithin(isDenied, ports.timers, connectTimeoutMs)
     if (messenger.denial !== undefined) throw messenger.denial
     if (membership.members.size === 0) {
@@ -167,7 +168,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
       )
     }
     vitalsOf.set(client, clientVitals({ messenger, membership, caches }, () => client.isClosed))
-    surroundings.metrics?.show(client)
+    environment.metrics?.show(client)
     return client
   } catch (error) {
     await undoAll(open, ports.timers)
@@ -178,7 +179,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
 /** Connects short-lived clients to the cluster of a node or client. They report no events. */
 export function newClientsOf (
   { cluster, nats }: Pick<ClientConfig, 'cluster' | 'nats'>,
-  { network, ports, limits }: Surroundings & { readonly network: Network | undefined }
+  { network, ports, limits }: Environment & { readonly network: Network | undefined }
 ): WithNewClient {
   return async (cache, use) => {
     const client = await connect(
@@ -272,8 +273,8 @@ class Client implements MillpondClient {
   }
 }
 
-/** Says hello, and waits for a proven holder of every placement group heard of. */
-async function heard (
+/** Requests heartbeats, and waits until every known placement group has an in-sync replica. */
+async function waitForCluster (
   membership: Membership,
   timers: Timers,
   timeoutMs: number,
@@ -286,7 +287,7 @@ async function heard (
       timer.cancel()
       resolve()
     }
-    membership.onBeat(() => {
+    membership.onHeartbeat(() => {
       if (!isOver && isComplete(membership)) end()
     })
     void isDenied?.then(is => is && end())
@@ -297,15 +298,15 @@ async function heard (
 }
 
 /**
- * Whether every placement group of every cache heard of has a proven holder: with a hole in its
- * view, the client would refuse calls that the cluster can serve.
+ * Whether every placement group of every known cache has an in-sync replica. With an incomplete
+ * view, the client would reject calls that the cluster can serve.
  */
 function isComplete (membership: Membership): boolean {
   const held = new Map<string, { groups: number, found: Set<number> }>()
   for (const { caches } of membership.members.values()) {
     for (const [cache, { groups, held: theirs }] of Object.entries(caches)) {
       const of = held.get(cache) ?? { groups, found: new Set() }
-      for (const [group, { phase }] of theirs) if (isProven(phase)) of.found.add(group)
+      for (const [group, { phase }] of theirs) if (isInSync(phase)) of.found.add(group)
       held.set(cache, of)
     }
   }

@@ -7,19 +7,19 @@ import { ConfigError, MillpondError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import { shortened } from '../engine/checks/plain.js'
 import * as v from '../engine/checks/schema.js'
-import { clientTimingOf, intervals, paceFloor, timingOf, TimingConfig, type Pace,
+import { clientTimingOf, intervals, minimumPace, timingOf, TimingConfig, type Pace,
   type Timing } from '../engine/timing.js'
 import { checkName, checkText } from '../engine/base/values.js'
-import type { Whereabouts } from '../replication/places/nearness.js'
+import type { Locality } from '../replication/places/nearness.js'
 import { checkToken } from '../replication/messages/subjects.js'
 import type { NatsAuthenticator } from '../replication/transport/nats/credentials.js'
-import { placeChangeWithin, weightWithin,
+import { placeChangeSchema, weightSchema,
   type PlaceChange } from '../pubsub/requests/place-protocol.js'
 import { parseSettings } from './parse-settings.js'
 import { checkRegions, RegionSettings } from './replica/region-settings.js'
 
 /** Defaults that the command line has in common with a program. */
-export const usualSettings = Object.freeze(
+export const defaultSettings = Object.freeze(
   { shards: 64, replicas: 2, durability: 'sync' } as const
 )
 
@@ -30,18 +30,18 @@ const cacheConfig = (limits: Limits) =>
   v.strictObject({
     /**
      * The number of shards, from 1 to `limits.maxShards` (65,536). A shard is stored, sent and
-     * compared as one piece, so more shards make smaller pieces. Each costs some kilobytes of
-     * memory, and one cursor per consumer. Aim for 1,000 to 10,000 records per shard. A split can
-     * double the shards later; this setting then keeps the initial number. Default: 64.
+     * compared as a unit, so more shards make smaller units. Each costs some kilobytes of memory,
+     * and one cursor per consumer. Aim for 1,000 to 10,000 records per shard. A split can double
+     * the shards later; this setting then keeps the initial number. Default: 64.
      */
-    shards: v.optional(wholeNumber(1, limits.maxShards), usualSettings.shards),
+    shards: v.optional(wholeNumber(1, limits.maxShards), defaultSettings.shards),
     /**
      * How many nodes keep a copy of each record, if there are that many: 1 to `limits.maxReplicas`
      * (16). More replicas survive more failures, and let more nodes read from their own memory.
      * Each costs memory, disk and one message per batch. Once `setReplicas` has changed the number,
      * this setting is ignored. Default: 2.
      */
-    replicas: v.optional(wholeNumber(1, limits.maxReplicas), usualSettings.replicas),
+    replicas: v.optional(wholeNumber(1, limits.maxReplicas), defaultSettings.replicas),
     /**
      * The number of placement groups, which are bundles of shards that are placed and replicated
      * together. From 1 to `limits.maxGroups` (1,024), and at most `shards`. It cannot be changed
@@ -148,7 +148,7 @@ export const nodeConfig = (limits: Limits) =>
      * With 'sync' (default), stored writes survive a power cut, at the cost of one fsync per
      * commit. With 'async', they survive only a crash of the process.
      */
-    durability: v.optional(v.picklist(['async', 'sync']), usualSettings.durability),
+    durability: v.optional(v.picklist(['async', 'sync']), defaultSettings.durability),
     /**
      * The heap that the records and indexes of all caches may use, in bytes from 1,024 up. Beyond
      * it, the least used shards are evicted to disk, so a smaller budget makes more calls wait for
@@ -173,7 +173,7 @@ export const nodeConfig = (limits: Limits) =>
      * This node's share of the data, relative to the others', 0.001 to 1,000. A change moves data.
      * Default 1.
      */
-    weight: v.optional(weightWithin(limits), 1),
+    weight: v.optional(weightSchema(limits), 1),
     /**
      * How many nodes must run a cache, including this one, before a new cache starts.
      * From 1 to `limits.maxMembers` (512).
@@ -250,17 +250,20 @@ export type CheckedNodeConfig = v.InferOutput<ReturnType<typeof nodeConfig>> & {
 }
 export type CheckedClientConfig = v.InferOutput<typeof ClientConfig> & {
   readonly timing: Timing,
-  /** The part of the pace that the client set itself, and insists on. */
-  readonly paceFloor: Pace
+  /**
+   * The heartbeat interval and failure timeout that the client set explicitly. They act as lower
+   * bounds.
+   */
+  readonly minimumPace: Pace
 }
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
 export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeConfig {
-  refuseUnusable(config)
+  rejectReservedNames(config)
   const checked = parseSettings(nodeConfig(limits), config)
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('node name', checked.name)
-  checkWhereabouts(checked, limits)
+  checkLocation(checked, limits)
   checkRegions(checked, limits)
   for (const [name, { shards, groups, indexes = {} }] of Object.entries(checked.caches)) {
     checkToken('cache name', name)
@@ -276,13 +279,13 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
 export function checkPlaceChange (change: unknown, limits: Limits): PlaceChange {
-  const checked = parseSettings(placeChangeWithin(limits), change)
-  checkWhereabouts({ zone: checked.zone ?? undefined, host: checked.host ?? undefined }, limits)
-  // No message carries undefined.
+  const checked = parseSettings(placeChangeSchema(limits), change)
+  checkLocation({ zone: checked.zone ?? undefined, host: checked.host ?? undefined }, limits)
+  // Messages cannot contain undefined.
   return Object.fromEntries(Object.entries(checked).filter(([, value]) => value !== undefined))
 }
 
-function checkWhereabouts ({ zone, host }: Whereabouts, { maxZoneBytes }: Limits): void {
+function checkLocation ({ zone, host }: Locality, { maxZoneBytes }: Limits): void {
   for (const [name, text] of Object.entries({ zone, host })) {
     if (text !== undefined) asSetting(name, () => checkText(text, name, maxZoneBytes))
   }
@@ -299,7 +302,7 @@ function checkIndexes (cache: string, fields: readonly string[], limits: Limits)
   }
 }
 
-/** @throws ConfigError naming the setting where a check on data fails */
+/** Runs a check that is meant for data. @throws ConfigError naming the setting if it fails */
 function asSetting (setting: string, check: () => void): void {
   try {
     check()
@@ -310,26 +313,29 @@ function asSetting (setting: string, check: () => void): void {
   }
 }
 
-/** Every object has these of its own, and what reads messages passes over them. */
-const UNUSABLE = ['__proto__', 'constructor', 'prototype']
+/** Every object has these properties, and the message parser skips them. */
+const RESERVED_NAMES = ['__proto__', 'constructor', 'prototype']
 
-/** @throws ConfigError where every heartbeat would seem to have a cache of that name */
+/**
+ * @throws ConfigError for a name that objects inherit, because every heartbeat would seem to list
+ *   such a cache
+ */
 export function assertUsableCacheName (name: string): void {
-  if (!UNUSABLE.includes(name) && !(name in Object.prototype)) return
+  if (!RESERVED_NAMES.includes(name) && !(name in Object.prototype)) return
   throw new ConfigError(`caches: a cache cannot be named ${name}; choose another name`)
 }
 
-/** @throws ConfigError naming the cache or index that would be passed over without a word */
-function refuseUnusable (config: unknown): void {
-  const caches = partOf(config, 'caches')
+/** @throws ConfigError naming a cache or index that would be silently skipped */
+function rejectReservedNames (config: unknown): void {
+  const caches = ownProperty(config, 'caches')
   if (Array.isArray(caches)) {
     throw new ConfigError('caches must be an object with cache names as keys, got an array')
   }
   for (const cache of Object.keys(Object(caches) as object)) {
     assertUsableCacheName(cache)
-    const indexes = partOf(partOf(caches, cache), 'indexes')
-    for (const name of UNUSABLE) {
-      if (partOf(indexes, name) === undefined) continue
+    const indexes = ownProperty(ownProperty(caches, cache), 'indexes')
+    for (const name of RESERVED_NAMES) {
+      if (ownProperty(indexes, name) === undefined) continue
       throw new ConfigError(
         `caches.${shortened(cache)}.indexes: a field named ${name} cannot be indexed; leave it out`
       )
@@ -337,7 +343,7 @@ function refuseUnusable (config: unknown): void {
   }
 }
 
-function partOf (value: unknown, name: string): unknown {
+function ownProperty (value: unknown, name: string): unknown {
   return typeof value === 'object' && value !== null && Object.hasOwn(value, name)
     ? (value as { readonly [name: string]: unknown })[name]
     : undefined
@@ -348,10 +354,10 @@ export function checkClientConfig (config: unknown, limits: Limits): CheckedClie
   const checked = parseSettings(ClientConfig, config)
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('client name', checked.name)
-  checkWhereabouts(checked, limits)
+  checkLocation(checked, limits)
   return {
     ...checked,
     timing: clientTimingOf(checked.timing),
-    paceFloor: paceFloor(checked.timing)
+    minimumPace: minimumPace(checked.timing)
   }
 }

@@ -1,4 +1,3 @@
-/** How a node or client is connected: over NATS, or over a network that it is handed. */
 import { ConfigError, PermissionError } from '../engine/errors.js'
 import { intervals, type Timing } from '../engine/timing.js'
 import { Messenger } from '../replication/messages/messenger.js'
@@ -10,23 +9,22 @@ import type { Network } from './network.js'
 import type { NodeContext } from './node-context.js'
 import { connectOver } from './guards/guarded-network.js'
 import { undoAll } from './undoing.js'
-import type { Surroundings } from './wiring.js'
+import type { Environment } from './wiring.js'
 
-/** The cluster that a node or client connects to, the way there, and its name. */
-export interface Dial {
+export interface ConnectOptions {
   readonly cluster: string
   /** The name of the node or client. */
   readonly name: string
   readonly timing: Timing
   readonly nats: CheckedClientConfig['nats']
-  /** Counts where no NATS servers are given. */
+  /** Used if no NATS servers are given. */
   readonly network: Network | undefined
   /**
-   * How long connecting may take, and 3 s at least over NATS. Default: 3 s over NATS, and as long
-   * as it likes over another network.
+   * The connect timeout, which is at least 3 s over NATS. Default: 3 s over NATS, and no limit over
+   * another network.
    */
   readonly connectTimeoutMs?: number | undefined
-  /** Whether NATS is waited for without a time limit. */
+  /** Whether to wait for NATS without a time limit. */
   readonly waitsForNats?: boolean
 }
 
@@ -36,46 +34,44 @@ interface TransportListeners {
 }
 
 /**
- * Connects, and puts the context of a node or client together. Where that fails, nothing stays
- * connected.
- * @throws as openTransport, and as the transport's subscribe
+ * Connects, and builds the context of a node or client. If that fails, no connection stays open.
+ * @throws the errors of openTransport, and of the transport's subscribe
  */
-export async function openContext (dial: Dial, surroundings: Surroundings): Promise<NodeContext> {
-  const adapter = surroundings.isTraced ? await import('./tracing/open-telemetry.js') : undefined
+export async function openContext (options: ConnectOptions, environment: Environment): Promise<NodeContext> {
+  const adapter = environment.isTraced ? await import('./tracing/open-telemetry.js') : undefined
   let messenger: Messenger | undefined
   let socket = {}
-  const transport = await openTransport(dial, surroundings, {
+  const transport = await openTransport(options, environment, {
     onDenied: error => messenger?.denied(error),
     onSocket (server, reason) {
       socket = { server, ...reason !== undefined && { reason } }
     }
   })
   try {
-    messenger = new Messenger({ ...surroundings, transport })
+    messenger = new Messenger({ ...environment, transport })
     return {
-      ...surroundings,
-      // The port of a transport tells only whether it is connected.
+      ...environment,
+      // The Transport port reports only whether it is connected, so add the server and the reason.
       onEvent: event =>
-        surroundings.onEvent(event.type === 'connection' ? { ...event, ...socket } : event),
-      timing: dial.timing,
-      tracing: adapter?.openTelemetry(dial.cluster, dial.name, surroundings.limits),
+        environment.onEvent(event.type === 'connection' ? { ...event, ...socket } : event),
+      timing: options.timing,
+      tracing: adapter?.openTelemetry(options.cluster, options.name, environment.limits),
       messenger,
-      subjects: subjectsOf(dial.cluster)
+      subjects: subjectsOf(options.cluster)
     }
   } catch (error) {
-    await undoAll([() => transport.close()], surroundings.ports.timers)
+    await undoAll([() => transport.close()], environment.ports.timers)
     throw error
   }
 }
 
 /**
- * @throws ConnectionError when the server cannot be reached, naming it and the fix; ConfigError
- *   when there is nothing to connect to; ConfigConflictError when the name is taken; TypeError
- *   when a network gives no Transport
+ * @throws ConnectionError if the server is unreachable; ConfigError if there is nothing to connect
+ *   to; ConfigConflictError if the name is taken; TypeError if a network returns no Transport
  */
 async function openTransport (
-  { cluster, nats, network, connectTimeoutMs = 0, waitsForNats, name }: Dial,
-  { limits, ports, onEvent, connectSignal }: Surroundings,
+  { cluster, nats, network, connectTimeoutMs = 0, waitsForNats, name }: ConnectOptions,
+  { limits, ports, onEvent, connectSignal }: Environment,
   { onDenied, onSocket }: TransportListeners
 ): Promise<Transport> {
   const onProblem = (error: unknown): void => {
@@ -92,7 +88,7 @@ async function openTransport (
       random: ports.random,
       onProblem,
       onSocket,
-      onWaiting: waitsForNats === true ? reporterOfWait({ ports, onEvent }) : undefined,
+      onWaiting: waitsForNats === true ? natsWaitReporter({ ports, onEvent }) : undefined,
       signal: connectSignal,
       onAllowed: subject => onEvent({ type: 'subscription-allowed', subject }),
       connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs)
@@ -112,9 +108,9 @@ async function openTransport (
   })
 }
 
-/** Servers are dialled several times a second, which is too often for a log. */
-function reporterOfWait (
-  { ports: { clock }, onEvent }: Pick<Surroundings, 'ports' | 'onEvent'>
+/** Throttles the event, because connection attempts come several times a second. */
+function natsWaitReporter (
+  { ports: { clock }, onEvent }: Pick<Environment, 'ports' | 'onEvent'>
 ): (error: Error) => void {
   const beginMs = clock.monotonicMs()
   let reportedMs = -Infinity

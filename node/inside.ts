@@ -1,6 +1,6 @@
 /**
- * The parts behind a node or client, for simulations and tests that check from outside whether it
- * keeps its promises. They are to be read, not to be changed.
+ * `Inside` exposes the internals of a node or client, so that simulations and tests can check its
+ * guarantees. Treat them as read-only.
  */
 import type { Membership } from '../replication/membership/membership.js'
 import type { Place } from '../replication/membership/placement.js'

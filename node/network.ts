@@ -1,5 +1,4 @@
-/** Networks in place of NATS, and the one for nodes and clients of a single process. */
-import { assertCalls } from '../engine/checks/has-calls.js'
+import { assertMethods } from '../engine/checks/has-calls.js'
 import { assertLimits, limits as usualLimits, type Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import { InProcessNetwork } from '../replication/transport/in-process/network.js'
@@ -41,6 +40,6 @@ export function createNetwork (
   limits: Limits = usualLimits
 ): InProcessNetwork {
   assertLimits(limits)
-  assertCalls('ports', ports, ['timers.after', 'random.uint32'])
+  assertMethods('ports', ports, ['timers.after', 'random.uint32'])
   return new InProcessNetwork({ limits, timers: ports.timers, random: ports.random })
 }

@@ -10,6 +10,6 @@ export type WithNewClient = (
 
 export interface NodeContext extends ClusterContext {
   readonly onEvent: OnMillpondEvent
-  /** As `ConsumerContext.withNewClient`, for any cache. */
+  /** Like `ConsumerContext.withNewClient`, for any cache. */
   readonly withNewClient?: WithNewClient | undefined
 }

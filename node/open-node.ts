@@ -1,14 +1,16 @@
 /**
- * Opens a node: stores first, so that data of another cluster or shape is found before anything is
- * sent; then the connection; then the node joins (local-node.ts). When a step fails, the steps
- * before it are undone. The steps give way to each other: in a new process each takes tens of
- * milliseconds, because its code runs for the first time (SPEC B6).
+ * Opens a node. The stores are opened first, so that data of another cluster or cache config is
+ * found before anything is sent. Then the node connects and joins (local-node.ts). If a step fails,
+ * the earlier steps are undone.
+ *
+ * The steps yield to the event loop between them. In a new process each takes tens of milliseconds,
+ * because its code runs for the first time (SPEC B6).
  */
 import { resolve } from 'node:path'
 import { ConfigError } from '../engine/errors.js'
-import { turnsOf } from '../engine/turns.js'
+import { timeSlicerOf } from '../engine/turns.js'
 import { defaultGroups, type CacheShape } from '../replication/membership/cache-shape.js'
-import { openStore, shelvedCaches, type OpenedStore } from './replica/open-store.js'
+import { openStore, offlineCaches, type OpenedStore } from './replica/open-store.js'
 import { newClientsOf } from './client.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
 import { openContext } from './connection.js'
@@ -19,7 +21,7 @@ import { vitalsOf } from './observe/health.js'
 import { createNetwork } from './network.js'
 import type { NodeContext } from './node-context.js'
 import { undoAll } from './undoing.js'
-import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
+import { environmentOf, notifyInside, type Wiring } from './wiring.js'
 
 /**
  * Opens a node and joins the cluster. Without `connectTimeoutMs` it waits until a NATS server is
@@ -29,15 +31,16 @@ import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
  *   AbortedError
  */
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
-  const surroundings = surroundingsOf(wiring, 'openNode')
-  const { limits, ports } = surroundings
-  const turns = turnsOf(ports)
-  // As they are now: the program may change its wiring, or its directory, while this gives way.
+  const environment = environmentOf(wiring, 'openNode')
+  const { limits, ports } = environment
+  const turns = timeSlicerOf(ports)
+  // Capture these now, because the program may change its wiring or working directory while this
+  // function yields.
   const { openStore: openOwn, network: givenNetwork, onInside } = wiring
   const checked = withAbsoluteDir(checkNodeConfig(config, limits))
   if (openOwn !== undefined) assertOneStore(config)
   const { cluster, nats } = checked
-  // On a network of its own there is no other node to listen for.
+  // A private network has no other node to listen for.
   const isAlone = nats === undefined && givenNetwork === undefined
   const timing = isAlone ? { ...checked.timing, joinWaitMs: 0 } : checked.timing
   let name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
@@ -47,9 +50,9 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const connect = (): Promise<NodeContext> =>
     openContext(
       { cluster, name, timing, nats, network, connectTimeoutMs, waitsForNats },
-      surroundings
+      environment
     )
-  // A migration cannot be undone, so a start that the cluster will refuse must not begin one.
+  // A migration cannot be undone, so a start that the cluster will reject must not begin one.
   async function beforeMigration (): Promise<void> {
     const context = await connect()
     try {
@@ -62,9 +65,9 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const undo: Array<() => Promise<void> | void> = []
   try {
     for (const [cache, shape] of shapesOf(checked)) {
-      surroundings.metering?.of(cache) // its counters are there before anything counts
+      environment.metering?.of(cache) // creates its counters before the first event
       const opened = await turns.run(() =>
-        openStore(checked, cache, shape, surroundings, { openOwn, beforeMigration })
+        openStore(checked, cache, shape, environment, { openOwn, beforeMigration })
       )
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
@@ -74,14 +77,14 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
     const context = await turns.run(connect)
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()
-    const shelved = openOwn === undefined ? shelvedCaches(checked, limits) : undefined
-    const withNewClient = isAlone ? undefined : newClientsOf(config, { ...surroundings, network })
+    const shelved = openOwn === undefined ? offlineCaches(checked, limits) : undefined
+    const withNewClient = isAlone ? undefined : newClientsOf(config, { ...environment, network })
     const node = new LocalNode(name, { ...checked, shelved }, own, { ...context, withNewClient })
     undo.push(() => node.abandon())
-    tellInside(onInside, node.inside)
+    notifyInside(onInside, node.inside)
     await node.join()
-    vitalsOf.set(node, nodeVitals(node, own, surroundings))
-    surroundings.metrics?.show(node)
+    vitalsOf.set(node, nodeVitals(node, own, environment))
+    environment.metrics?.show(node)
     return node
   } catch (error) {
     await undoAll(undo.reverse(), ports.timers)
@@ -93,7 +96,7 @@ function withAbsoluteDir (config: CheckedNodeConfig): CheckedNodeConfig {
   return config.dataDir === undefined ? config : { ...config, dataDir: resolve(config.dataDir) }
 }
 
-/** @throws ConfigError on a setting of the store that is not opened */
+/** @throws ConfigError if a setting of the SQLite store is combined with a user-supplied store */
 function assertOneStore (config: NodeConfig): void {
   for (const setting of ['dataDir', 'durability'] as const) {
     if (config[setting] === undefined) continue
@@ -104,7 +107,10 @@ function assertOneStore (config: NodeConfig): void {
   }
 }
 
-/** @throws ConfigError where a budget could not be kept */
+/**
+ * @throws ConfigError if the store cannot take evicted shards, so that the budget cannot be
+ *   enforced
+ */
 function assertSpills ({ store, identity }: OpenedStore): void {
   if (identity.durable && store.cold !== undefined) return
   throw new ConfigError(

@@ -18,15 +18,15 @@ export const systemPorts: Ports = {
   random: { uint32: () => randomBytes(4).readUInt32LE() }
 }
 
-/** Just below one: a millisecond and this is still the same millisecond, to a microsecond. */
+/** The largest fraction that is added to a millisecond, so that it never reaches the next one. */
 const LAST_PART_MS = 0.999
-/** From monotonic time to wall time, as of the last reading. */
+/** The offset from monotonic time to wall time, as of the last reading. */
 let originMs = performance.timeOrigin
 
 /**
- * The wall clock, read anew each time: the monotonic clock stands still while a machine is
- * suspended, and does not follow when the wall clock is set. It adds the parts of a millisecond,
- * and never another one than the wall clock shows.
+ * Wall time with fractions of a millisecond. It reads the wall clock on every call, because the
+ * monotonic clock stops while the machine is suspended and does not follow clock adjustments. The
+ * monotonic clock only supplies the fraction, so the whole milliseconds always match `Date.now()`.
  */
 function wallMs (): number {
   const shownMs = Date.now()
@@ -38,30 +38,34 @@ function wallMs (): number {
 }
 
 const upBeforeMs = upMs() - performance.now()
-/** The wall clock less the monotonic one, when it was last found out why they drifted apart. */
-let apartMs = performance.timeOrigin
+/** Wall time minus monotonic time, as of the last check for a suspension. */
+let offsetMs = performance.timeOrigin
 let suspendedForMs = 0
-/** The wall clock at the last look. Each put looks. */
-let lookedMs = 0
+/**
+ * The wall time of the last call. Every put makes one, so repeats within a millisecond return
+ * early.
+ */
+let lastCheckMs = 0
 
 /**
- * Where the wall clock has moved against the monotonic one, it was set, or the machine was
- * suspended: then the machine is up for longer than the monotonic clock tells.
+ * The total time for which the machine was suspended. If the wall clock has jumped against the
+ * monotonic one, either it was set or the machine was suspended. Only after a suspension has the
+ * uptime grown by more than the monotonic clock.
  */
 function suspendedMs (): number {
   const shownMs = Date.now()
-  if (shownMs === lookedMs) return suspendedForMs
-  lookedMs = shownMs
-  const nowApartMs = shownMs - performance.now()
-  if (Math.abs(nowApartMs - apartMs) > intervals.clockStepMs) {
-    apartMs = nowApartMs
+  if (shownMs === lastCheckMs) return suspendedForMs
+  lastCheckMs = shownMs
+  const currentOffsetMs = shownMs - performance.now()
+  if (Math.abs(currentOffsetMs - offsetMs) > intervals.clockStepMs) {
+    offsetMs = currentOffsetMs
     const forMs = upMs() - performance.now() - upBeforeMs
     if (forMs > suspendedForMs + intervals.clockStepMs) suspendedForMs = forMs
   }
   return suspendedForMs
 }
 
-/** For how long the machine is up, suspended or not; no number where it does not say. */
+/** The machine's uptime including suspensions, or NaN if it is not available. */
 function upMs (): number {
   try {
     return uptime() * 1000

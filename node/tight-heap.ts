@@ -1,9 +1,9 @@
 /**
- * Has V8 collect its old generation sooner, and compact it. By itself it lets that grow to four
- * times its live bytes, and shards that were spilled are all old garbage. New entries lie scattered
- * among it, so that no page becomes free.
+ * `keepHeapTight` makes V8 collect its old generation sooner, and compact it. By default V8 lets it
+ * grow to four times its live bytes, and evicted shards are all garbage there. New entries are
+ * scattered among that garbage, so no page becomes free without compaction.
  *
- * The settings hold for the whole process. So commands call this, and the library never does.
+ * The flags affect the whole process. So only commands set them, and the library never does.
  */
 import { setFlagsFromString } from 'node:v8'
 

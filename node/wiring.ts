@@ -1,7 +1,7 @@
-/** The surroundings of a node or client that a program may replace, and their defaults. */
+/** The environment of a node or client that a program may replace, and their defaults. */
 import { assertSignal } from '../engine/calls/call.js'
 import type { Metering } from '../engine/calls/meters.js'
-import { assertCalls } from '../engine/checks/has-calls.js'
+import { assertMethods } from '../engine/checks/has-calls.js'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import { messageOf } from '../engine/base/thrown.js'
@@ -15,10 +15,10 @@ import { whenRejected } from './guards/checks.js'
 import { guardedPorts } from './guards/guarded-ports.js'
 import { systemPorts } from './system-ports.js'
 import { checkMetrics, type Metrics, type ProcessMetrics } from './observe/process-metrics.js'
-import { warn, warningOfLosses } from './observe/warnings.js'
+import { warn, warningListener } from './observe/warnings.js'
 
-/** Bounds, ports and listener that a program gives its node or client, defaults included. */
-export interface Surroundings {
+/** The limits, ports and listener of a node or client, with defaults applied. */
+export interface Environment {
   readonly limits: Limits
   readonly ports: Ports
   readonly onEvent: OnMillpondEvent
@@ -87,7 +87,10 @@ export interface Wiring {
 const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'limits', 'openStore',
   'onEvent', 'tracing', 'metrics', 'signal', 'onInside'])
 
-/** The calls that each part must have, for a mistake to be found before it is met by a timer. */
+/**
+ * The methods that each part must have. They are checked up front, so that a mistake does not
+ * surface later in a timer.
+ */
 const CALLS = [
   ['network', ['connect']],
   ['ports', ['clock.wallMs', 'clock.monotonicMs', 'timers.after', 'random.uint32']],
@@ -97,14 +100,13 @@ const CALLS = [
 ] as const satisfies ReadonlyArray<readonly [part: keyof Wiring, calls: readonly string[]]>
 
 /**
- * @param call the function that was given the wiring
- * @throws TypeError when the limits cannot be, on a part that there is not, or on one that lacks
- *   what it must have
+ * @param call the function that received the wiring
+ * @throws TypeError for invalid limits, an unknown option, or a part that lacks a required method
  */
-export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): Surroundings {
+export function environmentOf (wiring: Wiring, call: 'openNode' | 'connect'): Environment {
   assertKnown(wiring, KNOWN, call)
   for (const [part, calls] of CALLS) {
-    if (wiring[part] !== undefined) assertCalls(part, wiring[part], calls)
+    if (wiring[part] !== undefined) assertMethods(part, wiring[part], calls)
   }
   const { limits = usualLimits, ports, onEvent, tracing = false, signal } = wiring
   if (signal !== undefined) assertSignal(signal)
@@ -112,38 +114,38 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   if (typeof tracing !== 'boolean') {
     throw new TypeError(`tracing must be true or false, got ${describe(tracing)}`)
   }
-  const surroundings = {
+  const environment = {
     limits,
     isTraced: tracing,
     connectSignal: signal,
     ports: ports === undefined ? systemPorts : guardedPorts(ports),
-    onEvent: onEvent === undefined ? warningOfLosses(limits) : guardedListener(onEvent)
+    onEvent: onEvent === undefined ? warningListener(limits) : guardedListener(onEvent)
   }
-  return wiring.metrics === undefined ? surroundings : measured(surroundings, wiring.metrics)
+  return wiring.metrics === undefined ? environment : measured(environment, wiring.metrics)
 }
 
-function measured (surroundings: Surroundings, given: Metrics): Surroundings {
+function measured (environment: Environment, given: Metrics): Environment {
   const metrics = checkMetrics(given)
   const count = guardedListener(metrics.onEvent)
   return {
-    ...surroundings,
+    ...environment,
     metrics,
-    metering: metrics.begin(surroundings.ports.clock),
+    metering: metrics.begin(environment.ports.clock),
     onEvent (event) {
       count(event)
-      surroundings.onEvent(event)
+      environment.onEvent(event)
     }
   }
 }
 
-/** Hands the parts of a node or client to a program that wants them. @throws what it throws */
-export function tellInside (onInside: Wiring['onInside'], inside: Inside): void {
+/** Passes the internals of a node or client to `onInside`. @throws what that throws */
+export function notifyInside (onInside: Wiring['onInside'], inside: Inside): void {
   whenRejected(onInside?.(inside), error => warn(`onInside failed: ${messageOf(error)}`))
 }
 
 /**
- * A listener is no part of the work, and must not break it. So it runs afterwards: events arise in
- * the middle of a merge or a move, where a call of the cache would meet half a change.
+ * Keeps a listener from breaking the node. It runs in a later microtask, because events are emitted
+ * in the middle of a merge or a move, when a call to the cache would see a half-applied change.
  */
 function guardedListener (onEvent: OnMillpondEvent): OnMillpondEvent {
   let hasWarned = false
@@ -155,12 +157,12 @@ function guardedListener (onEvent: OnMillpondEvent): OnMillpondEvent {
         'not reported'
     )
   }
-  const tell: OnMillpondEvent = event => {
+  const deliver: OnMillpondEvent = event => {
     try {
       whenRejected(onEvent(event), thrown => failed(event.type, thrown))
     } catch (thrown) {
       failed(event.type, thrown)
     }
   }
-  return event => void Promise.resolve(event).then(tell)
+  return event => void Promise.resolve(event).then(deliver)
 }

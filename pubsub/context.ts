@@ -1,5 +1,5 @@
 /**
- * The surroundings that all readers of one cache share, on a node or on a client. A context is
+ * The environment that all readers of one cache share, on a node or on a client. A context is
  * built once per cache and process, and handed on whole.
  */
 import type { CacheMeters } from '../engine/calls/meters.js'
@@ -11,7 +11,7 @@ import type { Tracing } from '../replication/tracing/tracing.js'
 import type { LiveConsumers } from './consumer/live-consumers.js'
 import type { OnPubsubEvent } from './events.js'
 import type { RequestClient } from './requests/ask/request-client.js'
-import type { AskingSlots } from './consumer-state/asking-slots.js'
+import type { RequestSlots } from './consumer-state/asking-slots.js'
 import type { KeepAlive } from './consumer/keep-alive.js'
 import type { CacheWatch } from './hints/cache-watch.js'
 
@@ -21,20 +21,22 @@ export interface ReadContext {
   readonly ports: Ports
   readonly limits: Limits
   /**
-   * The holder of a record that has the last write of this process to it; undefined where all may
-   * have it. Default: always undefined.
+   * Returns the replica that has this process's last write to the key, or undefined if any replica
+   * will do. Default: always undefined.
    */
-  readonly holderToRead?: (key: string) => string | undefined
-  /** Absent where no program has asked for metrics. */
+  readonly replicaToRead?: (key: string) => string | undefined
+  /** Absent unless the program has asked for metrics. */
   readonly meters?: CacheMeters | undefined
 }
 
-/** The surroundings of the cache's consumers. */
+/** The environment of the cache's consumers. */
 export interface ConsumerContext extends ReadContext {
   readonly watch: CacheWatch
-  readonly slots: AskingSlots
+  readonly slots: RequestSlots
   readonly keepAlive: KeepAlive
-  /** How often nodes are heard, which says how long to wait for them. It may change. */
+  /**
+   * The current heartbeat interval and failure timeout, from which the consumers' timeouts derive.
+   */
   readonly pace: () => Pace
   readonly onEvent: OnPubsubEvent
   /** Lists every consumer of this node or client as long as it runs. */
@@ -46,6 +48,6 @@ export interface ConsumerContext extends ReadContext {
   readonly withNewClient?:
     | ((use: (context: ConsumerContext) => Promise<void>) => Promise<void>)
     | undefined
-  /** Undefined where tracing is off. */
+  /** Undefined if tracing is off. */
   readonly tracing?: Tracing | undefined
 }

@@ -1,7 +1,7 @@
 /**
- * The contexts that parts of a node or client share: of its cluster, of one cache, and of a cache
- * that it holds replicas of. Each is built once and handed to a part whole, beside the few other
- * parts that this part works with.
+ * The context objects that the components of a node or client share. There is one for the cluster,
+ * one for a cache, and one for a cache of which the node holds replicas. Each is built once and
+ * passed whole to a component, together with the few other components that it uses.
  */
 import type { SharedTime } from '../engine/base/hlc.js'
 import type { Metering } from '../engine/calls/meters.js'
@@ -13,15 +13,15 @@ import type { MigratedStore } from '../storage/store.js'
 import type { OnEvent } from './events.js'
 import type { OwnStore } from './roster/node-stores.js'
 import type { CacheShape } from './membership/cache-shape.js'
-import type { Member, NodeLife } from './membership/heartbeat.js'
-import type { LeftFor } from './membership/members.js'
+import type { Member, NodeIncarnation } from './membership/heartbeat.js'
+import type { LeaveReason } from './membership/members.js'
 import type { Place } from './membership/placement.js'
 import type { Messenger } from './messages/messenger.js'
 import type { Subjects } from './messages/subjects.js'
-import type { RepairRates } from './peers/rates/repair-rates.js'
+import type { RepairRateLimiter } from './peers/rates/repair-rates.js'
 import type { Tracing } from './tracing/tracing.js'
 
-/** The things that all parts of a node or client share: built once when it is opened. */
+/** What all components of a node or client share. It is built once, when the process connects. */
 export interface ClusterContext {
   readonly limits: Limits
   readonly timing: Timing
@@ -29,68 +29,72 @@ export interface ClusterContext {
   readonly messenger: Messenger
   readonly subjects: Subjects
   readonly onEvent: OnEvent
-  /** Undefined where tracing is off. */
+  /** Undefined if tracing is off. */
   readonly tracing?: Tracing | undefined
-  /** Absent where no program has asked for metrics. */
+  /** Absent unless the program has asked for metrics. */
   readonly metering?: Metering
 }
 
-/** A cache as a node and a client alike reach it. */
+/** The context of one cache, for both nodes and clients. */
 export interface CacheAccess extends ClusterContext {
   readonly cache: string
 }
 
 /**
- * Hears every heartbeat of another node: whether it is new here, and whether it had been silent for
- * longer than the failure timeout, as one that is new has been.
+ * Called for every heartbeat of another node. `joined` is true if the node is new to this process.
+ * `wasAway` is true if it is new, or was silent for longer than the failure timeout.
  */
-export type BeatListener = (
+export type HeartbeatListener = (
   member: Member,
   contact: { readonly joined: boolean, readonly wasAway: boolean }
 ) => void
 
-/** Hears of each node that is not there any more. */
-export type LeftListener = (member: Member, why: LeftFor) => void
+/** Called for each node that has left the view. */
+export type LeftListener = (member: Member, why: LeaveReason) => void
 
 /**
- * Hears of the nodes that were lost sight of because the network was away, and have not been heard
- * since: `back` when it is back, `gone` when each has had its time to be heard, `alone` when the
- * network is away again before that.
+ * Called for the nodes that left the view during a network outage and have sent no heartbeat since:
+ * - `back`: the network has returned.
+ * - `gone`: each node has had enough time to send a heartbeat.
+ * - `alone`: the network failed again before that time was over.
  */
 export type BackListener = (members: readonly Member[], how: 'back' | 'gone' | 'alone') => void
 
-/** The nodes in view, as Membership knows them. */
+/** This process's view of the cluster. Membership implements it. */
 export interface View {
-  /** Other nodes that are alive as far as is known here, by name. */
+  /** The other nodes that this process considers alive, by name. */
   readonly members: ReadonlyMap<string, Member>
   readonly pace: Pace
   /** The time that the nodes agree on. */
   readonly time: Pick<SharedTime, 'nowMs' | 'isShared'>
   /**
-   * Grows whenever a node joined, left, changed its place, had heard all others, entered another
-   * phase of a placement group, this one included, or published its first writes in one. Anything
-   * computed from these may be kept until then.
+   * Increases whenever a node joins, leaves, changes its placement settings, has discovered all
+   * other nodes, enters another phase of a placement group (this node included), or publishes its
+   * first writes in one. Anything derived from these facts can be cached until the version changes.
    */
   readonly viewVersion: number
-  /** For how long in all this node could hear nobody, or not read a node that it heard. */
+  /**
+   * Total time in which this node could receive no heartbeats, or could not decode those of a peer.
+   */
   readonly deafMs: number
-  /** When the last heartbeat arrived, this node's own included (goneByMs). */
+  /** When the last heartbeat arrived, this node's own included (elapsedWithSuspendMs). */
   readonly heardMs: number
-  /** Something that this node holds changed: tell the others soon. */
+  /** Schedules an early heartbeat, because something that this node holds has changed. */
   selfChanged(): void
-  /** The others have to know it before whatever is sent next. */
-  beatNow(): void
-  onBeat(listener: BeatListener): void
+  /** Sends a heartbeat at once, so that peers receive it before any later message. */
+  heartbeatNow(): void
+  onHeartbeat(listener: HeartbeatListener): void
   onLeft(listener: LeftListener): void
   onBack(listener: BackListener): void
   /**
-   * Whether a node that was lost sight of still has time to be heard (BackListener).
+   * Whether a node that left the view during an outage still has time to reappear. See
+   * BackListener.
    * @param id default: any node
    */
   isAwaited(id?: string): boolean
 }
 
-/** This cluster and those that it shares a cache with, by their names. */
+/** The names of this cluster and of the clusters that it shares a cache with. */
 export interface RegionNames {
   readonly cluster: string
   readonly others: readonly string[]
@@ -101,19 +105,19 @@ export interface CacheContext extends CacheAccess {
   readonly shape: CacheShape
   readonly topology: Topology
   /**
-   * This node, in this process life. Its name changes when it gives way, and its place at any time
-   * (node/life/node-self.ts): read them at each use.
+   * This incarnation of the node. Read its fields at each use: the name changes if another process
+   * takes it, and the placement settings can change at any time (node/life/node-self.ts).
    */
-  readonly self: Place & NodeLife
+  readonly self: Place & NodeIncarnation
   /** Where this node keeps the cache. */
   readonly store: OwnStore
-  /** Nodes in view, this one included, without which no placement group begins anew. */
+  /** How many nodes must be in view, this one included, before a placement group starts afresh. */
   readonly expectNodes: number
   /** Set if the store was migrated from a release that kept no roster. */
   readonly migrated?: MigratedStore | undefined
   readonly membership: View
-  /** The limits of repair and bootstrap, for all caches of the node. Default: none. */
-  readonly rates?: RepairRates | undefined
-  /** Default: the cache is of this cluster alone. */
+  /** The rate limits of repair and bootstrap, shared by all caches of the node. Default: none. */
+  readonly rates?: RepairRateLimiter | undefined
+  /** Default: the cache is not shared with other clusters. */
   readonly regions?: RegionNames | undefined
 }

@@ -11,7 +11,7 @@
  *                              ^                                           |
  *                              +-- GroupMoves <-- HeldGroups <-- placement-+
  */
-import { everyStep } from '../engine/base/every-step.js'
+import { runAllSteps } from '../engine/base/every-step.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { ShardSet } from '../storage/shard-set.js'
 import type { ReplicatorParts } from './replicator-parts.js'
@@ -34,7 +34,7 @@ import { Drain } from './moves/drain.js'
 import { GroupMoves } from './moves/group-moves.js'
 import { HandOver } from './moves/hand-over.js'
 import { HeldGroups } from './groups/held-groups.js'
-import { NearHolders } from './groups/near-holders.js'
+import { NearReplicas } from './groups/near-holders.js'
 import type { OwnStore } from './roster/node-stores.js'
 import { giveUp, type GivenUpStore } from './give-up.js'
 import { Roster } from './roster/roster.js'
@@ -43,29 +43,29 @@ import { MemberWatch } from './moves/member-watch.js'
 import type { CacheShape } from './membership/cache-shape.js'
 import type { KnownByShard } from '../storage/residency/residency.js'
 import type { CacheState } from './membership/heartbeat.js'
-import { Strangers } from './membership/strangers.js'
-import { Brought } from './moves/brought.js'
-import { BeatComparison } from './repair/beat-comparison.js'
+import { UndiscoveredPeers } from './membership/strangers.js'
+import { RecoveredState } from './moves/brought.js'
+import { HeartbeatComparison } from './repair/beat-comparison.js'
 import { CacheReadiness } from './moves/cache-readiness.js'
-import { RollCall } from './moves/roll-call.js'
+import { PresenceCheck } from './moves/roll-call.js'
 import { CatchUp } from './repair/catch-up.js'
 import { Coverage } from './peers/coverage.js'
 import { DigestWatch } from './repair/digest-watch.js'
 import { Exchange } from './repair/exchange.js'
-import { NamedShards } from './peers/named-shards.js'
+import { OfferedShards } from './peers/named-shards.js'
 import { PeerClient } from './peers/peer-client.js'
 import { PeerServer } from './peers/peer-server.js'
-import { RepairTurns } from './peers/repair-turns.js'
+import { PeerOrder } from './peers/repair-turns.js'
 import { Regions } from './regions/regions.js'
-import { Repairs } from './repair/repairs.js'
+import { RepairScheduler } from './repair/repairs.js'
 import { RankHistory } from './membership/rank-history.js'
-import { RepairRest } from './repair/repair-rest.js'
+import { RepairBackoff } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
-import { SketchTrips } from './rounds/sketch-trips.js'
-import { RepairTally, type RepairFigures } from './rounds/repair-tally.js'
+import { SketchRoundTrips } from './rounds/sketch-trips.js'
+import { RepairCounters, type RepairStats } from './rounds/repair-tally.js'
 import { RecordTraces } from './tracing/record-traces.js'
 import { consumerGroupNames, ForcedResets } from './upkeep/forced-resets.js'
-import { Upkeep } from './upkeep/upkeep.js'
+import { Maintenance } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
 
 export class Replicator {
@@ -83,20 +83,20 @@ export class Replicator {
   readonly traces: RecordTraces
   readonly peerServer: PeerServer
   readonly salvage: Salvage
-  readonly upkeep: Upkeep
+  readonly maintenance: Maintenance
   readonly regions: Regions | undefined
   readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
-  /** How many keys were read from this replica since the node started. Readers count them. */
+  /** How many keys were read from this replica since the node started. Readers increment it. */
   keysRead = 0
-  /** Of this node. */
+  /** The incarnation of this node. */
   readonly incarnation: number
-  readonly #tally: RepairTally
-  readonly #repairs: Repairs
+  readonly #tally: RepairCounters
+  readonly #repairs: RepairScheduler
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
-  readonly brought: Brought
-  readonly #rollCall: RollCall
+  readonly recovered: RecoveredState
+  readonly #probe: PresenceCheck
   readonly #acks: Acks
   readonly #confirmations: Confirmations
   readonly #feed: DeltaFeed
@@ -109,7 +109,7 @@ export class Replicator {
   readonly #backupMark: ReplicatorParts['backupMark']
   /** Everything else that stops with the replicator. */
   readonly #closing: ReadonlyArray<{ close(): void }>
-  /** Calls of acceptingDamage that are under way. */
+  /** The number of running calls of acceptingDamage. */
   #acceptsDamage = 0
   #closed = false
 
@@ -146,7 +146,7 @@ export class Replicator {
         return logAndPublish({ shards, outbox, acks }, isOver)
       } finally {
         traces.flushed(shards)
-        if (!outbox.isEmpty) flushes.soon() // left over where a flush failed half-way
+        if (!outbox.isEmpty) flushes.soon() // a flush that failed half-way left deltas behind
       }
     }, context.metering?.of(context.cache).flush)
     const shards = this.shards = createShards({
@@ -155,7 +155,7 @@ export class Replicator {
         const group = this.topology.groupOf(shard)
         acks.damaged(group, shard)
         digests.lost(group)
-        brought.lost(shard, heir => this.shards.known(heir))
+        recovered.lost(shard, child => this.shards.known(child))
         inbox.forgetPlacementGroup(group)
         held.damaged(group)
         watch.damaged([group])
@@ -168,26 +168,26 @@ export class Replicator {
         if (!flushes.running) flushes.soon()
       }
     })
-    const keepsBack = (group: number): boolean => this.upkeep.scrub.keepsBack(group)
-    const held = this.held = new HeldGroups(context, peers, roster, keepsBack)
+    const blocksHandOver = (group: number): boolean => this.maintenance.scrub.blocksHandOver(group)
+    const held = this.held = new HeldGroups(context, peers, roster, blocksHandOver)
     const firstWrites = new FirstWrites(context, held)
-    const rest = new RepairRest(context, shards)
-    const named = new NamedShards(context.topology)
-    const merging = { shards, held, stored, gaps: rest, traces }
+    const backoff = new RepairBackoff(context, shards)
+    const offered = new OfferedShards(context.topology)
+    const merging = { shards, held, stored, gaps: backoff, traces }
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister, sources }
-    const tally = this.#tally = new RepairTally(context)
-    const trips = new SketchTrips(context, { client, shards, held, tally })
-    const asking = { client, trips, tally }
-    const exchange = new Exchange(context, { ...stores, ...asking, held, inbox, rest, named })
+    const tally = this.#tally = new RepairCounters(context)
+    const roundTrips = new SketchRoundTrips(context, { client, shards, held, tally })
+    const roundParts = { client, roundTrips, tally }
+    const exchange = new Exchange(context, { ...stores, ...roundParts, held, inbox, rest: backoff, named: offered })
     this.exchange = exchange
     const coverage = new Coverage(context, client, shards)
-    const brought = this.brought = new Brought(context, client, trips)
-    const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
+    const recovered = this.recovered = new RecoveredState(context, client, roundTrips)
+    const readiness = this.readiness = new CacheReadiness(context, { held, recovered, persister })
     const digests = new DigestWatch()
-    const near = new NearHolders(context, peers)
-    const repairing = { client, inbox, exchange, rest, digests, held, shards }
-    const repairs = new Repairs(context, { ...repairing, turns: new RepairTurns(near, held) })
+    const near = new NearReplicas(context, peers)
+    const repairing = { client, inbox, exchange, rest: backoff, digests, held, shards }
+    const repairs = new RepairScheduler(context, { ...repairing, turns: new PeerOrder(near, held) })
     this.#repairs = repairs
     const feed = this.#feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
@@ -197,14 +197,14 @@ export class Replicator {
         acks.handedOver(group)
         digests.lost(group)
         inbox.forgetPlacementGroup(group)
-        brought.forget(group)
+        recovered.forget(group)
       },
       proven: group => {
-        brought.forget(group)
+        recovered.forget(group)
         readiness.fetched()
       }
     })
-    const strangers = new Strangers(context, context.self.incarnation)
+    const strangers = new UndiscoveredPeers(context, context.self.incarnation)
     const watch = this.#watch = new RosterWatch(context, {
       roster,
       held,
@@ -217,21 +217,21 @@ export class Replicator {
       onLoss: groups => this.#resets.afterLoss(groups),
       saveRoster
     })
-    const rollCall = new RollCall(context, { held, peers, roster, strangers, watch })
-    this.#rollCall = rollCall
+    const probe = new PresenceCheck(context, { held, peers, roster, strangers, watch })
+    this.#probe = probe
     const flush = (): void => this.flush()
-    const handOver = new HandOver(context, { held, peers, coverage, watch, flush, keepsBack })
-    const catchUp = new CatchUp(context, { peers, inbox, repairs, rest })
+    const handOver = new HandOver(context, { held, peers, coverage, watch, flush, blocksHandOver })
+    const catchUp = new CatchUp(context, { peers, inbox, repairs, rest: backoff })
     const fetching = { shards, held, peers, near, exchange, catchUp }
-    const proving = { handOver, brought, rollCall, roster, watch }
-    const moves = this.#moves = new GroupMoves(context, { ...fetching, ...proving })
-    const compared = { shards, peers, held, inbox, outbox, acks, digests, named, repairs, flushes }
+    const syncParts = { handOver, recovered, probe, roster, watch }
+    const moves = this.#moves = new GroupMoves(context, { ...fetching, ...syncParts })
+    const compared = { shards, peers, held, inbox, outbox, acks, digests, named: offered, repairs, flushes }
     this.#members = new MemberWatch(context, {
       peers,
       held,
       moves,
-      comparison: new BeatComparison(compared),
-      remembering: [repairs, rest, digests, inbox, named, acks],
+      comparison: new HeartbeatComparison(compared),
+      remembering: [repairs, backoff, digests, inbox, offered, acks],
       watch,
       flush
     })
@@ -254,48 +254,52 @@ export class Replicator {
       held,
       roster,
       persister,
-      named,
+      named: offered,
       consumerGroups: () => consumerGroupNames({ shards, held }),
       salvages: shard => this.salvage.salvages(shard),
-      scrub: question => this.upkeep.scrub.answer(question),
+      scrub: request => this.maintenance.scrub.answer(request),
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group, true),
       isFetching: peer => exchange.isTakingFrom(peer)
     })
-    const keeping = { shards, held, peers, roster, coverage, persister, writes: this.writes }
-    const regions = this.regions = context.regions && new Regions(context, context.regions, keeping)
-    this.upkeep = new Upkeep(context, { ...stores, ...keeping, client, regions })
-    this.#resets = new ForcedResets(context, { ...keeping, client })
+    const maintenanceParts = { shards, held, peers, roster, coverage, persister, writes: this.writes }
+    const regions = this.regions = context.regions && new Regions(context, context.regions, maintenanceParts)
+    this.maintenance = new Maintenance(context, { ...stores, ...maintenanceParts, client, regions })
+    this.#resets = new ForcedResets(context, { ...maintenanceParts, client })
     this.#backupMark = parts.backupMark
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
-    this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
-      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips,
+    this.#closing = [this.writes, flushes, this.maintenance, this.#members, repairs, exchange, moves,
+      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, roundTrips,
       this.#resets]
   }
 
-  /** Whether the time is that of several nodes, and not of this one's own clock. */
+  /** Whether the time is agreed among several nodes, and not just this node's own clock. */
   get hasSharedTime (): boolean {
     return this.#time.isShared
   }
 
   /**
-   * Takes back the placement groups of which the store had something.
-   * @param stored by shard, the entries that it had
-   * @param damaged the groups of which it has lost records that the roster may not know of
+   * Restores the placement groups of which the store had data.
+   * @param stored the state vector of each stored shard
+   * @param damaged groups that have lost records, which the roster may not know yet
    */
   restore (stored: KnownByShard, damaged: readonly number[] = []): void {
     if (damaged.length > 0) this.#watch.damaged(damaged)
-    // Also those of which nothing is left: their owners learn of the damage from their holders.
+    // Include damaged groups with no data left: their owners learn of the damage from their
+    // replicas.
     const groups = new Set(this.roster.damagedGroups)
     stored.forEach((known, shard) => {
-      this.brought.add(shard, known)
+      this.recovered.add(shard, known)
       groups.add(this.topology.groupOf(shard))
     })
     for (const group of groups) this.held.tell(group, 'restored')
     this.exchange.transfers.restore()
   }
 
-  /** Takes its place in the cluster: call it when the shards are loaded and members were heard. */
+  /**
+   * Starts to take part in the cluster. Call it once the shards are loaded and peers are
+   * discovered.
+   */
   start (): void {
     this.ranks.start()
     this.#resets.afterRestore(this.#backupMark)
@@ -303,14 +307,16 @@ export class Replicator {
     this.#members.start()
   }
 
-  /** As giveUp. */
-  giveUpStore (named: string): GivenUpStore[] {
-    const given = giveUp(named, [this.#watch, this.#rollCall, this.upkeep.scrub])
+  /** Stops waiting for a store. See giveUp. */
+  giveUpStore (offered: string): GivenUpStore[] {
+    const given = giveUp(offered, [this.#watch, this.#probe, this.maintenance.scrub])
     this.#moves.step()
     return given
   }
 
-  /** While the work runs, an operator accepts the loss of all that is damaged in this store. */
+  /**
+   * Runs `work`. Meanwhile all damage in this store counts as a loss that an operator has accepted.
+   */
   async acceptingDamage<T> (work: () => Promise<T>): Promise<T> {
     this.#acceptsDamage++
     try {
@@ -322,30 +328,32 @@ export class Replicator {
     }
   }
 
-  /** The groups that began without a store that had held them, in this life of the node. */
+  /** The groups that, in this incarnation, went on without a store that had held them. */
   get lostGroups (): number[] {
     return [...this.#watch.lostGroups].sort((a, b) => a - b)
   }
 
-  /** Another process has the name of this one, which counts as a replica no more (SPEC R17). */
-  gaveWay (): void {
+  /**
+   * Another process has taken this node's name, so this one stops acting as a replica (SPEC R17).
+   */
+  onNameLost (): void {
     this.#confirmations.mute()
     this.#feed.renamed()
   }
 
-  /** The weight, zone or host of this node has changed. */
+  /** Recomputes placement after the weight, zone or host of this node has changed. */
   placeGroups (): void {
     this.#members.placeGroups()
   }
 
   /**
-   * Hands the placement groups over, once the weight of this node is 0.
-   * @param waitsForTakers as in Drain.run
-   * @returns the groups that the others may not have all of
+   * Hands the placement groups over. Call it once the weight of this node is 0.
+   * @param expectsSuccessors see Drain.run
+   * @returns the groups of which the other nodes may lack something
    */
-  drain (timeoutMs: number, waitsForTakers: boolean): Promise<number[]> {
+  drain (timeoutMs: number, expectsSuccessors: boolean): Promise<number[]> {
     this.#members.placeGroups()
-    return this.#drain.run(timeoutMs, waitsForTakers)
+    return this.#drain.run(timeoutMs, expectsSuccessors)
   }
 
   /** The cache as this node's heartbeats describe it. */
@@ -353,12 +361,12 @@ export class Replicator {
     return cacheStateOf(this, this.#store, this.#persister, this.#drain)
   }
 
-  /** The figures of anti-entropy, for the status. */
-  get repairFigures (): RepairFigures & { readonly waitingGroups: number } {
+  /** Anti-entropy statistics, for the status. */
+  get repairStats (): RepairStats & { readonly waitingGroups: number } {
     return { ...this.#tally.figures, waitingGroups: this.#repairs.waitingGroups }
   }
 
-  /** How full the queues are, for checks that they stay within bounds and run empty. */
+  /** Queue sizes, for checks that the queues stay bounded and drain. */
   get queues () {
     const { outbox: { kept, isEmpty } } = this
     const { waiting: ackWaiters } = this.#acks
@@ -370,16 +378,16 @@ export class Replicator {
     this.flushes.now()
   }
 
-  /** Publishes everything buffered, writes the roster down and stops. The shards stay readable. */
+  /** Publishes everything buffered, saves the roster and stops. The shards stay readable. */
   close (): void {
     if (this.#closed) return
-    everyStep([() => this.flush(), () => this.#watch.flush(), () => this.abandon()])
+    runAllSteps([() => this.flush(), () => this.#watch.flush(), () => this.abandon()])
   }
 
-  /** Stops at once: what waits for a flush is neither logged nor published. */
+  /** Stops at once. Writes that wait for a flush are neither logged nor published. */
   abandon (): void {
     if (this.#closed) return
     this.#closed = true
-    everyStep([this.regions, ...this.#closing].map(part => () => part?.close()))
+    runAllSteps([this.regions, ...this.#closing].map(part => () => part?.close()))
   }
 }

@@ -2,54 +2,54 @@
 import { MillpondError } from '../engine/errors.js'
 import type { Cache } from '../node/cache/cache.js'
 import { Model } from './model.js'
-import type { Host, Workplace } from './world/surroundings.js'
+import type { Host, WorkloadEnvironment } from './world/surroundings.js'
 
-export interface Guests {
-  /** A node or client is open on this machine. */
+export interface CustomPrograms {
+  /** Called when a node or client has opened on a machine. */
   readonly wentUp: (host: Host) => void
 }
 
-/** Where guests write, nobody else knows the truth. */
-export class OpenModel extends Model {
+/** Accepts every record, because the model does not know what custom programs write. */
+export class PermissiveModel extends Model {
   override judge (): null {
     return null
   }
 }
 
-/** The calls of a cache that change no record. */
+/** The methods of a cache that change no record. */
 const READS: ReadonlySet<PropertyKey> = new Set<keyof Cache>(['get', 'getMany', 'has', 'hasElement',
   'scan', 'query', 'consume', 'handle', 'describeGroup', 'resetGroup', 'forgetGroup', 'flush',
   'close'])
-/** Calls that end at once take no virtual time, so a loop of them would keep the thread. */
-const MOST_CALLS_AT_ONCE = 100_000
+/** A call that completes at once takes no virtual time, so a loop of such calls would never end. */
+const MAX_CALLS_AT_ONCE = 100_000
 
-/** The doings of programs over a while, in words; each is left out where no program did so. */
-export interface GuestDoings {
-  /** Reads and sleeps: a right program may go on with them for ever. */
+/** Describes what the programs did during a period. A property is absent if no program did that. */
+export interface ProgramActivity {
+  /** Reads and sleeps. A correct program may continue these for ever. */
   readonly work?: string
-  /** Writes and restarts: they have to end. */
+  /** Writes and restarts. These must stop eventually. */
   readonly unrest?: string
 }
 
-/** Watches the programs of one run, to tell when they are at rest. */
-export class GuestWatch {
+/** Tracks the programs of one run, to detect when they are idle. */
+export class ProgramWatch {
   /** The programs that have called their cache. */
   readonly callers = new Set<string>()
-  #doings: GuestDoings = {}
+  #activity: ProgramActivity = {}
 
-  note (kind: keyof GuestDoings, what: string): void {
-    this.#doings = { ...this.#doings, [kind]: what }
+  note (kind: keyof ProgramActivity, what: string): void {
+    this.#activity = { ...this.#activity, [kind]: what }
   }
 
-  /** The doings since they were last taken. */
-  take (): GuestDoings {
-    const taken = this.#doings
-    this.#doings = {}
+  /** Returns the activity since the last call. */
+  take (): ProgramActivity {
+    const taken = this.#activity
+    this.#activity = {}
     return taken
   }
 
-  /** The same cache, whose calls are noted. */
-  watched (cache: Cache, program: string, world: Pick<Workplace, 'scheduler' | 'fail'>): Cache {
+  /** Wraps a cache so that its calls are tracked. */
+  watched (cache: Cache, program: string, world: Pick<WorkloadEnvironment, 'scheduler' | 'fail'>): Cache {
     let moment = { atMs: NaN, calls: 0 }
     return new Proxy(cache, {
       get: (target, name): unknown => {
@@ -66,7 +66,7 @@ export class GuestWatch {
           }
           const { nowMs } = world.scheduler
           if (moment.atMs !== nowMs) moment = { atMs: nowMs, calls: 0 }
-          if (++moment.calls <= MOST_CALLS_AT_ONCE) return Reflect.apply(member, target, args)
+          if (++moment.calls <= MAX_CALLS_AT_ONCE) return Reflect.apply(member, target, args)
           world.fail(`${program} must let time pass`, `add a sleep to its loop of ${String(name)}`)
           return new Promise(() => {}) // the loop might catch an error
         }
@@ -75,8 +75,10 @@ export class GuestWatch {
   }
 }
 
-/** Faults also leave outcomes unknown and close nodes: neither is a mistake of the program. */
-function isRefusedForGood ({ retryable, changed, code }: MillpondError): boolean {
+/**
+ * Unknown outcomes and closed nodes are caused by faults, so they are not mistakes of the program.
+ */
+function isPermanentRefusal ({ retryable, changed, code }: MillpondError): boolean {
   return !retryable && changed === 'no' && code !== 'CLOSED'
 }
 
@@ -84,12 +86,12 @@ function isRefusedForGood ({ retryable, changed, code }: MillpondError): boolean
 const RESTART_MS = 50
 
 /**
- * Runs a program in the process of a host until it ends by itself. One that fails as a call of a
- * cache may fail under faults is started again, as its supervisor would.
+ * Runs a program in the process of a host until it returns. If it fails with an error that faults
+ * can cause in a cache call, it is restarted, as a supervisor would do.
  */
 export async function supervised (
   host: Host,
-  watch: GuestWatch,
+  watch: ProgramWatch,
   program: () => Promise<void>
 ): Promise<void> {
   for (;;) {
@@ -98,7 +100,7 @@ export async function supervised (
       return
     } catch (error) {
       if (!(error instanceof MillpondError)) throw error
-      if (isRefusedForGood(error)) {
+      if (isPermanentRefusal(error)) {
         throw new Error(`a restart cannot fix ${error.code}: ${error.message}`, { cause: error })
       }
       watch.note('unrest', `${host.name} is still failing with ${error.code}: ${error.message}`)

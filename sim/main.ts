@@ -1,13 +1,12 @@
 /**
- * Runs the simulation.
+ * The command line of the simulation.
  *
- *   npm run sim -- --seeds 300 [--from N]     many seeds; every 50th runs twice and must come out
- *                                             the same
- *   npm run sim -- --seed N [--trace]         one seed, with everything that happens
- *   npm run sim -- --seed N --faults 1,4      one seed with some of its faults only
- *   npm run sim -- --mutants [--only A,B]     planted bugs: each must be found
+ *   npm run sim -- --seeds 300 [--from N]     many seeds; every 50th must repeat exactly
+ *   npm run sim -- --seed N [--trace]         one seed, optionally with all its events
+ *   npm run sim -- --seed N --faults 1,4      one seed with only some of its faults
+ *   npm run sim -- --mutants [--only A,B]     planted bugs, each of which must be found
  *
- * Many seeds share the processors, or as many of them as --jobs says.
+ * Seeds run in parallel on all processors, or on as many as --jobs says.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'

@@ -1,25 +1,26 @@
 /**
- * The truth as the simulation knows it, in plain maps: every write that was submitted, and the
- * answer its writer got.
+ * The reference model for registers. It keeps every submitted write in plain maps, with the outcome
+ * that its writer saw.
  *
- * A write's value names the write itself, so any value that shows up anywhere can be traced to its
- * write. Writes of one key have a known order (`order`), which workloads derive from event times or
- * from the program of one writer.
+ * The value of a write contains its id, so any value that shows up anywhere can be traced to its
+ * write. The writes to one key have a known `order`, which workloads derive from event times or
+ * from the program order of a single writer.
  *
- *   guaranteed   acknowledged, and fewer machines that may have held the write lost their data
- *                than there were replicas of it. A node in memory that handed everything over and
- *                closed took no write with it; yet where others lose theirs, it is a replica less.
- *                A write with the default concern is also guaranteed if no destroyed disk had the
- *                only stored copy of an entry of its record
- *   possible     submitted, unless its writer was told that nothing changed
+ * A write is possible if it was submitted, unless its writer was told that nothing changed.
  *
- * A record is right when each of its fields shows a possible write that is not older than any
+ * A write is guaranteed if it was acknowledged, and fewer machines that may have held it lost their
+ * data than it had replicas. An in-memory node that handed everything over and closed loses no
+ * write by itself, but counts as one replica less if others lose their data. A write with the
+ * default concern is also guaranteed if no destroyed disk had the only stored copy of an entry of
+ * its record.
+ *
+ * A record is correct if each of its fields shows a possible write that is not older than any
  * guaranteed one.
  */
 import type { Fields } from '../engine/base/values.js'
-import { textOf, type WriteConcern } from '../replication/deltas/write-concern.js'
+import { describeConcern, type WriteConcern } from '../replication/deltas/write-concern.js'
 import { kindOfKey } from './judges/field-op.js'
-import { FieldsModel, type Certain } from './judges/model.js'
+import { FieldsModel, type IsGuaranteed } from './judges/model.js'
 
 export interface Op {
   readonly id: number
@@ -51,20 +52,20 @@ export interface Loss {
   readonly atMs: number
   /** Whether durable writes are lost too. */
   readonly destroyed: boolean
-  /** Whether other machines had taken over everything before it was gone. */
+  /** Whether other machines had taken over all its data before it was gone. */
   readonly isHandedOver?: boolean
-  /** The records of which it had the only stored copy. Undefined where that is not known. */
+  /** The records of which it had the only stored copy, or undefined if that is unknown. */
   readonly soleKeys?: ReadonlySet<string> | undefined
 }
 
 export class Model {
   readonly ops: Op[] = []
   losses: Loss[] = []
-  /** Fields that are more than registers have keys of their own. */
+  /** The model for typed fields, such as counters and sets, which use separate keys. */
   readonly fields = new FieldsModel((op, untilMs) => this.isGuaranteed(op, untilMs))
   readonly #byKey = new Map<string, Map<string, Op[]>>()
   readonly #kept = new Map<string, Op[]>()
-  /** By place, from when to when a node was alone while its clock was far ahead. */
+  /** For each place, the period in which a node ran alone with its clock far ahead. */
   readonly #ahead = new Map<string, { readonly fromMs: number, readonly toMs: number }>()
 
   submit (op: Omit<Op, 'id' | 'value' | 'ackedMs' | 'outcome'>, padding = 0): Op {
@@ -80,7 +81,9 @@ export class Model {
     return full
   }
 
-  /** Takes a write as it was, with its outcome: writes are added in the order of their ids. */
+  /**
+   * Adds a complete write, including its outcome. Writes must be added in the order of their ids.
+   */
   add (op: Op): void {
     this.ops.push(op)
     let keys = this.#byKey.get(op.place)
@@ -91,8 +94,8 @@ export class Model {
   }
 
   /**
-   * Notes that a node is alone while its clock is far ahead. Its writes are events of the future.
-   * Later ones may lose to them, where their holder has not heard of these (docs/failures.md).
+   * Notes that a node runs alone with its clock far ahead. Its writes get timestamps in the future,
+   * so a later write may lose to them if its replica has not received them yet (docs/failures.md).
    */
   isAhead (place: string, nowMs: number): void {
     this.#ahead.set(place, { fromMs: this.#ahead.get(place)?.fromMs ?? nowMs, toMs: nowMs })
@@ -110,7 +113,7 @@ export class Model {
     return this.#byKey.get(place)?.get(key) ?? []
   }
 
-  /** Notes that every holder has this write, to a record that is never deleted. */
+  /** Notes that every replica has this write, to a record that is never deleted. */
   keep (op: Op): void {
     const kept = this.#kept.get(op.place)
     if (kept === undefined) this.#kept.set(op.place, [op])
@@ -127,12 +130,12 @@ export class Model {
     return op?.value === value ? op : undefined
   }
 
-  /** These losses are none: the data is there again. */
+  /** Withdraws these losses, because the data is available again. */
   returned (losses: readonly Loss[]): void {
     this.losses = this.losses.filter(loss => !losses.includes(loss))
   }
 
-  isGuaranteed (op: Parameters<Certain>[0], untilMs = Infinity): boolean {
+  isGuaranteed (op: Parameters<IsGuaranteed>[0], untilMs = Infinity): boolean {
     const { ackedMs } = op
     if (op.outcome !== 'acked' || ackedMs === undefined) return false
     const lost = new Set<string>()
@@ -154,7 +157,8 @@ export class Model {
   }
 
   /**
-   * The mistake in a record as it is seen now, or null. `final`: no message is under way any more.
+   * Describes what is wrong with a record, or returns null.
+   * @param final whether no message is in flight any more
    */
   judge (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
     if (kindOfKey(key) !== undefined) return this.fields.judge(place, key, fields, final)
@@ -208,7 +212,7 @@ export class Model {
   }
 }
 
-/** The value of a write: its id, and what fills it up to so many bytes. */
+/** The value of a write: its id, padded to the given number of bytes. */
 export function valueOf (id: number, bytes: number): string {
   const name = String(id)
   return bytes > name.length ? `${name}:`.padEnd(bytes, 'x') : name
@@ -217,7 +221,7 @@ export function valueOf (id: number, bytes: number): string {
 export function describe (op: Op): string {
   const acked = op.ackedMs === undefined ? op.outcome : `acked at ${op.ackedMs.toFixed(1)}`
   return `${op.fields === null ? 'delete' : 'write'} ${op.id} (order ${op.order}, concern ${
-    textOf(op.concern)
+    describeConcern(op.concern)
   }, submitted at ${op.submittedMs.toFixed(1)}, ${acked}${
     op.error === undefined ? '' : `: ${op.error}`
   })`

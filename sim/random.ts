@@ -1,8 +1,8 @@
 /**
- * Chance from a seed. Each subsystem draws from a fork of its own, named after the subsystem. So
- * one more draw in one place changes nothing elsewhere, and a shrunk list of faults leaves the rest
- * of a run much as it was. Only this file imports pure-rand: its Mersenne Twister sets even
- * neighbouring seeds far apart.
+ * Seeded randomness. Each subsystem draws from its own named fork. So an extra draw in one place
+ * changes nothing elsewhere, and removing faults from a plan leaves the rest of the run much as it
+ * was. Only this file imports pure-rand, whose Mersenne Twister gives unrelated streams even for
+ * neighbouring seeds.
  */
 import { mersenne } from 'pure-rand/generator/mersenne'
 import { checksum32 } from '../engine/base/hash.js'

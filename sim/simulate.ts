@@ -10,9 +10,9 @@ import { messageOf } from '../engine/base/thrown.js'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import type { Cache } from '../node/cache/cache.js'
-import { GuestWatch, supervised } from './guests.js'
+import { ProgramWatch, supervised } from './guests.js'
 import { describeFault } from './plan/plan.js'
-import { CACHE, LEAST_SETTLE_MS, NODE_NAMES, programsPlan,
+import { CACHE, MIN_SETTLE_MS, NODE_NAMES, programsPlan,
   type WorldShape } from './plan/programs.js'
 import type { SimRandom } from './random.js'
 import { runPrograms } from './run/run-programs.js'
@@ -25,7 +25,7 @@ export interface SimulatedProcess {
   readonly random: SimRandom
   /** 1 for the first process of this program, and one more after each kill and restart. */
   readonly life: number
-  /** Resolves after so many milliseconds of virtual time. */
+  /** Resolves after this many milliseconds of virtual time. */
   readonly sleep: (ms: number) => Promise<void>
   /** Whether the faults are over. A program that writes in an endless loop must stop then. */
   readonly isOver: () => boolean
@@ -61,11 +61,11 @@ export interface SimulationOptions extends WorldShape {
 }
 
 /** Seeds are numbers of 32 bits. */
-const MOST_SEEDS = 2 ** 32 - 1
+const MAX_SEEDS = 2 ** 32 - 1
 /** Each node takes about as much time as a real one. */
-const MOST_NODES = 20
+const MAX_NODES = 20
 /** A day of virtual time. */
-const MOST_PHASE_MS = 86_400_000
+const MAX_PHASE_MS = 86_400_000
 
 /** A simulation failed. Its `seed` reproduces the failure. */
 export class SimulationError extends Error {
@@ -81,17 +81,17 @@ export class SimulationError extends Error {
 const KNOWN: ReadonlySet<string> = new Set<keyof SimulationOptions>(['seeds', 'from', 'begin',
   'programs', 'check', 'nodes', 'replicas', 'faultsMs', 'settleMs'])
 
-/** A run of no seeds, or of a cluster without nodes, would pass whatever the promise is. */
+/** Without these checks, a run with no seeds or no nodes would pass whatever the invariant is. */
 function assertOptions (options: SimulationOptions): void {
   assertKnown(options, KNOWN, 'simulate')
-  const { seeds = 1, from = 0, nodes = 3, replicas = 1, faultsMs = 1, settleMs = LEAST_SETTLE_MS } =
+  const { seeds = 1, from = 0, nodes = 3, replicas = 1, faultsMs = 1, settleMs = MIN_SETTLE_MS } =
     options
-  const ranges = [['seeds', seeds, 1, MOST_SEEDS], ['from', from, 0, MOST_SEEDS], ['nodes', nodes,
-    1, MOST_NODES], ['replicas', replicas, 1, nodes], ['faultsMs', faultsMs, 1, MOST_PHASE_MS], [
+  const ranges = [['seeds', seeds, 1, MAX_SEEDS], ['from', from, 0, MAX_SEEDS], ['nodes', nodes,
+    1, MAX_NODES], ['replicas', replicas, 1, nodes], ['faultsMs', faultsMs, 1, MAX_PHASE_MS], [
     'settleMs',
     settleMs,
-    LEAST_SETTLE_MS,
-    MOST_PHASE_MS
+    MIN_SETTLE_MS,
+    MAX_PHASE_MS
   ]] as const
   for (const [name, given, least, most] of ranges) {
     if (Number.isInteger(given) && given >= least && given <= most) continue
@@ -151,8 +151,8 @@ export async function simulate (options: SimulationOptions): Promise<void> {
   for (let seed = from; seed < from + seeds; seed++) {
     await begin()
     const plan = programsPlan(seed, Object.keys(programs), options)
-    const watch = new GuestWatch()
-    const end = await runPrograms(plan, options.settleMs ?? LEAST_SETTLE_MS, watch, world => ({
+    const watch = new ProgramWatch()
+    const end = await runPrograms(plan, options.settleMs ?? MIN_SETTLE_MS, watch, world => ({
       wentUp (host) {
         const program = programs[host.name]
         const { process, cacheOf } = host

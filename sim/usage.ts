@@ -1,4 +1,4 @@
-/** A command line that cannot be used. */
+/** An invalid command line. */
 export class UsageError extends Error {}
 
 /** @throws UsageError when the text is not a whole number */

@@ -1,4 +1,4 @@
-/** An invariant that does not hold: the find of a simulation. */
+/** A broken invariant, which is what a simulation looks for. */
 export class Violation extends Error {
   constructor (readonly invariant: string, readonly detail: string) {
     super(`${invariant}: ${detail}`)
@@ -6,7 +6,7 @@ export class Violation extends Error {
   }
 }
 
-/** An error with the place it comes from, for reports. */
+/** Formats an error with its stack, for reports. */
 export function stackOf (error: unknown): string {
   return error instanceof Error ? error.stack ?? error.message : String(error)
 }

@@ -1,9 +1,9 @@
 /**
- * The part of the Store port that lets shards be cold: a store that has it is read while its node
- * runs. The contract suite is testing/cold-contract.ts.
+ * ColdReads is the optional part of the port that lets shards be cold: a store that has it is read
+ * while its node runs. The contract suite is testing/cold-contract.ts.
  *
- * A read sees every commit that has resolved. No call hands out a blob that is damaged, and only
- * `mend` and `cursors` set any aside. Each fails with a StoreError.
+ * A read sees every commit that has resolved. No call returns a damaged blob, and only `mend` and
+ * `cursors` quarantine any. Every call fails with a StoreError.
  */
 
 /**
@@ -32,11 +32,11 @@ export interface StoredTail {
   readonly deltas: PackedBlobs
 }
 
-/** What a read of single records needs of a tail. A store may give more. */
-export interface TailFilter {
+/** The part of a delta log that a read of single records needs. A store may return more. */
+export interface DeltaLogFilter {
   /** Deltas that have none of these keys may be left out. */
   readonly keys: readonly string[]
-  /** If not, the snapshot may be given as null. */
+  /** If false, the store may return null for the snapshot. */
   readonly needsSnapshot: boolean
 }
 
@@ -68,7 +68,7 @@ export interface ColdReads {
    * @param filter a store that ignores it is correct, but its gets from large cold shards are slow
    * @returns undefined if the snapshot or a delta is damaged or missing
    */
-  tail(shard: number, filter?: TailFilter): Promise<StoredTail | undefined>
+  tail(shard: number, filter?: DeltaLogFilter): Promise<StoredTail | undefined>
   /**
    * Reads the committed cursors of the given shards.
    * @returns undefined if they cannot be read until `mend` has run
@@ -89,11 +89,11 @@ export interface ColdReads {
   saveHotSet(bytes: Uint8Array): Promise<void>
 }
 
-/** For adapters that pass every call on. Only `tail` has a second argument. */
+/** For adapters that forward every call. Only the read of a delta log has a second argument. */
 export function coldReadsBy (
-  call: (method: keyof ColdReads, argument: unknown, filter?: TailFilter) => Promise<unknown>
+  call: (method: keyof ColdReads, argument: unknown, filter?: DeltaLogFilter) => Promise<unknown>
 ): ColdReads {
-  const by = <T>(method: keyof ColdReads) => (argument?: unknown, filter?: TailFilter) =>
+  const by = <T>(method: keyof ColdReads) => (argument?: unknown, filter?: DeltaLogFilter) =>
     call(method, argument, filter) as Promise<T>
   return {
     bytes: by('bytes'),
@@ -120,7 +120,7 @@ export function packBlobs (
   return { bytes, places }
 }
 
-/** Each is a view. */
+/** Iterates over packed blobs. Each is a view, not a copy. */
 export function* blobsIn (
   { bytes, places }: PackedBlobs
 ): Generator<{ readonly shard: number, readonly blob: Uint8Array }, void, undefined> {

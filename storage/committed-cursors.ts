@@ -10,8 +10,8 @@
 import { hash32 } from '../engine/base/hash.js'
 import { decodeCursor, encodeCursor, joinCursors, reconcile,
   type Cursor } from '../engine/cursor.js'
-import { withShortWitness } from '../engine/cursor-floors.js'
-import { NO_FLOOR, type FloorMarks } from '../engine/garbage/floor.js'
+import { withShortReadDependency } from '../engine/cursor-floors.js'
+import { NO_HORIZON, type HorizonBounds } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
 import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
@@ -21,7 +21,7 @@ import { ShardCursors } from './shard-cursors.js'
 import type { ShardSetEvent } from './shard-set-context.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { groupedBy } from '../engine/base/grouped.js'
-import { passedOn } from '../engine/split/inherited-cursors.js'
+import { inheritCursors } from '../engine/split/inherited-cursors.js'
 
 export type NamedCursor = [shard: number, consumerGroup: string, cursor: Uint8Array]
 
@@ -29,46 +29,57 @@ export interface CommittedCursorsOptions {
   readonly limits: Limits
   /** Default: all shards are in placement group 0, and none was split. */
   readonly topology?: Topology
-  /** The heirs of a parent have its cursors: the store needs them no longer under its number. */
-  readonly onBequeathed?: (parent: number) => void
-  /** The floor of a shard. Default: none. */
-  readonly floorOf?: (shard: number) => FloorMarks
-  /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
+  /**
+   * Called once the child shards have the cursors of a parent, so the store can drop the parent's.
+   */
+  readonly onInherited?: (parent: number) => void
+  /** The GC horizon of a shard. Default: none. */
+  readonly horizonOf?: (shard: number) => HorizonBounds
+  /**
+   * Called when a committed cursor moves. `cursor` is its new encoding, or null if it was removed.
+   */
   readonly onMoved: (shard: number, consumerGroup: string, cursor: Uint8Array | null) => void
-  /** Whether `onMoved` can hear nothing more. Default: it always can. */
+  /** Whether `onMoved` may no longer be called. Default: never. */
   readonly isClosed?: () => boolean
   readonly onEvent: (event: ShardSetEvent) => void
 }
 
 export class CommittedCursors {
-  /** Placement groups whose cursors the store has yet to give (spilling/unread-cursors.ts). */
+  /** Placement groups whose cursors were not read from the store yet (see UnreadCursors). */
   readonly unread = new Set<number>()
   readonly #options: CommittedCursorsOptions
   readonly #byShard = new Map<number, ShardCursors>()
-  /** By consumer group, in how many shards it has a cursor. */
+  /** For each consumer group, the number of shards in which it has a cursor. */
   readonly #shardsOf = new Map<string, number>()
   readonly #uses = new GroupUses()
-  /** By placement group, the history as of which none of its parents has cursors. */
+  /**
+   * For each placement group, the split history at which all its parents had passed on their
+   * cursors.
+   */
   readonly #inheritedAt = new Map<number, string>()
   #starts = 0
-  /** The value of `starts` at the last one, by startSlotOf: names come and go without end. */
+  /**
+   * The value of `starts` at the last start, by startSlotOf. Group names themselves are unbounded.
+   */
   readonly #lastStarts = new Map<number, number>()
 
   constructor (options: CommittedCursorsOptions) {
     this.#options = options
   }
 
-  /** No cursor of another placement group may be told or changed: ShardAccess.withCursors. */
+  /**
+   * Cursors of an unread placement group must not be read or changed. See ShardAccess.withCursors.
+   */
   isRead (group: number): boolean {
     return !this.unread.has(group)
   }
 
-  /** Grows whenever a cursor gets a later generation, switch or latest term, in whichever way. */
+  /** Increases whenever any cursor gets a later generation, switch or latest term. */
   get starts (): number {
     return this.#starts
   }
 
-  /** It grows with those of one consumer group, and seldom with those of another. */
+  /** Like `starts`, for one consumer group. Rarely, it also increases because of another group. */
   startsOf (consumerGroup: string): number {
     return this.#lastStarts.get(this.#startSlotOf(consumerGroup)) ?? 0
   }
@@ -78,24 +89,26 @@ export class CommittedCursors {
   }
 
   /**
-   * Gives the cursors of a parent to each of its heirs (SPEC R64). That happens when one of them is
-   * first asked for, or with the sweep.
-   * @returns how many the parent had
+   * Passes the cursors of a parent on to each of its child shards (SPEC R64). This happens when a
+   * child's cursors are first needed, or during the parent sweep.
+   * @returns how many cursors the parent had
    */
   bequeath (parent: number): number {
     const { topology } = this.#options
     if (topology === undefined || !this.#byShard.has(parent)) return 0
-    // The cursors of merged siblings become one.
-    const kin = topology.generations.isMergedSince(parent)
-      ? [...new Set(topology.heirsOf(parent).flatMap(heir => topology.ancestorsOf(heir)))]
+    // The cursors of merged siblings are joined into one.
+    const related = topology.generations.isMergedSince(parent)
+      ? [...new Set(topology.childrenOf(parent).flatMap(child => topology.ancestorsOf(child)))]
       : [parent]
-    const parents = kin.filter(it => this.#byShard.has(it))
+    const parents = related.filter(it => this.#byShard.has(it))
     const count = this.#passOn(parents, topology)
-    for (const each of parents) this.#options.onBequeathed?.(each)
+    for (const each of parents) this.#options.onInherited?.(each)
     return count
   }
 
-  /** Bequeaths all parents of a placement group that is read, one in each step. */
+  /**
+   * Passes on the cursors of all parents in a placement group that was read, one parent per step.
+   */
   *inheriting (group: number): Steps {
     const { topology } = this.#options
     if (topology === undefined || topology.history === (this.#inheritedAt.get(group) ?? '')) return
@@ -108,9 +121,9 @@ export class CommittedCursors {
     const all = parents.flatMap(parent => [...this.#byShard.get(parent)?.entries() ?? []])
     for (const parent of parents) this.drop(parent)
     for (const [consumerGroup, its] of groupedBy(all, ([name]) => name)) {
-      for (const cursor of passedOn(its.map(([, it]) => it.cursor), topology, joinCursors)) {
+      for (const cursor of inheritCursors(its.map(([, it]) => it.cursor), topology, joinCursors)) {
         const moved = this.#join(consumerGroup, cursor, false)
-        // A mere look passes cursors on, also after the end. The store keeps the parent then.
+        // Even a read passes cursors on, also after close. The store then keeps the parent.
         if (this.#options.isClosed?.() === true) continue
         if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
       }
@@ -129,22 +142,22 @@ export class CommittedCursors {
 
   /**
    * Joins a cursor with the committed one.
-   * @returns the encoding of the joined cursor when it moved, null when it stayed where it was
-   * @throws LimitError when the shard remembers as many consumer groups as it may
+   * @returns the encoding of the joined cursor if it moved, and otherwise null
+   * @throws LimitError if the shard already has the maximum number of consumer groups
    */
   commit (consumerGroup: string, cursor: Cursor): Uint8Array | null {
-    // A new start takes the place of all that stands, and the group is no less in use for that.
-    const standing = this.standing(cursor.shard, consumerGroup)
-    const usedAt = cursor.usedAt ?? standing?.usedAt
-    const dated = usedAt === undefined || !isLive(cursor) ? cursor : { ...cursor, usedAt }
-    const moved = this.#join(consumerGroup, dated, true)
+    // A restart of the group replaces the whole cursor, but must keep the time of its last use.
+    const current = this.standing(cursor.shard, consumerGroup)
+    const usedAt = cursor.usedAt ?? current?.usedAt
+    const withUsedAt = usedAt === undefined || !isLive(cursor) ? cursor : { ...cursor, usedAt }
+    const moved = this.#join(consumerGroup, withUsedAt, true)
     if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
     return moved
   }
 
   /**
-   * @param isBounded whether the shard must have room for another group. Replicas that have taken
-   *   different ones have to agree: what a peer has is taken
+   * @param isBounded whether to enforce the limit on consumer groups. A cursor from a peer is
+   *   always accepted, because replicas that have accepted different groups must converge
    */
   #join (consumerGroup: string, cursor: Cursor, isBounded: boolean): Uint8Array | null {
     let ofShard = this.#byShard.get(cursor.shard)
@@ -155,7 +168,7 @@ export class CommittedCursors {
     if (before === undefined && this.#isLongForgotten(cursor)) return null
     const joined = before === undefined ? cursor : this.#joined(before.cursor, cursor)
     const isNew = isLive(joined) && !isLive(before?.cursor)
-    if (isNew && isBounded) this.assertRoom(cursor.shard, consumerGroup)
+    if (isNew && isBounded) this.assertCapacity(cursor.shard, consumerGroup)
     const bytes = encodeCursor(joined)
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
@@ -165,7 +178,7 @@ export class CommittedCursors {
     } else if (joined.latestTerm !== latestTerm) this.#starts++
     const { usedAt = 0 } = before?.cursor ?? {}
     if (usedAt > (joined.usedAt ?? 0)) {
-      this.#uses.undate(this.#groupOf(joined), consumerGroup, usedAt)
+      this.#uses.clearUsedAt(this.#groupOf(joined), consumerGroup, usedAt)
     }
     const more = Number(isLive(joined)) - Number(isLive(before?.cursor))
     if (more !== 0 || joined.usedAt !== undefined) this.#count(joined, consumerGroup, more)
@@ -174,13 +187,14 @@ export class CommittedCursors {
 
   #joined (a: Cursor, b: Cursor): Cursor {
     const joined = reconcile(a, b)
-    const haveSameLives = joined.witness.size === Math.min(a.witness.size, b.witness.size)
-    if (haveSameLives) return joined // nearly always, and the look at the eras takes its time
-    return withShortWitness(joined, this.#options.floorOf?.(a.shard) ?? NO_FLOOR)
+    const haveSameIncarnations = joined.readDependency.size === Math.min(a.readDependency.size, b.readDependency.size)
+    // This is nearly always true, and checking the writer summaries is slow.
+    if (haveSameIncarnations) return joined
+    return withShortReadDependency(joined, this.#options.horizonOf?.(a.shard) ?? NO_HORIZON)
   }
 
-  /** @throws LimitError when the shard has no cursor of the group, and would take none */
-  assertRoom (shard: number, consumerGroup: string): void {
+  /** @throws LimitError if the shard has no cursor of the group, and no capacity for another */
+  assertCapacity (shard: number, consumerGroup: string): void {
     const { maxConsumerGroups } = this.#options.limits
     const ofShard = this.#byShard.get(shard)
     if (ofShard === undefined || ofShard.live < maxConsumerGroups) return
@@ -211,11 +225,11 @@ export class CommittedCursors {
     if (ofShard === undefined || ofShard.forgotten <= maxForgottenGroups) return
     const [first] = ofShard.firstForgotten ?? []
     if (first === undefined) return
-    ofShard.dropMark(first)
+    ofShard.dropMarker(first)
     onMoved(shard, first, null)
   }
 
-  /** Whether it is a mark older than all that are kept, of which there are as many as may be. */
+  /** Whether the cursor is a marker older than all kept markers, and their limit is reached. */
   #isLongForgotten ({ shard, isForgotten, generation }: Cursor): boolean {
     if (isForgotten !== true) return false
     const ofShard = this.#byShard.get(shard)
@@ -223,20 +237,17 @@ export class CommittedCursors {
       generation < (ofShard.firstForgotten?.[1] ?? 0)
   }
 
-  /** Joins a cursor from a peer. One that cannot be used is reported and left out. */
+  /** Joins a cursor from a peer. An invalid cursor is reported and ignored. */
   merge (shard: number, consumerGroup: string, bytes: Uint8Array): void {
     const { topology } = this.#options
     const isLate = topology?.isParent(shard) === true
-    if (isLate) { for (const heir of topology.heirsOf(shard)) this.#of(heir) }
+    if (isLate) { for (const child of topology.childrenOf(shard)) this.#of(child) }
     const moved = this.#joinBytes(shard, consumerGroup, bytes)
-    if (isLate) this.#passOn([shard], topology) // no store has it under that number
+    if (isLate) this.#passOn([shard], topology) // no store has it under the parent's number
     else if (moved !== null) this.#moved(shard, consumerGroup, moved)
   }
 
-  /**
-   * Takes a cursor that was read back, as merge does, and tells nobody that it moved: the store has
-   * it already.
-   */
+  /** Like `merge`, for a cursor read from the store. It does not call `onMoved`. */
   restore (shard: number, consumerGroup: string, bytes: Uint8Array): void {
     this.#inheritedAt.clear()
     this.#joinBytes(shard, consumerGroup, bytes)
@@ -254,13 +265,15 @@ export class CommittedCursors {
     }
   }
 
-  /** Whether a cursor stands here as it is: most of those that replicas exchange do. */
+  /**
+   * Whether exactly this cursor is committed. That is true of most cursors that replicas exchange.
+   */
   #has (shard: number, consumerGroup: string, bytes: Uint8Array): boolean {
     const committed = this.#byShard.get(shard)?.get(consumerGroup)?.bytes
     return committed !== undefined && Buffer.compare(committed, bytes) === 0
   }
 
-  /** The cursor as it stands, decoded. */
+  /** The committed cursor, decoded. */
   standing (shard: number, consumerGroup: string): Cursor | undefined {
     return this.#of(shard)?.get(consumerGroup)?.cursor
   }
@@ -269,7 +282,7 @@ export class CommittedCursors {
     return this.#of(shard)?.get(consumerGroup)?.bytes
   }
 
-  /** Whether everything in this cursor is committed. @throws CursorError when it is damaged */
+  /** Whether everything in this cursor is committed. @throws CursorError if it is damaged */
   covers (shard: number, consumerGroup: string, bytes: Uint8Array): boolean {
     if (this.#has(shard, consumerGroup, bytes)) return true
     const cursor = decodeCursor(bytes, shard, this.#options.limits)
@@ -285,8 +298,8 @@ export class CommittedCursors {
   }
 
   /**
-   * The same one by one.
-   * @param from how many to pass over
+   * Iterates over the committed cursors of these shards.
+   * @param from how many to skip
    */
   *each (shards: readonly number[], from = 0): Generator<NamedCursor, void, undefined> {
     let left = from
@@ -305,7 +318,9 @@ export class CommittedCursors {
     }
   }
 
-  /** Equal digests mean equal committed cursors in these shards, without those yet to inherit. */
+  /**
+   * Equal digests mean equal committed cursors in these shards, apart from those not yet inherited.
+   */
   digest (shards: readonly number[]): string {
     return hexOf(shards.reduce((all, shard) => all ^ (this.#byShard.get(shard)?.digest ?? 0n), 0n))
   }
@@ -315,14 +330,14 @@ export class CommittedCursors {
     return new Map([...this.#shardsOf].sort(([a], [b]) => a < b ? -1 : 1))
   }
 
-  /** The consumer groups that have cursors in a placement group. It changes with them. */
+  /** A live view of the consumer groups that have cursors in a placement group. */
   usesOf (group: number): ReadonlyMap<string, Readonly<GroupUse>> {
     return this.#uses.of(group)
   }
 
-  /** As GroupUses.datedUpTo. */
-  datedUpTo (consumerGroup: string, version: number): number[] {
-    return this.#uses.datedUpTo(consumerGroup, version)
+  /** See GroupUses.lastUsedUpTo. */
+  lastUsedUpTo (consumerGroup: string, version: number): number[] {
+    return this.#uses.lastUsedUpTo(consumerGroup, version)
   }
 
   drop (shard: number): void {

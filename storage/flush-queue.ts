@@ -1,15 +1,15 @@
 /**
- * The work of the next flush: shards whose buffered writes wait for the log, and then some of the
- * folds (folds.ts).
+ * The work of the next flush: first the shards whose buffered writes wait for the log, then a part
+ * of the pending compactions.
  *
- * A shard becomes cold only with nothing buffered, so shards that are not in memory are passed over
- * here.
+ * A shard becomes cold only with an empty write buffer, so shards that are not in memory are
+ * skipped.
  */
-import type { Folds, FoldsOptions } from './folds.js'
+import type { CompactionScheduler, CompactionSchedulerOptions } from './folds.js'
 import { onlyIfResident } from './residency/residency.js'
 
-export interface FlushQueueOptions extends Pick<FoldsOptions, 'table' | 'onPending'> {
-  readonly folds: Folds
+export interface FlushQueueOptions extends Pick<CompactionSchedulerOptions, 'table' | 'onPending'> {
+  readonly compactions: CompactionScheduler
 }
 
 export class FlushQueue {
@@ -20,7 +20,7 @@ export class FlushQueue {
     this.#options = options
   }
 
-  /** A shard has buffered something. */
+  /** Notes that a shard has buffered writes. */
   flushSoon (shard: number): void {
     if (this.#pending.size === 0) this.#options.onPending()
     this.#pending.add(shard)
@@ -39,26 +39,27 @@ export class FlushQueue {
   }
 
   /**
-   * Logs all that is buffered, those that wait longest first, and then lets the folds go on, also
-   * where the time is over: under load there is always more to log.
-   * @param isOver asked after each shard: the rest is left to the next call. Default: never
+   * Logs the buffered writes, oldest first, and then continues the compactions. These get a share
+   * even if the time is up, because under load there is always more to log.
+   * @param isOver checked after each shard. If it is true, the rest is left to the next call.
+   *   Default: never true
    * @returns whether everything was logged, and no block is due
    */
   flush (isOver: () => boolean = () => false): boolean {
-    const { folds, onPending } = this.#options
+    const { compactions, onPending } = this.#options
     const waiting = [...this.#pending]
     let left = waiting.length
     for (const shard of waiting) {
       this.log(shard)
       if (--left > 0 && isOver()) break
     }
-    if (!folds.work(isOver) || left > 0) return false
-    if (this.#pending.size > 0 || !folds.isIdle) onPending()
+    if (!compactions.work(isOver) || left > 0) return false
+    if (this.#pending.size > 0 || !compactions.isIdle) onPending()
     return true
   }
 
   forget (shard: number): void {
     this.#pending.delete(shard)
-    this.#options.folds.forget(shard)
+    this.#options.compactions.forget(shard)
   }
 }

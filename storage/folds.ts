@@ -1,6 +1,6 @@
 /**
- * The shards that are to be stored anew. They are folded one after the other, some blocks with each
- * flush (engine/blocks/fold.ts).
+ * The shards that are to be stored again. They are folded one after the other, some blocks with
+ * each flush (engine/blocks/fold.ts).
  *
  *   wanted --its turn--> under way --the last block--> stored
  *
@@ -12,7 +12,7 @@
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
 import { ROW_BYTES } from '../engine/archive/table.js'
-import { ShardFold, coldBlockBytes, folding } from '../engine/blocks/fold.js'
+import { ShardCompaction, coldBlockBytes, compactInSteps } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { onlyIfResident, ColdShardError } from './residency/residency.js'
@@ -21,54 +21,56 @@ import type { TombstonePageReader } from './tombstone-pages.js'
 import type { Persister } from './write-behind/persister.js'
 import { finish, type Steps } from '../engine/steps.js'
 
-/** With 2, the late blocks of a snapshot are at most about as large as its others. */
+/** With a factor of 2, the late blocks of a snapshot are at most about as large as its others. */
 const DUE_PER_DELTA_BYTE = 2
-/** Of the bytes that are due, a flush makes this share however late it is: they cannot pile up. */
-const LEAST_SHARE = 0.25
+/** A flush writes this share of the due bytes even if its time is up, so they cannot pile up. */
+const MIN_DUE_SHARE = 0.25
 
-/** A shard has only grown while it has logged at most so many entries for each live one. */
+/** A shard counts as append-only while it has logged at most this many entries per live entry. */
 const LOGGED_PER_LIVE = 1.125
 
-/** After so many flushes in which nobody has waited for a commit, unhurried folds go on. */
+/**
+ * Low-priority compactions resume after this many flushes in which no caller waited for a commit.
+ */
 const CALM_FLUSHES = 4
-/** They make a block in one of so many flushes in any case. */
-const FLUSHES_PER_UNHURRIED_BLOCK = 32
+/** A low-priority compaction writes at least one block in this many flushes. */
+const FLUSHES_PER_LOW_PRIORITY_BLOCK = 32
 
-export interface FoldsOptions {
+export interface CompactionSchedulerOptions {
   readonly table: ShardTable
   readonly persister: Persister
   readonly limits: Limits
-  /** There is something to do: flush within the flush interval. */
+  /** Requests a flush within the flush interval. */
   readonly onPending: () => void
-  /** The compacted tombstones of a shard could not be read, so its fold was put off. */
+  /** Called if a shard's compacted tombstones could not be read. Its compaction is postponed. */
   readonly onFailed: (error: unknown) => void
   readonly pageReader: Pick<TombstonePageReader, 'prefetch'> | undefined
 }
 
-export class Folds {
-  readonly #options: FoldsOptions
-  /** In the order in which they came; with its fold, where that is under way. */
-  readonly #wanted = new Map<number, ShardFold | undefined>()
-  /** Each with whether it has something to fold. */
+export class CompactionScheduler {
+  readonly #options: CompactionSchedulerOptions
+  /** The shards to compact, in order of arrival. The value is set once the compaction has begun. */
+  readonly #wanted = new Map<number, ShardCompaction | undefined>()
+  /** Shards held by a journal, each with whether it needs a compaction when it is released. */
   readonly #held = new Map<number, boolean>()
-  /** Each with the number of works that it waits for. */
+  /** Paused shards, each with its number of pauses. */
   readonly #paused = new Map<number, number>()
-  /** The long ones that only save disk space. */
-  readonly #unhurried = new Set<number>()
-  /** By shard, its latest fold, while that has tombstone pages which are not durable yet. */
-  readonly #unstored = new Map<number, ShardFold>()
-  /** By shard, the bytes of the tombstone pages that were loaded for its fold. */
+  /** Long compactions that only save disk space. */
+  readonly #lowPriority = new Set<number>()
+  /** By shard, its latest compaction, while the tombstone pages of that are not durable yet. */
+  readonly #unstored = new Map<number, ShardCompaction>()
+  /** By shard, the bytes of the tombstone pages that were loaded for its compaction. */
   readonly #loaded = new Map<number, number>()
   /** By shard, the callers of `afterNext`. */
   readonly #waiters = new Map<number, PromiseWithResolvers<boolean>>()
-  /** Below 0 after a block that was larger than what was due. */
+  /** Negative after a block that was larger than the bytes due. */
   #dueBytes = 0
-  /** The persister's count of waits at the last flush, and the flushes since it has changed. */
+  /** The persister's count of waits at the last flush, and the flushes since it last changed. */
   #waits = 0
   #calmFlushes = Infinity
   #flushes = 0
 
-  constructor (options: FoldsOptions) {
+  constructor (options: CompactionSchedulerOptions) {
     this.#options = options
   }
 
@@ -76,26 +78,28 @@ export class Folds {
     return this.#wanted.size === 0
   }
 
-  /** Until its fold ends, the shard must not collect tombstones or retire incarnations. */
+  /** Until its compaction ends, the shard must not purge tombstones or retire incarnations. */
   isUnderWay (shard: number): boolean {
     return this.#wanted.get(shard) !== undefined
   }
 
-  /** Whether a fold of the shard waits, is under way, or is kept back. */
-  concerns (shard: number): boolean {
+  /** Whether a compaction of the shard is queued, running, held or paused. */
+  isPending (shard: number): boolean {
     return this.#wanted.has(shard) || this.#held.has(shard) || this.#paused.has(shard)
   }
 
-  /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
+  /**
+   * Queues a compaction. It requests a flush, because on a node that only merges, no write does.
+   */
   soon (shard: number): void {
-    this.#unhurried.delete(shard)
+    this.#lowPriority.delete(shard)
     if (this.#held.has(shard)) this.#held.set(shard, true)
     if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
     this.#options.onPending()
   }
 
-  /** Folds the shard from the start. @returns false if that fold is not made after all */
+  /** Compacts the shard from the start. @returns false if that compaction is abandoned */
   afterNext (shard: number): Promise<boolean> {
     if (!this.#options.persister.isReadBack) return Promise.resolve(true)
     if (this.#held.has(shard)) return Promise.resolve(false)
@@ -104,12 +108,14 @@ export class Folds {
     return this.#waiters.getOrInsertComputed(shard, () => Promise.withResolvers()).promise
   }
 
-  /** Something waits for the fold of the shard, if it has one. */
+  /**
+   * Raises the priority of the shard's compaction, if it has one, because something waits for it.
+   */
   hurry (shard: number): void {
-    this.#unhurried.delete(shard)
+    this.#lowPriority.delete(shard)
   }
 
-  /** Only `now` folds the shard, until it is released (journals.ts). */
+  /** Until `release`, only `now` compacts the shard (journals.ts). */
   hold (shard: number): void {
     this.#held.set(shard, true)
     this.forget(shard)
@@ -125,7 +131,9 @@ export class Folds {
     if (isWanted) this.soon(shard)
   }
 
-  /** No flush folds the shard meanwhile. @returns ends the pause, and is to be called once */
+  /**
+   * Keeps flushes from compacting the shard. @returns a function that ends the pause; call it once
+   */
   pause (shard: number): () => void {
     this.#paused.set(shard, (this.#paused.get(shard) ?? 0) + 1)
     return () => {
@@ -135,57 +143,62 @@ export class Folds {
     }
   }
 
-  /** The floor of a shard has risen: a fold that is under way has to begin anew. */
+  /** Restarts a running compaction, which is needed after the shard's GC horizon has risen. */
   restart (shard: number): void {
     if (this.isUnderWay(shard)) this.#wanted.set(shard, undefined)
   }
 
-  /** The shard's stored deltas have grown by so many bytes, perhaps beyond its snapshot. */
+  /**
+   * Notes that the shard's delta log has grown by `bytes`, and queues a compaction if one pays off.
+   */
   grown (shard: number, bytes: number): void {
     this.#dueBytes = this.isIdle ? 0 : this.#dueBytes + bytes * DUE_PER_DELTA_BYTE
     const { persister, table } = this.#options
     if (this.#wanted.has(shard) || !persister.wantsSnapshot(shard)) return
-    if (persister.mayGrow(shard) && hasOnlyGrown(onlyIfResident(table.at(shard)))) return
-    for (const each of [shard, ...persister.neighboursToFold(shard)]) {
+    if (persister.mayGrow(shard) && isAppendOnly(onlyIfResident(table.at(shard)))) return
+    for (const each of [shard, ...persister.neighboursToCompact(shard)]) {
       const isNew = !this.#wanted.has(each)
       if (isNew) this.soon(each)
       const isLarge = persister.bytesOf(each) > this.#options.limits.maxFoldAheadBytes
-      if (isNew && isLarge && this.#wanted.has(each)) this.#unhurried.add(each)
+      if (isNew && isLarge && this.#wanted.has(each)) this.#lowPriority.add(each)
     }
   }
 
-  /** Folds a whole shard at once: its next delta would not continue what is stored. */
+  /** Compacts a whole shard at once. Use it if the next delta would not continue what is stored. */
   now (found: Shard): void {
     finish(this.whole(found))
   }
 
-  /** The same in steps, for a shard that is paused. The store gets nothing before the last. */
+  /** Like `now`, in steps, for a paused shard. The store gets nothing before the last step. */
   *whole (found: Shard): Steps {
     const { persister, limits } = this.#options
     const { shard } = found
-    if (this.#options.table.isSpilled(shard)) throw new ColdShardError(shard) // an excerpt
+    // it is a partial shard
+    if (this.#options.table.isSpilled(shard)) throw new ColdShardError(shard)
     this.#wanted.set(shard, undefined)
-    const fold = this.#begin(found)
-    const { snapshot, blocks } = yield* folding(found, limits, fold)
+    const compaction = this.#begin(found)
+    const { snapshot, blocks } = yield* compactInSteps(found, limits, compaction)
     blocks.forEach((block, index) => persister.block(shard, index, block))
     persister.snapshot(shard, snapshot)
-    this.#releaseWhenStored(found, fold)
+    this.#releaseWhenStored(found, compaction)
     if (this.#held.has(shard)) this.#held.set(shard, false)
     this.forget(shard, true)
   }
 
-  #begin (found: Shard, indexedBytes?: number): ShardFold {
-    this.#unstored.delete(found.shard) // this fold replaces those pages
-    return new ShardFold(found, this.#options.limits, indexedBytes)
+  #begin (found: Shard, indexedBytes?: number): ShardCompaction {
+    this.#unstored.delete(found.shard) // this compaction replaces those pages
+    return new ShardCompaction(found, this.#options.limits, indexedBytes)
   }
 
-  /** A shard keeps its compacted tombstones in memory until the store can give them back. */
-  #releaseWhenStored (found: Shard, fold: ShardFold): void {
-    const [{ persister }, { shard }, { archive, pages }] = [this.#options, found, fold]
+  /**
+   * A shard keeps its compacted tombstones in memory until they can be read back from the store.
+   */
+  #releaseWhenStored (found: Shard, compaction: ShardCompaction): void {
+    const [{ persister }, { shard }, { archive, pages }] = [this.#options, found, compaction]
     if (pages === undefined || !persister.isReadBack) return
-    this.#unstored.set(shard, fold)
+    this.#unstored.set(shard, compaction)
     const end = (isStored: boolean): void => {
-      if (this.#unstored.get(shard) !== fold) return
+      if (this.#unstored.get(shard) !== compaction) return
       this.#unstored.delete(shard)
       if (isStored) found.releaseArchive(archive, pages)
     }
@@ -193,31 +206,32 @@ export class Folds {
   }
 
   /**
-   * @param isOver asked after each block
-   * @returns false when blocks are due that there was no time for
+   * Continues the queued compactions.
+   * @param isOver checked after each block
+   * @returns false if the time ran out while blocks were still due
    */
   work (isOver: () => boolean): boolean {
     const { persister, limits } = this.#options
-    const leastBytes = Math.max(0, this.#dueBytes) * LEAST_SHARE
-    const unhurriedBytes = this.#unhurriedBytes()
+    const leastBytes = Math.max(0, this.#dueBytes) * MIN_DUE_SHARE
+    const lowPriorityBytes = this.#lowPriorityBytes()
     let shards = 0
     let madeBytes = 0
     for (const shard of this.#wanted.keys()) {
-      const mayGoOn = (): boolean =>
-        this.#dueBytes > 0 || !this.#unhurried.has(shard) || madeBytes < unhurriedBytes
-      if (!mayGoOn() && this.#unhurried.size === this.#wanted.size) return true
-      if (this.#paused.has(shard) || !mayGoOn()) continue
+      const mayContinue = (): boolean =>
+        this.#dueBytes > 0 || !this.#lowPriority.has(shard) || madeBytes < lowPriorityBytes
+      if (!mayContinue() && this.#lowPriority.size === this.#wanted.size) return true
+      if (this.#paused.has(shard) || !mayContinue()) continue
       if (this.#waitsForMemory(shard)) {
-        if (!this.#unhurried.has(shard)) {
+        if (!this.#lowPriority.has(shard)) {
           for (const other of this.#loaded.keys()) this.hurry(other)
         }
         continue
       }
       if (shards++ >= limits.maxSnapshotsPerFlush) break
-      while (this.#wanted.has(shard) && !this.#paused.has(shard) && mayGoOn()) {
+      while (this.#wanted.has(shard) && !this.#paused.has(shard) && mayContinue()) {
         if (madeBytes > leastBytes && isOver()) return this.#dueBytes <= 0
-        const hasRoom = persister.takesBlocks && madeBytes < limits.maxCommitBytes
-        if (this.#dueBytes <= 0 && !hasRoom) return true
+        const hasCapacity = persister.takesBlocks && madeBytes < limits.maxCommitBytes
+        if (this.#dueBytes <= 0 && !hasCapacity) return true
         madeBytes += this.#step(shard)
       }
     }
@@ -229,20 +243,20 @@ export class Folds {
   #waitsForMemory (shard: number): boolean {
     const { table, limits } = this.#options
     return this.#loaded.size > 0 && !this.#loaded.has(shard) && !this.isUnderWay(shard) &&
-      onlyIfResident(table.at(shard))?.floor.archive.pages !== undefined &&
+      onlyIfResident(table.at(shard))?.horizon.archive.pages !== undefined &&
       this.#loaded.values().reduce((sum, bytes) => sum + bytes) >= limits.maxLoadedTombstoneBytes
   }
 
-  /** How many bytes of blocks this flush may make for unhurried folds. 1 allows a single block. */
-  #unhurriedBytes (): number {
+  /** How many bytes this flush may write for low-priority compactions. 1 allows a single block. */
+  #lowPriorityBytes (): number {
     const { waits, isFailing } = this.#options.persister
     this.#calmFlushes = waits === this.#waits ? this.#calmFlushes + 1 : 0
     this.#waits = waits
     if (isFailing || this.#calmFlushes >= CALM_FLUSHES) return Infinity
-    return Number(++this.#flushes % FLUSHES_PER_UNHURRIED_BLOCK === 0)
+    return Number(++this.#flushes % FLUSHES_PER_LOW_PRIORITY_BLOCK === 0)
   }
 
-  /** @returns the bytes of the block. */
+  /** Writes the next block. @returns its size in bytes */
   #step (shard: number): number {
     const { table, persister, limits } = this.#options
     const found = onlyIfResident(table.at(shard))
@@ -250,24 +264,24 @@ export class Folds {
       this.forget(shard)
       return 0
     }
-    if (!this.isUnderWay(shard) && found.floor.archive.pages !== undefined) {
-      this.#loaded.set(shard, found.floor.archive.pages.size * ROW_BYTES)
+    if (!this.isUnderWay(shard) && found.horizon.archive.pages !== undefined) {
+      this.#loaded.set(shard, found.horizon.archive.pages.size * ROW_BYTES)
       void this.#loadArchive(found).finally(this.pause(shard))
       return 0
     }
-    const fold = this.#wanted.get(shard) ??
+    const compaction = this.#wanted.get(shard) ??
       this.#begin(
         found,
         table.spills ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
       )
-    this.#wanted.set(shard, fold)
-    const { index, block, snapshot } = fold.step()
+    this.#wanted.set(shard, compaction)
+    const { index, block, snapshot } = compaction.step()
     persister.block(shard, index, block)
     if (this.#dueBytes > 0) this.#dueBytes -= block.length
     if (snapshot !== null) {
       persister.snapshot(shard, snapshot)
-      persister.tails.hasLateBlocks(shard, fold.lateBlocks)
-      this.#releaseWhenStored(found, fold)
+      persister.tails.hasLateBlocks(shard, compaction.lateBlocks)
+      this.#releaseWhenStored(found, compaction)
       this.forget(shard, true)
     }
     return block.length
@@ -277,26 +291,26 @@ export class Folds {
   async #loadArchive (found: Shard): Promise<void> {
     const [{ table, limits, pageReader, onFailed }, { shard }] = [this.#options, found]
     try {
-      for (let pages; (pages = found.floor.archive.pages) !== undefined;) {
+      for (let pages; (pages = found.horizon.archive.pages) !== undefined;) {
         await pageReader?.prefetch(shard, pages, limits.maxTombstonePagesPerStep)
         if (onlyIfResident(table.at(shard)) !== found) return
         found.loadArchivePages()
       }
     } catch (error) {
-      this.forget(shard) // its next delta asks again
+      this.forget(shard) // the shard's next delta queues it again
       onFailed(error)
     }
   }
 
-  forget (shard: number, isFolded = false): void {
-    this.#waiters.get(shard)?.resolve(isFolded)
+  forget (shard: number, isCompacted = false): void {
+    this.#waiters.get(shard)?.resolve(isCompacted)
     this.#waiters.delete(shard)
-    this.#unhurried.delete(shard)
+    this.#lowPriority.delete(shard)
     this.#loaded.delete(shard)
     this.#wanted.delete(shard)
   }
 }
 
-function hasOnlyGrown (shard: Shard | undefined): boolean {
+function isAppendOnly (shard: Shard | undefined): boolean {
   return shard !== undefined && shard.loggedEntries <= shard.liveEntries * LOGGED_PER_LIVE
 }

@@ -1,11 +1,12 @@
 /**
- * Digests per placement group, of the shards and of the committed cursors: equal digests mean equal
- * state. They ride on every heartbeat, so they are kept until something in the group changes.
+ * Digests per placement group, of its shards and of its committed cursors. Equal digests mean equal
+ * state. Every heartbeat carries them, so they are cached until something in the group changes.
  *
- * A root is a hash over the digests of a group's shards. These rest in one buffer, so a new root
- * looks only at the shards that have changed. A group has a sketch from its first round on.
+ * A root is a hash over the digests of a group's shards. These lie in one buffer, so a new root
+ * recomputes only the shards that have changed. A group has a sketch from its first repair round
+ * on.
  *
- *   invariants   at most limits.maxItemsPerStep shards wait for their place in a buffer
+ * Invariant: at most limits.maxItemsPerStep shards have an outdated digest in a buffer.
  */
 import { digest64, hexOf } from '../engine/base/hash.js'
 import { digestOf } from '../engine/base/state-vector.js'
@@ -17,7 +18,7 @@ export interface GroupDigestsOptions {
   readonly topology: Topology
   readonly limits: Limits
   readonly ofShard: (shard: number) => string
-  /** Of the committed cursors of these shards. */
+  /** The digest of the committed cursors of these shards. */
   readonly ofCursors: (shards: readonly number[]) => string
 }
 
@@ -26,7 +27,7 @@ const NO_CURSORS = hexOf(0n)
 const DIGEST_LENGTH = NO_ENTRIES.length
 const DIGEST_BYTES = DIGEST_LENGTH / 2
 
-/** The digests of the cursors in each shard of a group, and the shards for which they are old. */
+/** The cursor digest of each shard in a group, and the shards for which it is outdated. */
 interface CursorDigests {
   readonly digests: Buffer
   readonly moved: Set<number>
@@ -35,7 +36,7 @@ interface CursorDigests {
 export class GroupDigests {
   readonly #options: GroupDigestsOptions
   readonly #roots = new Map<number, string>()
-  /** By placement group, from its first root on. */
+  /** The shard digests of each placement group whose root was ever computed. */
   readonly #buffers = new Map<number, Buffer>()
   readonly #outdated = new Set<number>()
   readonly #cursorRoots = new Map<number, string>()
@@ -67,13 +68,13 @@ export class GroupDigests {
     this.#outdated.clear()
   }
 
-  /** The digests of a group's shards, in their order, as one text. */
+  /** The digests of a group's shards, concatenated in shard order. */
   ofShards (group: number): string {
     this.root(group)
     return (this.#buffers.get(group) as Buffer).toString('latin1')
   }
 
-  /** One digest over all committed cursors of a group: the exclusive or of those of its shards. */
+  /** One digest over all committed cursors of a group: the XOR of the digests of its shards. */
   cursorRoot (group: number): string {
     let root = this.#cursorRoots.get(group)
     if (root !== undefined) return root
@@ -96,8 +97,8 @@ export class GroupDigests {
     return root
   }
 
-  /** Computes both roots of the groups of these shards, a group in each step. They are kept. */
-  *rooting (shards: readonly number[]): Generator<null, void, undefined> {
+  /** Computes and caches both roots for the groups of these shards, one group per step. */
+  *computingRoots (shards: readonly number[]): Generator<null, void, undefined> {
     for (const group of new Set(shards.map(shard => this.#options.topology.groupOf(shard)))) {
       this.root(group)
       this.cursorRoot(group)
@@ -105,7 +106,7 @@ export class GroupDigests {
     }
   }
 
-  /** The sketch of a group, up to date until its next change. */
+  /** The sketch of a group. It is valid until the group's next change. */
   sketch (group: number): GroupSketch {
     const { topology, ofShard, ofCursors } = this.#options
     const sketch = this.#sketches.get(group) ?? new GroupSketch(topology.shardsOf(group))
@@ -122,10 +123,10 @@ export class GroupDigests {
     this.#sketches.get(topology.groupOf(shard))?.mark(topology.placeInGroup(shard), kind)
   }
 
-  /** A shard has seen more. */
+  /** Notes that a shard has new entries. */
   changed (shard: number): void {
     const { topology, limits } = this.#options
-    if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(it => this.changed(it))
+    if (topology.isParent(shard)) return topology.childrenOf(shard).forEach(it => this.changed(it))
     this.#roots.delete(topology.groupOf(shard))
     this.#mark(shard, 'entries')
     if (this.#outdated.has(shard)) return
@@ -134,14 +135,15 @@ export class GroupDigests {
   }
 
   cursorMoved (shard: number): void {
-    if (this.#options.topology.isParent(shard)) return // its heirs are told when they inherit
+    // Its child shards are marked when they inherit the cursors.
+    if (this.#options.topology.isParent(shard)) return
     const group = this.#options.topology.groupOf(shard)
     this.#cursorRoots.delete(group)
     this.#cursors.get(group)?.moved.add(shard)
     this.#mark(shard, 'cursors')
   }
 
-  /** The shards are other ones. */
+  /** Clears all cached digests, because the set of shards has changed. */
   forgetAll (): void {
     this.#outdated.clear()
     for (const group of this.#options.topology.allGroups()) this.forget(group)
@@ -156,12 +158,12 @@ export class GroupDigests {
   }
 }
 
-/** Buffer.from would keep Node's pool. */
+/** Avoids Buffer.from, whose result would keep Node's buffer pool alive. */
 function bufferOf (digests: readonly string[]): Buffer {
   return Buffer.alloc(digests.length * DIGEST_LENGTH, digests.join(''), 'latin1')
 }
 
-/** The digest of a placement group of which no shard has anything. */
+/** The digest of a placement group whose shards are all empty. */
 export function emptyRoot (shards: number): string {
   return rootOf(Array<string>(shards).fill(NO_ENTRIES))
 }

@@ -1,26 +1,26 @@
 /**
- * Which consumer groups have cursors in each placement group, and when they were in use last. It is
- * kept up to date with each cursor that changes: nothing has to look at all cursors for it.
+ * Tracks which consumer groups have cursors in each placement group, and when they were last used.
+ * It is updated with each cursor change, so it never scans all cursors.
  */
 
 export interface GroupUse {
-  /** In how many shards it has a cursor. */
+  /** The number of shards in which the group has a cursor. */
   shards: number
-  /** The latest date among them, a version-time; 0 where none has one. */
+  /** The latest time of use among these cursors, as a version-time; 0 if none has one. */
   usedAt: number
 }
 
-const NOBODY: ReadonlyMap<string, GroupUse> = new Map()
+const NO_USES: ReadonlyMap<string, GroupUse> = new Map()
 
 export class GroupUses {
   readonly #byGroup = new Map<number, Map<string, GroupUse>>()
 
   of (group: number): ReadonlyMap<string, Readonly<GroupUse>> {
-    return this.#byGroup.get(group) ?? NOBODY
+    return this.#byGroup.get(group) ?? NO_USES
   }
 
-  /** The placement groups in which the consumer group has a date, and no later one than this. */
-  datedUpTo (consumerGroup: string, version: number): number[] {
+  /** The placement groups in which the consumer group's last use is known and at most `version`. */
+  lastUsedUpTo (consumerGroup: string, version: number): number[] {
     const groups: number[] = []
     for (const [group, uses] of this.#byGroup) {
       const usedAt = uses.get(consumerGroup)?.usedAt ?? 0
@@ -29,13 +29,16 @@ export class GroupUses {
     return groups
   }
 
-  /** A cursor of this date has given way to one without it. The group counts as undated then. */
-  undate (group: number, consumerGroup: string, usedAt: number): void {
+  /**
+   * Notes that a cursor with this `usedAt` was replaced by one without. The last use is then
+   * unknown.
+   */
+  clearUsedAt (group: number, consumerGroup: string, usedAt: number): void {
     const use = this.#byGroup.get(group)?.get(consumerGroup)
     if (use !== undefined && use.usedAt <= usedAt) use.usedAt = 0
   }
 
-  /** @param more by how many the cursors of the consumer group have become more */
+  /** @param more the change in the number of cursors that the consumer group has */
   note (group: number, consumerGroup: string, more: number, usedAt = 0): void {
     let uses = this.#byGroup.get(group)
     if (uses === undefined) this.#byGroup.set(group, uses = new Map<string, GroupUse>())

@@ -1,32 +1,34 @@
 /**
- * The answers of a long transfer, kept for the next life of the node (SPEC R31). They rest among
- * the deltas of their shard, and are never merged from there. A fold would delete them, so the
- * shard is folded only once its journal has ended.
+ * A journal stores the replies of a long transfer, so that the node can resume it after a restart
+ * (SPEC R31). Its pages lie among the deltas of their shard, but are never merged from there. A
+ * compaction would delete them, so the shard is compacted only after its journal has ended.
  *
- *   invariants   a shard has one open journal at most
+ * Invariant: a shard has at most one open journal.
  */
 import { JOURNAL_FORM } from '../engine/log/premise.js'
-import type { Folds } from './folds.js'
+import type { CompactionScheduler } from './folds.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
 
 export class Journals {
   readonly #table: ShardTable
   readonly #persister: Persister
-  readonly #folds: Folds
+  readonly #compactions: CompactionScheduler
   #restored = new Map<number, Uint8Array[]>()
 
-  constructor (table: ShardTable, persister: Persister, folds: Folds) {
+  constructor (table: ShardTable, persister: Persister, compactions: CompactionScheduler) {
     this.#table = table
     this.#persister = persister
-    this.#folds = folds
+    this.#compactions = compactions
   }
 
   isOpen (shard: number): boolean {
-    return this.#folds.isHeld(shard)
+    return this.#compactions.isHeld(shard)
   }
 
-  /** Whether a journal of the shard may begin. A cold tail takes only updates. */
+  /**
+   * Whether a journal of the shard may begin. The delta log of a cold shard accepts only updates.
+   */
   mayBegin (shard: number): boolean {
     return !this.isOpen(shard) && !this.#table.isSpilled(shard)
   }
@@ -38,16 +40,16 @@ export class Journals {
     this.#persister.delta(shard, delta)
   }
 
-  /** Takes a delta of that form from the store. */
+  /** Takes a journal page that was read from the store. */
   restore (shard: number, delta: Uint8Array): void {
-    if (this.#table.topology.isParent(shard)) return // no peer answers for a parent any more
+    if (this.#table.topology.isParent(shard)) return // peers no longer answer for a parent
     this.#open(shard)
     const pages = this.#restored.get(shard) ?? []
     pages.push(delta.subarray(1))
     this.#restored.set(shard, pages)
   }
 
-  /** The pages of the store, by shard, once. The caller has to end each journal. */
+  /** Returns the restored pages by shard, only once. The caller must end each journal. */
   takeRestored (): Map<number, Uint8Array[]> {
     const restored = this.#restored
     this.#restored = new Map()
@@ -55,11 +57,11 @@ export class Journals {
   }
 
   end (shard: number): void {
-    this.#folds.release(shard)
+    this.#compactions.release(shard)
   }
 
   #open (shard: number): void {
-    this.#table.open(shard) // an absent shard is never folded
-    this.#folds.hold(shard)
+    this.#table.open(shard) // an absent shard is never compacted
+    this.#compactions.hold(shard)
   }
 }

@@ -1,34 +1,33 @@
 /**
- * Reads a cache back from its store, shard by shard: the blocks of its snapshot, then the deltas
- * behind it, then the committed cursors.
+ * Loads a cache from its store, shard by shard: the blocks of the snapshot, then the delta log,
+ * then the committed cursors.
  *
- * A damaged shard comes back as far as it is whole. The missing rest is fetched from peers like
- * anything else that is missing. Intact bytes that this node cannot read end the start: a newer
- * release wrote them, or a node with larger bounds. The next snapshot would take their place on
- * disk.
+ * Of a damaged shard, the intact prefix is loaded. The rest is fetched from peers like any other
+ * missing data. Intact bytes that this node cannot read make the start fail: they were written by a
+ * newer release or with larger limits, and the next snapshot would overwrite them.
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
 import { checksum32 } from '../engine/base/hash.js'
 import { decodeBlock } from '../engine/blocks/block.js'
-import type { FoldedShard } from '../engine/blocks/fold.js'
-import { decodeSnapshot, floorWithBlocks, isPage } from '../engine/blocks/snapshot.js'
-import { JOURNAL_FORM, BURIAL_FORM } from '../engine/log/premise.js'
+import type { CompactedShard } from '../engine/blocks/fold.js'
+import { decodeSnapshot, horizonWithBlocks, isPage } from '../engine/blocks/snapshot.js'
+import { JOURNAL_FORM, PURGE_FORM } from '../engine/log/premise.js'
 import type { MergeResult, Shard } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'
 
-/** About 300 records. The first of them meet code that is not compiled yet, and take 10 ms. */
+/** About 300 records. The first step runs code that is not compiled yet, and takes 10 ms. */
 const BYTES_PER_STEP = 32 * 1024
 /**
- * A delta counts for this at least: each is a merge of its own, however small. A key that changes
- * all the time leaves hundreds in the bytes of a step, and they took 90 ms.
+ * A delta counts as at least this many bytes, because each is a separate merge. Otherwise a
+ * frequently changed key puts hundreds of deltas into one step, which takes 90 ms.
  */
 const LEAST_DELTA_BYTES = 1024
 
-/** Where the stored shards go. */
+/** Receives the stored shards. */
 export interface LoadTarget {
-  /** The shard, which is made where there is none. */
-  readonly open: (shard: number) => Pick<Shard, 'restoreFloor' | 'repeatBurial' | 'readsPages'>
+  /** Returns the shard, and creates it if it does not exist. */
+  readonly open: (shard: number) => Pick<Shard, 'restoreHorizon' | 'repeatPurge' | 'readsPages'>
   /** Merges an update that this node has stored before. */
   readonly merge: (shard: number, update: Uint8Array) => MergeResult
   readonly restoreJournal: (shard: number, delta: Uint8Array) => void
@@ -36,7 +35,8 @@ export interface LoadTarget {
 }
 
 /**
- * Each shard that the store has something of, once it was read; null between, as Store.shards.
+ * Yields the number of each stored shard once it is loaded, and null between steps, like
+ * Store.shards.
  * @throws StoreError
  */
 export function* loadShards (
@@ -45,7 +45,7 @@ export function* loadShards (
   target: LoadTarget
 ): Generator<number | null, void, undefined> {
   const { topology, persister, onEvent } = context
-  let setAside = 0
+  let quarantined = 0
   let isFirst = true
   for (const stored of store.shards()) {
     if (stored === null) {
@@ -53,16 +53,16 @@ export function* loadShards (
       continue
     }
     const { shard, damaged } = stored
-    setAside += damaged
+    quarantined += damaged
     if (damaged > 0) onEvent({ type: 'shard-damaged', shard, blobs: damaged })
     if (!topology.knows(shard)) {
-      // Its number may be what is damaged.
+      // The shard number itself may be what is damaged.
       if (damaged > 0 && isEmpty(stored)) continue
-      throw unreadableShard(shard, 'it is not one of the shards of this cache', setAside)
+      throw unreadableShard(shard, 'it is not one of the shards of this cache', quarantined)
     }
     persister.restored(stored)
     if (isFirst && (stored.snapshot !== null || stored.deltas.length > 0)) {
-      // With code that has not run yet, to read, to make and to merge a shard take 50 ms together.
+      // Before the code is compiled, reading, creating and merging a shard take 50 ms together.
       isFirst = false
       yield null
       target.open(shard)
@@ -71,7 +71,7 @@ export function* loadShards (
     try {
       yield* loadShard(stored, context, target)
     } catch (error) {
-      throw error instanceof Unreadable ? unreadableShard(shard, error.message, setAside) : error
+      throw error instanceof Unreadable ? unreadableShard(shard, error.message, quarantined) : error
     }
     yield shard
   }
@@ -94,8 +94,8 @@ function* loadShard (
       bytes = 0
     }
     if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
-    else if (delta[0] !== BURIAL_FORM) merge(shard, delta, target)
-    else repeatBurial(shard, delta, target)
+    else if (delta[0] !== PURGE_FORM) merge(shard, delta, target)
+    else repeatPurge(shard, delta, target)
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
   }
   for (const { consumerGroup, cursor } of cursors) {
@@ -105,7 +105,7 @@ function* loadShard (
 
 function* loadSnapshot (
   shard: number,
-  { snapshot: bytes, blocks }: FoldedShard,
+  { snapshot: bytes, blocks }: CompactedShard,
   { limits }: ShardSetContext,
   target: LoadTarget
 ): Generator<null, void, undefined> {
@@ -122,19 +122,19 @@ function* loadSnapshot (
     if (!isMerged) throw new Unreadable(`the store did not return block ${index} of its snapshot`)
   }
   const found = target.open(shard)
-  found.restoreFloor(found.readsPages ? snapshot.floor : floorWithBlocks(snapshot, blocks))
+  found.restoreHorizon(found.readsPages ? snapshot.horizon : horizonWithBlocks(snapshot, blocks))
 }
 
 /** @throws Unreadable */
-function repeatBurial (shard: number, burial: Uint8Array, target: LoadTarget): void {
+function repeatPurge (shard: number, purge: Uint8Array, target: LoadTarget): void {
   try {
-    target.open(shard).repeatBurial(burial)
+    target.open(shard).repeatPurge(purge)
   } catch (error) {
     throw error instanceof RangeError ? new Unreadable(error.message) : error
   }
 }
 
-/** @throws Unreadable when the update is refused */
+/** @throws Unreadable if the update is refused */
 function merge (
   shard: number,
   update: Uint8Array,
@@ -149,13 +149,15 @@ export function whyRefused ({ newer, reason }: MergeResult & { outcome: 'refused
   return newer === undefined ? reason : new NewerReleaseError(newer).message
 }
 
-/** Why intact bytes cannot be read back; loadShards makes it the error of the start. */
+/**
+ * Says why intact bytes cannot be read. loadShards turns it into the error that fails the start.
+ */
 class Unreadable extends Error {}
 
-export function unreadableShard (shard: number, why: string, setAside: number): StoreError {
-  const changed = setAside === 0
+export function unreadableShard (shard: number, why: string, quarantined: number): StoreError {
+  const changed = quarantined === 0
     ? 'nothing was changed'
-    : `nothing was changed, except that damaged data was quarantined (blobs: ${setAside})`
+    : `nothing was changed, except that damaged data was quarantined (blobs: ${quarantined})`
   return new StoreError(
     `shard ${shard} cannot be loaded: ${why}; ${changed}. Start the node with the release ` +
       'and the limits that wrote it, or give the node an empty data directory',

@@ -1,8 +1,8 @@
 /**
- * The committed cursors of one shard, by consumer group, and the marks of groups that were
- * forgotten. A cache may have millions of both. So their digest is kept up to date with each that
- * changes, and nothing ever looks at all of them. And of a mark, which has nothing but its
- * generation, nothing else is kept: a tenth of the memory of a cursor.
+ * The committed cursors of one shard by consumer group, and the markers of forgotten groups. A
+ * cache may have millions of both. So the digest is updated with each change, and nothing scans
+ * them all. A marker is kept as little more than its generation, which takes a tenth of the memory
+ * of a cursor.
  */
 import { hash64 } from '../engine/base/hash.js'
 import { encodeCursor, forgottenAt, type Cursor } from '../engine/cursor.js'
@@ -13,25 +13,25 @@ export interface Committed {
   readonly bytes: Uint8Array
 }
 
-type GroupMark = readonly [consumerGroup: string, generation: number]
+type ForgottenMarker = readonly [consumerGroup: string, generation: number]
 
 export class ShardCursors {
   readonly #shard: number
   readonly #cursors = new Map<string, Committed>()
-  /** The generations of the marks. */
+  /** The generation of each marker. */
   readonly #forgotten = new Map<string, number>()
-  /** The rest of the marks. A whole cursor for each would take many times the memory. */
+  /** The other fields of the markers. A whole cursor for each would take many times the memory. */
   readonly #expired = new LazySet<string>()
   readonly #latestTerms = new LazyMap<string, number>()
-  /** Marks that all others are later than, the first one last. Some may be gone. */
-  #oldest: GroupMark[] = []
+  /** The oldest markers, with the very oldest last. Some of them may have been removed since. */
+  #oldest: ForgottenMarker[] = []
   #digest = 0n
 
   constructor (shard: number) {
     this.#shard = shard
   }
 
-  /** The exclusive or of the hashes of all that is here. */
+  /** The XOR of the hashes of all cursors and markers. */
   get digest (): bigint {
     return this.#digest
   }
@@ -41,7 +41,7 @@ export class ShardCursors {
     return this.#cursors.size
   }
 
-  /** How many have a mark. */
+  /** How many consumer groups have a marker. */
   get forgotten (): number {
     return this.#forgotten.size
   }
@@ -49,10 +49,10 @@ export class ShardCursors {
   get (consumerGroup: string): Committed | undefined {
     const generation = this.#forgotten.get(consumerGroup)
     if (generation === undefined) return this.#cursors.get(consumerGroup)
-    return this.#markOf(consumerGroup, generation)
+    return this.#markerOf(consumerGroup, generation)
   }
 
-  #markOf (consumerGroup: string, generation: number): Committed {
+  #markerOf (consumerGroup: string, generation: number): Committed {
     const latestTerm = this.#latestTerms.get(consumerGroup)
     const cursor: Cursor = {
       ...forgottenAt(this.#shard, generation),
@@ -64,7 +64,7 @@ export class ShardCursors {
 
   *entries (): Generator<[consumerGroup: string, committed: Committed], void, undefined> {
     yield* this.#cursors
-    for (const [name, generation] of this.#forgotten) yield [name, this.#markOf(name, generation)]
+    for (const [name, generation] of this.#forgotten) yield [name, this.#markerOf(name, generation)]
   }
 
   set (consumerGroup: string, committed: Committed): void {
@@ -83,7 +83,7 @@ export class ShardCursors {
     this.#digest ^= this.#hashOf(consumerGroup)
   }
 
-  /** Of what is kept under the name, and whose it is; 0 for nothing. */
+  /** Hashes the group's cursor or marker together with its name and shard; 0 if it has neither. */
   #hashOf (consumerGroup: string): bigint {
     const committed = this.get(consumerGroup)
     return committed === undefined
@@ -92,7 +92,7 @@ export class ShardCursors {
   }
 
   /** The group that was forgotten first, and when. All replicas agree on it. */
-  get firstForgotten (): GroupMark | undefined {
+  get firstForgotten (): ForgottenMarker | undefined {
     for (;;) {
       if (this.#oldest.length === 0) this.#oldest = [...this.#forgotten].sort(laterFirst)
       const first = this.#oldest.at(-1)
@@ -101,13 +101,12 @@ export class ShardCursors {
     }
   }
 
-  /** Drops the mark of a group. */
-  dropMark (consumerGroup: string): void {
+  dropMarker (consumerGroup: string): void {
     this.#retract(consumerGroup)
     this.#forgotten.delete(consumerGroup)
   }
 
-  /** Takes a group out of the digest. Its entry stays, and so keeps its place for paging. */
+  /** Takes a group out of the digest. Its map entry stays, and so keeps its position for paging. */
   #retract (consumerGroup: string): void {
     this.#digest ^= this.#hashOf(consumerGroup)
     this.#expired.delete(consumerGroup)
@@ -115,6 +114,6 @@ export class ShardCursors {
   }
 }
 
-function laterFirst ([nameA, a]: GroupMark, [nameB, b]: GroupMark): number {
+function laterFirst ([nameA, a]: ForgottenMarker, [nameB, b]: ForgottenMarker): number {
   return b - a || (nameA < nameB ? 1 : -1)
 }

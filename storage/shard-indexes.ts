@@ -1,6 +1,6 @@
 /**
- * The secondary indexes of the shards of one cache: made with their shard, so that they are
- * complete whenever it is.
+ * The secondary indexes of a cache's shards. They are created with their shard, so they are
+ * complete whenever the shard is.
  */
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
 import type { Limits } from '../engine/limits.js'
@@ -20,7 +20,7 @@ export class ShardIndexes {
   readonly #limits: Limits
   readonly #indexes = new Map<number, SecondaryIndexes>()
 
-  /** @param declared the fields queries can ask for; where there are none, indexes cost nothing */
+  /** @param declared the fields that can be queried. If there are none, indexes cost nothing */
   constructor (declared: IndexDeclaration, table: ShardTable, limits: Limits) {
     this.#declared = declared
     this.#fields = Object.keys(declared)
@@ -29,9 +29,9 @@ export class ShardIndexes {
   }
 
   /**
-   * Makes the indexes of a new shard.
-   * @param found gives the shard, also while it is read back
-   * @returns takes each record that may have changed
+   * Creates the indexes of a new shard.
+   * @param found returns the shard, also while it is being hydrated
+   * @returns a function to call with the key of each record that may have changed
    */
   begin (shard: number, found: () => Shard): ((key: string) => void) | undefined {
     const fields = this.#fields
@@ -40,7 +40,7 @@ export class ShardIndexes {
       const resident = found()
       const head = resident.index.get(key)
       if (head === undefined) return NO_ROW
-      // A set of 100,000 elements would be read for a field beside it.
+      // Read only the indexed fields: another field may be a set of 100,000 elements.
       if (!isNow) return rowWith(head, fields)
       return currentRow(head, head.isPlain ? 0 : resident.now)
     }
@@ -57,8 +57,8 @@ export class ShardIndexes {
   }
 
   /**
-   * A page of the records of one shard that meet all conditions, by key. A cold shard is read back,
-   * which makes its indexes.
+   * Returns a page of the shard's records that meet all conditions, in key order. A cold shard is
+   * hydrated, which builds its indexes.
    * @throws NotIndexedError, QueryError, ColdShardError
    */
   query (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
@@ -79,7 +79,7 @@ export class ShardIndexes {
   #ask (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
     const indexes = this.#indexes.get(shard)
     if (indexes !== undefined) return indexes.query(conditions, options)
-    indexed(conditions, this.#declared) // which refuses: without declared fields there is no index
+    indexed(conditions, this.#declared) // throws, because no field is declared
     return NOTHING
   }
 

@@ -1,4 +1,4 @@
-/** Everything a ShardSet is given, and the listener that it tells of changes. */
+/** The dependencies of a ShardSet, its events, and the listener that it notifies of changes. */
 import { Shard } from '../engine/shard.js'
 import type { ShardOptions } from '../engine/shard-state.js'
 import type { HybridClock } from '../engine/base/hlc.js'
@@ -42,13 +42,13 @@ export interface ShardSetContext {
   readonly limits: Limits
   readonly clock: HybridClock
   readonly persister: Persister
-  /** The id of this process life, under which its shards write. */
+  /** The id of this incarnation, under which its shards write. */
   readonly incarnation: number
-  /** Another unused id, for shards whose log this life has begun before and given up. */
+  /** Draws another unused id, for a shard whose log this process has begun before and dropped. */
   readonly drawIncarnation: () => number
-  /** The fields queries can ask for. Default: none, and then indexes cost nothing. */
+  /** The fields that can be queried. Default: none, and then indexes cost nothing. */
   readonly indexes?: IndexDeclaration
-  /** As in ShardOptions. */
+  /** Same as in ShardOptions. */
   readonly tombstoneMinAgeMs?: number
   /** Default: compacted tombstones stay in memory, and `purge` only compacts the shards. */
   readonly store?: Pick<Store, 'readBlock' | 'readBlockSync' | 'erase' | 'getMeta' | 'setMeta'>
@@ -56,20 +56,20 @@ export interface ShardSetContext {
 }
 
 export interface ShardSetListener {
-  /** A delta of own writes, to be published. */
+  /** Receives each delta of local writes, to be published. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
-  /** The shard has news for a poll: a buffered write, or more in its log. */
+  /** Called when the shard has something new for a poll: a buffered write, or more in its log. */
   readonly onChange: (shard: number) => void
-  /** A write is buffered, or a shard is to be stored anew: flush() within the flush interval. */
+  /** Requests a flush() within the flush interval, for a buffered write or a compaction. */
   readonly onPending: () => void
-  /** A cold shard was damaged, and has less now than this node has said. */
+  /** Called when a cold shard was damaged, and now has less than this node has announced. */
   readonly onLoss?: (shard: number) => void
 }
 
 /** The options that all shards of a cache have in common. */
 export type SharedShardOptions = Omit<ShardOptions, 'shard' | 'incarnation'>
 
-/** Without a spread, for which V8 would make hidden classes anew with each excerpt. */
+/** Avoids object spread, for which V8 would create new hidden classes with each partial shard. */
 export function makeShard (
   shared: SharedShardOptions,
   shard: number,

@@ -6,23 +6,23 @@
  *                              +-> onDelta (own writes only): to be published
  *
  * A merged update is stored as it arrived, an own write as the delta its flush made. A shard whose
- * deltas outgrow it is stored anew as a snapshot.
+ * deltas outgrow it is stored again as a snapshot.
  *
  * Shards are changed here. They are asked in residency/shard-table.ts.
  */
 import type { CompactionOptions } from '../engine/write/compacting.js'
 import { isEmpty, type TombstoneArchive } from '../engine/archive/archive.js'
 import type { StateVector } from '../engine/base/state-vector.js'
-import type { ShardRemains } from '../engine/blocks/salvage.js'
-import { takeOver } from '../engine/blocks/takeover.js'
+import type { ShardSalvage } from '../engine/blocks/salvage.js'
+import { compactWriters } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { StoreError } from '../engine/errors.js'
-import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
+import { NO_HORIZON, type Horizon } from '../engine/garbage/floor.js'
 import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { GroupSketch } from '../engine/sketch/group-sketch.js'
 import type { Write } from '../engine/write/write.js'
-import { ClockFollowing } from './clock-following.js'
+import { ClockObserver } from './clock-following.js'
 import { CommittedCursors } from './committed-cursors.js'
 import { GroupDigests } from './group-digests.js'
 import { Journals } from './journals.js'
@@ -35,37 +35,39 @@ import { makeShard, type SharedShardOptions, type ShardSetContext,
 import type { Store } from './store.js'
 import { TombstonePageReader } from './tombstone-pages.js'
 import { FlushQueue } from './flush-queue.js'
-import { Folds } from './folds.js'
+import { CompactionScheduler } from './folds.js'
 import { finish, type Steps } from '../engine/steps.js'
-import { archiveUpkeep, collection, retirement } from './collections.js'
+import { archiveMaintenance, purgingTombstones, retireIncarnations } from './collections.js'
 import { LongMerges } from './residency/long-merges.js'
-import { Births } from './splitting/births.js'
+import { Materializer } from './splitting/births.js'
 import { dropShards } from './residency/dropping.js'
 
 export class ShardSet extends ShardTable {
-  readonly births: Births
+  readonly materializer: Materializer
   readonly cursors: CommittedCursors
   readonly indexes: ShardIndexes
   readonly journals: Journals
   readonly longMerges: LongMerges
   readonly context: ShardSetContext
-  readonly folds: Folds
+  readonly compactions: CompactionScheduler
   /** Undefined if the store cannot be read synchronously. */
   readonly pageReader: TombstonePageReader | undefined
   protected readonly listener: ShardSetListener
   readonly digests: GroupDigests
   protected readonly queue: FlushQueue
   protected readonly shared: SharedShardOptions
-  readonly #clock: ClockFollowing
-  /** Shards whose buffered writes the listener knows of: their next delta is no news. */
-  readonly #toldEarly = new Set<number>()
+  readonly #clock: ClockObserver
+  /**
+   * Shards whose buffered writes were already reported with onChange, so their next delta is not.
+   */
+  readonly #reportedEarly = new Set<number>()
 
   constructor (context: ShardSetContext, listener: ShardSetListener) {
     super(context.incarnation, context.limits, context.topology)
     const { topology, limits, persister, onEvent } = context
     this.context = context
     this.listener = listener
-    this.#clock = new ClockFollowing(context)
+    this.#clock = new ClockObserver(context)
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
     this.digests = new GroupDigests({
       limits,
@@ -77,9 +79,9 @@ export class ShardSet extends ShardTable {
       limits,
       onEvent,
       topology,
-      onBequeathed: parent => this.births.leftOver.add(parent),
+      onInherited: parent => this.materializer.leftOver.add(parent),
       isClosed: () => persister.isClosed,
-      floorOf: shard => this.floor(shard),
+      horizonOf: shard => this.horizon(shard),
       onMoved: (shard, consumerGroup, cursor) => {
         this.digests.cursorMoved(shard)
         persister.cursor(shard, consumerGroup, cursor)
@@ -101,7 +103,7 @@ export class ShardSet extends ShardTable {
       onBlocked: shard => this.mayBeBlocked.add(shard)
     }
     const { onPending } = listener
-    this.folds = new Folds({
+    this.compactions = new CompactionScheduler({
       table: this,
       persister,
       limits,
@@ -109,13 +111,13 @@ export class ShardSet extends ShardTable {
       pageReader: this.pageReader,
       onFailed: error => persister.isClosed || onEvent({ type: 'cold-work-failed', error })
     })
-    this.journals = new Journals(this, persister, this.folds)
-    this.queue = new FlushQueue({ table: this, folds: this.folds, onPending })
+    this.journals = new Journals(this, persister, this.compactions)
+    this.queue = new FlushQueue({ table: this, compactions: this.compactions, onPending })
     const forget = (parent: number): void => this.#forgetAll(parent, this.incarnationOf(parent))
-    this.births = new Births(this, { begin: (shard, life) => this.begin(shard, life), forget })
+    this.materializer = new Materializer(this, { begin: (shard, incarnation) => this.begin(shard, incarnation), forget })
     this.longMerges = new LongMerges({
       table: this,
-      folds: this.folds,
+      compactions: this.compactions,
       store: (shard, update) => this.store(shard, update),
       onMerged: (shard, maxStamp) => this.merged(shard, maxStamp),
       onDelta: (shard, delta) => this.ownDelta(shard, delta)
@@ -123,15 +125,15 @@ export class ShardSet extends ShardTable {
   }
 
   override hydrate (facts: ColdShard): Shard {
-    for (const [source] of this.lineage.sourcesOf(facts.shard)) this.births.now(source)
+    for (const [source] of this.lineage.sourcesOf(facts.shard)) this.materializer.now(source)
     finish(this.longMerges.settle(facts.shard))
     return onlyIfResident(this.at(facts.shard)) ?? super.hydrate(facts)
   }
 
   /**
-   * Reads all shards back, a shard at a time. Between two of them other work may have its turn, but
-   * nobody is told of a change, and nothing is stored, before all are read: the start may yet fail.
-   * @returns each shard the store has something of, and null between (loading.ts)
+   * Loads all shards, one at a time. Other work may run in between. No change is reported and
+   * nothing is stored until all are loaded, because the start may still fail.
+   * @returns the number of each stored shard, and null between steps (loading.ts)
    * @throws StoreError
    */
   *loading (store: Pick<Store, 'shards'>): Generator<number | null, void, undefined> {
@@ -149,27 +151,27 @@ export class ShardSet extends ShardTable {
       if (shard !== null) {
         loaded.push(shard)
         this.digests.changed(shard)
-        this.loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
+        this.loggedDigest(shard) // cache it, or the first heartbeat would compute all at once
       }
       yield shard
     }
-    yield* this.digests.rooting(loaded)
+    yield* this.digests.computingRoots(loaded)
     for (const shard of loaded) {
-      this.folds.grown(shard, 0) // the last life may have ended before its fold
+      this.compactions.grown(shard, 0) // the last process may have ended before compacting it
       if (this.at(shard).state !== 'absent') this.listener.onChange(shard)
     }
   }
 
-  protected override begin (shard: number, life: number, onEvent = this.shared.onEvent): Shard {
+  protected override begin (shard: number, incarnation: number, onEvent = this.shared.onEvent): Shard {
     const onRecord = this.indexes.begin(shard, () => begun)
-    const begun: Shard = makeShard(this.shared, shard, life, { onEvent, onRecord })
+    const begun: Shard = makeShard(this.shared, shard, incarnation, { onEvent, onRecord })
     return begun
   }
 
   /**
    * Buffers a write.
-   * @param keepLoser as in Shard.write: for a write that replicas are to confirm
-   * @throws KindError, LimitError, as Shard.write (nothing changed)
+   * @param keepLoser see Shard.write. Set it for a write that replicas have to confirm
+   * @throws KindError, LimitError, like Shard.write. Nothing has changed then
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
     this.context.clock.observe(write.stamp)
@@ -178,24 +180,24 @@ export class ShardSet extends ShardTable {
     this.queue.flushSoon(shard)
     if (!isChanged) return
     this.listener.onChange(shard) // a poll does not wait for the flush
-    if (found.pendingEntries > 0) this.#toldEarly.add(shard)
+    if (found.pendingEntries > 0) this.#reportedEarly.add(shard)
   }
 
   /**
-   * Logs buffered writes, all of them or until `isOver`; their deltas are handed to onDelta before
-   * this returns.
-   * @returns whether that was all
+   * Logs buffered writes until none is left or `isOver` returns true. Their deltas are passed to
+   * onDelta before this returns.
+   * @returns whether all were logged
    */
   flush (isOver?: () => boolean): boolean {
     return this.queue.flush(isOver)
   }
 
-  /** Takes the writes of a batch. Those to a cold shard are logged together when it returns. */
+  /** Runs the writes of a batch. Those to a cold shard are logged together when it returns. */
   together<T> (writeAll: () => T): T {
     return writeAll()
   }
 
-  /** Whether all that was buffered in a shard is logged. */
+  /** Whether all buffered writes of a shard are logged. */
   isLogged (shard: number): boolean {
     return !this.queue.waits(shard)
   }
@@ -203,13 +205,13 @@ export class ShardSet extends ShardTable {
   protected ownDelta (shard: number, delta: Uint8Array): void {
     if (this.longMerges.keeps(shard, delta)) return
     this.store(shard, delta)
-    if (this.#toldEarly.delete(shard)) this.digests.changed(shard)
+    if (this.#reportedEarly.delete(shard)) this.digests.changed(shard)
     else this.#changed(shard)
     this.listener.onDelta(shard, delta)
   }
 
   override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
-    return this.isSplit(shard) ? this.births.mergeLate(shard, delta) : this.mergeLive(shard, delta)
+    return this.isSplit(shard) ? this.materializer.mergeLate(shard, delta) : this.mergeLive(shard, delta)
   }
 
   /** If the parents of the shard cannot be read now, a repair brings the delta later. */
@@ -222,51 +224,53 @@ export class ShardSet extends ShardTable {
     }
   }
 
-  /** Merges a peer's update and stores it. During a long merge each is behind a gap. */
+  /** Merges a peer's update and stores it. During a long merge, the outcome is always `gap`. */
   override merge (shard: number, update: UpdateOrRuns): MergeResult {
     if (this.longMerges.has(shard)) return { outcome: 'gap' }
-    // Blocks are stored as one delta, or as a snapshot: of several deltas a crash could leave some.
-    // Only a snapshot frees a journal, and the disk may have no room for the shard a third time.
+    // Blocks are stored as one delta or as a snapshot, because a crash could keep only some of
+    // several deltas. Only a snapshot frees a journal, and the disk may have no space for a third
+    // copy of the shard.
     const delta = !Array.isArray(update)
       ? update
       : this.journals.isOpen(shard)
       ? null
       : asOneUpdate(update, this.context.limits)
     const result = this.#merge(shard, update, false)
-    // Writes that follow from it are stored with it: after a restart nobody would make them.
+    // Writes that the merge causes are stored with it, because a restart would not repeat them.
     this.queue.log(shard)
     if (result.outcome !== 'merged') return result
-    if (delta === null) this.folds.now(this.open(shard))
+    if (delta === null) this.compactions.now(this.open(shard))
     else this.store(shard, delta)
-    if (result.isTrimmed === true) this.folds.soon(shard) // a salvage would take all of it
+    // a salvage would read the untrimmed delta
+    if (result.isTrimmed === true) this.compactions.soon(shard)
     return result
   }
 
   #merge (shard: number, update: UpdateOrRuns, isFromStore: boolean): MergeResult {
     const found = isFromStore ? this.openStored(shard) : this.open(shard)
-    const { floor } = found
+    const { horizon } = found
     const result = found.merge(update, isFromStore)
-    if (found.floor !== floor) this.folds.restart(shard) // an era was closed
+    if (found.horizon !== horizon) this.compactions.restart(shard) // a writer summary was closed
     if (found.pendingEntries > 0) this.queue.flushSoon(shard)
     if (result.outcome === 'merged') {
       this.#clock.merged(shard, result.maxStamp)
       this.digests.changed(shard)
       if (!isFromStore) this.listener.onChange(shard)
-      else if (result.isTrimmed === true) this.context.persister.tails.needsFold(shard)
+      else if (result.isTrimmed === true) this.context.persister.tails.needsCompaction(shard)
     }
     return result
   }
 
   /**
-   * Takes over a peer's whole state, because the peer dropped tombstones that were not seen here
-   * (see Shard.reset).
+   * Does a full resync: takes over a peer's whole state, because the peer has purged tombstones
+   * that this node has not seen (see Shard.reset).
    */
-  reset (shard: number, snapshot: UpdateOrRuns, floor: Floor): MergeResult {
+  reset (shard: number, snapshot: UpdateOrRuns, horizon: Horizon): MergeResult {
     const found = this.open(shard)
-    const result = found.reset(snapshot, floor)
+    const result = found.reset(snapshot, horizon)
     if (result.outcome !== 'merged') return result
     this.merged(shard, result.maxStamp)
-    this.folds.now(found)
+    this.compactions.now(found)
     return result
   }
 
@@ -277,25 +281,26 @@ export class ShardSet extends ShardTable {
   }
 
   /**
-   * Merges a diff in which lost entries stand as superseded (engine/blocks/salvage.ts). A consumer
-   * or a replica may have seen them. So the floor gets a dot that none has seen, and all are reset.
+   * Merges a diff in which lost entries appear as superseded (engine/blocks/salvage.ts). A consumer
+   * or a replica may have seen those entries. So the GC horizon gets a dot that none of them has
+   * seen, which forces all of them to resync.
    */
-  salvage (shard: number, remains: ShardRemains): MergeResult {
+  salvage (shard: number, remains: ShardSalvage): MergeResult {
     const found = this.open(shard)
     const result = this.#merge(shard, remains.diff(), false)
     if (result.outcome !== 'merged') return result
     const below = new Map([[this.context.drawIncarnation(), 1]])
-    // The date of the latest tombstone was lost with the snapshot.
+    // The time of the latest tombstone was lost with the snapshot.
     const newest = isEmpty(remains.archive) ? 0 : this.context.clock.now()
-    found.restoreFloor({ ...NO_FLOOR, below, archive: remains.archive, newest })
+    found.restoreHorizon({ ...NO_HORIZON, below, archive: remains.archive, newest })
     this.#changed(shard)
-    this.folds.now(found)
+    this.compactions.now(found)
     return result
   }
 
   protected store (shard: number, update: Uint8Array): void {
     this.context.persister.delta(shard, update)
-    this.folds.grown(shard, update.length)
+    this.compactions.grown(shard, update.length)
   }
 
   #changed (shard: number): void {
@@ -304,8 +309,8 @@ export class ShardSet extends ShardTable {
   }
 
   /**
-   * Unsets what has expired in one shard, so that consumers hear of it.
-   * @param _isInCharge is asked again where that is done later
+   * Unsets the expired fields of one shard, so that consumers see the change.
+   * @param _isInCharge checked again if the expiry runs later, in the background
    * @returns how many entries expired
    */
   expire (shard: number, _isInCharge?: (shard: number) => boolean): number {
@@ -314,18 +319,18 @@ export class ShardSet extends ShardTable {
     return expired
   }
 
-  /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
+  /** Purges tombstones that no replica and no consumer needs any more. @returns how many */
   collect (shard: number, options: CollectOptions): number {
     return finish(this.collecting(shard, options))
   }
 
-  /** The same in steps (collections.ts). */
+  /** Like `collect`, in steps. */
   collecting (shard: number, options: CollectOptions): Steps<number> {
     const { persister } = this.context
-    return collection({ table: this, folds: this.folds, persister }, shard, options)
+    return purgingTombstones({ table: this, compactions: this.compactions, persister }, shard, options)
   }
 
-  /** As Shard.compacting. It ends early where the shard leaves memory. @throws ColdShardError */
+  /** See Shard.compacting. It stops early if the shard leaves memory. @throws ColdShardError */
   *compacting (shard: number, options: CompactionOptions): Steps {
     const found = this.isInSplit(shard) ? undefined : this.withRecords(shard)
     if (found !== undefined) yield* this.whileResident(found, found.compacting(options))
@@ -341,44 +346,47 @@ export class ShardSet extends ShardTable {
   /** Adds compacted tombstones from another replica, in place of damaged ones. */
   restoreTombstones (shard: number, archive: TombstoneArchive): void {
     const found = this.withRecords(shard)
-    found?.restoreFloor({ ...NO_FLOOR, archive })
-    if (found !== undefined) this.folds.now(found)
+    found?.restoreHorizon({ ...NO_HORIZON, archive })
+    if (found !== undefined) this.compactions.now(found)
   }
 
-  /** As `archiveUpkeep` in collections.ts. */
-  tidyingArchive (shard: number, retention: Retention, isIdle: boolean): Steps {
+  /** See `archiveMaintenance`. */
+  maintainingArchive (shard: number, retention: Retention, isIdle: boolean): Steps {
     const { persister } = this.context
-    return archiveUpkeep({ table: this, folds: this.folds, persister }, shard, retention, isIdle)
+    return archiveMaintenance({ table: this, compactions: this.compactions, persister }, shard, retention, isIdle)
   }
 
-  /** As `retirement` in collections.ts. */
+  /** See `retireIncarnations`. */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
-    if (retirement(this, this.folds, shard, stable, inUse)) this.digests.changed(shard)
+    if (retireIncarnations(this, this.compactions, shard, stable, inUse)) this.digests.changed(shard)
   }
 
-  /** The deltas after which more of these incarnations own nothing (engine/blocks/takeover.ts). */
-  takeOver (shard: number, ended: StateVector): ReturnType<typeof takeOver> {
-    return takeOver(this.open(shard), ended, this.context)
+  /**
+   * Writer compaction: returns the deltas after which more of these incarnations have no live
+   * entries (engine/blocks/takeover.ts).
+   */
+  takeOver (shard: number, ended: StateVector): ReturnType<typeof compactWriters> {
+    return compactWriters(this.open(shard), ended, this.context)
   }
 
-  /** Whether a fold waits or is under way. */
-  get isFolding (): boolean {
-    return !this.folds.isIdle
+  /** Whether a compaction is queued or running. */
+  get isCompacting (): boolean {
+    return !this.compactions.isIdle
   }
 
-  /** One digest over all shards of a group, buffered writes included (they are logged). */
+  /** One digest over all shards of a group. Buffered writes are logged first. */
   root (group: number): string {
     for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
     return this.digests.root(group)
   }
 
-  /** The sketch of a group, buffered writes included (they are logged). */
+  /** The sketch of a group. Buffered writes are logged first. */
   sketch (group: number): GroupSketch {
     for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
     return this.digests.sketch(group)
   }
 
-  /** The root without what waits for the next flush: heartbeats do not flush all there is. */
+  /** The root without buffered writes, so that a heartbeat does not flush everything. */
   loggedRoot (group: number): string {
     return this.digests.root(group)
   }
@@ -388,7 +396,10 @@ export class ShardSet extends ShardTable {
     return this.digests.cursorRoot(group)
   }
 
-  /** Forgets a group's shards, also on disk. Only once its owners have proved to have all. */
+  /**
+   * Drops a group's shards, also on disk. Call it only once the owners are known to have
+   * everything.
+   */
   drop (group: number): void {
     const incarnation = this.context.drawIncarnation()
     dropShards(this, group, shard => this.#forgetAll(shard, incarnation))

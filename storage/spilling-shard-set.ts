@@ -3,7 +3,7 @@
  * write or a delta comes to a cold shard in the first of these ways that will do:
  *
  *   blind      the row alone tells that nothing follows from it (engine/cold/blind-writes.ts)
- *   excerpt    a visit reads its records, and ShardSet works on these as on a whole shard
+ *   partial shard    a visit reads its records, and ShardSet works on these as on a whole shard
  *   hydrated   the shard is a guest
  *
  *   invariants   a cold shard buffers nothing beyond one call. Each of its deltas goes through
@@ -11,12 +11,12 @@
  */
 import type { CompactionOptions } from '../engine/write/compacting.js'
 import { finish } from '../engine/steps.js'
-import { compactCold } from './oversize/cold-compaction.js'
-import { visitEach } from './spilling/visit-series.js'
+import { compactColdOperations } from './oversize/cold-compaction.js'
+import { withEachShard } from './spilling/visit-series.js'
 import { BlockWork } from './oversize/block-work.js'
-import { planExpiry } from './oversize/expiry-chore.js'
-import { foldCold, foldMended, type ColdFoldParts } from './oversize/cold-fold.js'
-import type { ColdShard, Need, Visitor } from './residency/residency.js'
+import { scheduleExpiry } from './oversize/expiry-chore.js'
+import { compactColdShard, compactRepaired, type ColdCompactionParts } from './oversize/cold-fold.js'
+import type { ColdShard, RecordsNeeded, ShardCallback } from './residency/residency.js'
 import { ColdShards } from './spilling/cold-shards.js'
 import { emptyShard, type SpillingOptions } from './spilling/spilling-context.js'
 
@@ -29,20 +29,20 @@ import type { Shard } from '../engine/shard.js'
 import type { Steps } from '../engine/steps.js'
 import { ShardSet } from './shard-set.js'
 import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
-import type { BirthStage, TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
+import type { MaterializationStage, ColdGcRequest, ColdReadSeries, ColdReadOptions } from './residency/shard-access.js'
 import type { Write } from '../engine/write/write.js'
 import { decodeUpdate } from '../engine/log/update.js'
 import { BlindWrites, isBlindMerge, plainParts, plainRuns } from '../engine/cold/blind-writes.js'
-import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
-import type { Mending } from '../engine/scrub/mending.js'
+import { freshRuns, metadataAfter, type ColdMetadata } from '../engine/cold/shard-row.js'
+import type { RecordRepair } from '../engine/scrub/mending.js'
 import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
-import { awaitedParent, hurryBirth, whenBorn } from './splitting/cold-births.js'
-import { assertRoomForHeirs, bytesWithHeirs } from './splitting/room-for-heirs.js'
+import { awaitedParent, hurryMaterialization, whenMaterialized } from './splitting/cold-births.js'
+import { assertCapacityForChildren, bytesWithChildren } from './splitting/room-for-heirs.js'
 
 export class SpillingShardSet extends ShardSet {
   readonly cold: ColdShards
   readonly #waiting = new WaitingDeltas(this)
-  /** Within `together`: by cold shard, the blind writes that wait for their delta. */
+  /** Within `together`, the blind writes to each cold shard that are not logged yet. */
   #blind: Map<number, BlindWrites> | undefined
 
   constructor (context: ShardSetContext, listener: ShardSetListener, options: SpillingOptions) {
@@ -52,11 +52,11 @@ export class SpillingShardSet extends ShardSet {
     }
     super(context, { ...listener, onChange })
     this.cold = new ColdShards(
-      { ...context, ...options, table: this, folds: this.folds },
+      { ...context, ...options, table: this, compactions: this.compactions },
       {
         begin: (shard, incarnation) =>
           emptyShard(context, onEvent => this.begin(shard, incarnation, onEvent)),
-        beginExcerpt: shard =>
+        beginPartialShard: shard =>
           emptyShard(
             context,
             onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent })
@@ -68,7 +68,7 @@ export class SpillingShardSet extends ShardSet {
           this.cursors.restore(shard, consumerGroup, cursor)
           this.digests.cursorMoved(shard)
         },
-        foldCold: shard => this.#foldCold(shard),
+        compactColdShard: shard => this.#compactColdShard(shard),
         onLoss: shard => {
           this.merged(shard, 0)
           listener.onLoss?.(shard)
@@ -91,7 +91,7 @@ export class SpillingShardSet extends ShardSet {
     readers.forget(shard)
     windows.forget(shard)
     hydrating.damaged.delete(shard)
-    hydrating.withBurials.delete(shard)
+    hydrating.withPurges.delete(shard)
   }
 
   override drop (group: number): void {
@@ -99,13 +99,13 @@ export class SpillingShardSet extends ShardSet {
     this.cold.cursors.groups.delete(group)
   }
 
-  #excerptOf (shard: number): Shard | undefined {
-    const { current } = this.cold.visits
-    return current?.shard === shard ? current.excerpt : undefined
+  #partialShardOf (shard: number): Shard | undefined {
+    const { current } = this.cold.coldReads
+    return current?.shard === shard ? current.partialShard : undefined
   }
 
   override hydrate (facts: ColdShard): Shard {
-    return this.#excerptOf(facts.shard) ?? super.hydrate(facts)
+    return this.#partialShardOf(facts.shard) ?? super.hydrate(facts)
   }
 
   override record (shard: number, key: string, ofLarge?: LargeRead): Fields | undefined {
@@ -121,24 +121,24 @@ export class SpillingShardSet extends ShardSet {
   override mustWait (shard: number): boolean {
     if (awaitedParent(this.cold, shard) !== undefined) return true
     return this.isSpilled(shard)
-      ? this.cold.visits.current?.shard !== shard
+      ? this.cold.coldReads.current?.shard !== shard
       : this.#hasChanges(shard)
   }
 
-  override assertRoomForHeirs (parents: readonly number[], stage: BirthStage = 'due'): void {
-    assertRoomForHeirs(this.cold, parents, stage)
+  override assertCapacityForChildren (parents: readonly number[], stage: MaterializationStage = 'due'): void {
+    assertCapacityForChildren(this.cold, parents, stage)
   }
 
-  override *weighing (shard: number): Steps {
-    yield* this.cold.account.firstWeighing(shard)
+  override *measuring (shard: number): Steps {
+    yield* this.cold.account.measuringOnce(shard)
   }
 
-  override bytesWithHeirs (parents: readonly number[]): number {
-    return bytesWithHeirs(this.cold, parents, 'asked')
+  override bytesWithChildren (parents: readonly number[]): number {
+    return bytesWithChildren(this.cold, parents, 'asked')
   }
 
   override isAwaited (shard: number): boolean {
-    return this.cold.visits.lineOf(shard) !== undefined
+    return this.cold.coldReads.queueOf(shard) !== undefined
   }
 
   override isOversize (shard: number, isForPeer?: boolean): boolean {
@@ -149,57 +149,57 @@ export class SpillingShardSet extends ShardSet {
     return this.context.persister.bytesOf(shard)
   }
 
-  override isPutOff (shard: number): boolean {
-    return super.isPutOff(shard) || (this.isSpilled(shard) && this.context.persister.isFailing)
+  override isDeferred (shard: number): boolean {
+    return super.isDeferred(shard) || (this.isSpilled(shard) && this.context.persister.isFailing)
   }
 
   #hasChanges (shard: number): boolean {
-    return (this.cold.visits.lineOf(shard)?.changes ?? 0) > 0
+    return (this.cold.coldReads.queueOf(shard)?.changes ?? 0) > 0
   }
 
-  override visit<T> (
+  override withShard<T> (
     shard: number,
-    need: Need,
-    work: Visitor<T>,
-    terms: VisitTerms<T> = {}
+    need: RecordsNeeded,
+    work: ShardCallback<T>,
+    terms: ColdReadOptions<T> = {}
   ): T | Promise<T> {
-    const { visits, spills } = this.cold
-    const born = whenBorn(this.cold, this.births, shard)
-    if (born !== undefined) {
-      return born.then(() => this.visit(shard, need, work, terms), terms.instead)
+    const { coldReads, spills } = this.cold
+    const materialized = whenMaterialized(this.cold, this.materializer, shard)
+    if (materialized !== undefined) {
+      return materialized.then(() => this.withShard(shard, need, work, terms), terms.instead)
     }
-    const kept: Visitor<T> = need.kind !== 'whole' ? work : () => {
+    const kept: ShardCallback<T> = need.kind !== 'whole' ? work : () => {
       spills.keep(shard)
       return work()
     }
     const waits = this.mustWait(shard) || this.isAwaited(shard)
-    return waits ? visits.add(shard, need, kept, terms) : kept()
+    return waits ? coldReads.add(shard, need, kept, terms) : kept()
   }
 
-  override visitEach<T> (series: VisitSeries<T>): T | Promise<T> {
-    return visitEach(this.cold, series)
+  override withEachShard<T> (series: ColdReadSeries<T>): T | Promise<T> {
+    return withEachShard(this.cold, series)
   }
 
   override during<T> (shard: number, work: () => Promise<T>): Promise<T> {
     const during = () => this.cold.during(shard, work, true)
-    return whenBorn(this.cold, this.births, shard)?.then(during) ?? during()
+    return whenMaterialized(this.cold, this.materializer, shard)?.then(during) ?? during()
   }
 
-  /** The row of a cold shard whose tail takes what is blind. */
-  #openRow (shard: number): ColdRow | undefined {
-    const isOpen = this.isSpilled(shard) && this.#excerptOf(shard) === undefined &&
+  /** Returns the metadata of a cold shard that can accept writes without reading its records. */
+  #writableMetadata (shard: number): ColdMetadata | undefined {
+    const isOpen = this.isSpilled(shard) && this.#partialShardOf(shard) === undefined &&
       !this.cold.needsWhole(shard, true)
     return isOpen ? this.rows.get(shard) : undefined
   }
 
   #isBlind (shard: number, write: Write): boolean {
-    const row = this.#openRow(shard)
+    const row = this.#writableMetadata(shard)
     return row !== undefined &&
       (this.#blind?.get(shard) ?? new BlindWrites(row)).takes(write, this.shared.limits)
   }
 
   override takesAtOnce (shard: number, write: Write): boolean {
-    if (this.cold.visits.lineOf(shard)?.names(write.key) === true) return false
+    if (this.cold.coldReads.queueOf(shard)?.names(write.key) === true) return false
     if (awaitedParent(this.cold, shard) !== undefined) return false
     return !this.isSpilled(shard) || !this.mustWait(shard) || this.#isBlind(shard, write)
   }
@@ -209,17 +209,17 @@ export class SpillingShardSet extends ShardSet {
   }
 
   override write (shard: number, write: Write, keepLoser: boolean): void {
-    this.assertRoom()
+    this.assertCapacity()
     if (this.#isBlind(shard, write)) {
       this.context.clock.observe(write.stamp)
       const writes = this.#blind?.get(shard) ?? new BlindWrites(this.rows.get(shard))
       writes.add(write)
-      // The notes of a trace go with the delta that is made during its write.
+      // Trace context is attached to the delta that is made during the write, so log it now.
       if (this.#blind === undefined || write.traceparent !== undefined) this.#log(shard, writes)
       else this.#blind.set(shard, writes)
     } else {
       super.write(shard, write, keepLoser)
-      this.#excerptOf(shard)?.flush()
+      this.#partialShardOf(shard)?.flush()
     }
     this.cold.use(shard)
   }
@@ -242,12 +242,14 @@ export class SpillingShardSet extends ShardSet {
     }
   }
 
-  /** @returns the new runs; null behind a gap; undefined where the row alone will not do */
+  /**
+   * @returns the new runs; null if there is a gap; undefined if the metadata alone is not enough
+   */
   #blindRuns (shard: number, update: UpdateOrRuns): Run[] | null | undefined {
     const { limits } = this.shared
-    const row = this.#openRow(shard)
+    const row = this.#writableMetadata(shard)
     if (row === undefined || Array.isArray(update)) return undefined
-    const runs = plainRuns(row.floor, update, limits)
+    const runs = plainRuns(row.horizon, update, limits)
     if (runs === null) return undefined
     const fresh = freshRuns(row, runs)
     const incarnation = this.incarnationOf(shard)
@@ -262,10 +264,10 @@ export class SpillingShardSet extends ShardSet {
 
   override merge (shard: number, given: UpdateOrRuns): MergeResult {
     const parts = Array.isArray(given) ? undefined : plainParts(given, this.context.limits)
-    if (parts?.premise.size && !this.hasSeen(shard, parts.premise)) return GAP
+    if (parts?.dependency.size && !this.hasSeen(shard, parts.dependency)) return GAP
     const update = parts?.update ?? given
     const result = this.#mergeBlind(shard, update) ?? super.merge(shard, update)
-    this.#excerptOf(shard)?.flush()
+    this.#partialShardOf(shard)?.flush()
     return result
   }
 
@@ -285,31 +287,31 @@ export class SpillingShardSet extends ShardSet {
     if (this.cold.spills.isStuck) return GAP
     if (this.isSplit(shard)) return super.mergeSoon(shard, delta)
     this.cold.use(shard)
-    if (!this.mustWait(shard) && !this.births.waits.has(shard)) return this.mergeLive(shard, delta)
-    const { premise, update } = plainParts(delta, limits)
-    const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
+    if (!this.mustWait(shard) && !this.materializer.waits.has(shard)) return this.mergeLive(shard, delta)
+    const { dependency, update } = plainParts(delta, limits)
+    const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, dependency)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
     const merged = blind ?? this.#waiting.add(shard, delta, update)
-    hurryBirth(this.cold, this.births, shard)
+    hurryMaterialization(this.cold, this.materializer, shard)
     return merged
   }
 
   protected override store (shard: number, update: Uint8Array): void {
-    const { account, stored, readers, chores } = this.cold
+    const { account, stored, readers, tasks } = this.cold
     const { persister, limits } = this.context
     if (!this.isSpilled(shard)) {
       account.changed(shard, update.length)
       return super.store(shard, update)
     }
     persister.delta(shard, update)
-    this.rows.set(shard, rowAfter(this.rows.get(shard), decodeUpdate(update, limits), limits))
+    this.rows.set(shard, metadataAfter(this.rows.get(shard), decodeUpdate(update, limits), limits))
     this.digests.changed(shard)
     stored.appended(shard, update)
     readers.appended(shard, update)
-    chores.foldFrom(shard, 1)
+    tasks.compactIfLonger(shard, 1)
   }
 
-  /** A cold shard that is due has a chore, and counts for nothing here. */
+  /** A cold shard that is due gets a background task, and the result is 0. */
   override expire (shard: number, isInCharge?: (shard: number) => boolean): number {
     if (!this.isSpilled(shard)) return super.expire(shard)
     if (this.rows.nextExpiry(shard) === Infinity) return 0
@@ -317,18 +319,18 @@ export class SpillingShardSet extends ShardSet {
     const isWanted = (): boolean => isRunning() && isInCharge?.(shard) !== false
     const step = (): boolean => {
       const expired = isWanted() ? super.expire(shard) : 0
-      this.#excerptOf(shard)?.flush()
+      this.#partialShardOf(shard)?.flush()
       return expired > 0
     }
-    planExpiry(this.cold, shard, isWanted, step)
+    scheduleExpiry(this.cold, shard, isWanted, step)
     return 0
   }
 
-  override tidyCold (shard: number, order: TidyOrder): Promise<boolean> {
-    return this.#foldCold(shard, order)
+  override collectCold (shard: number, order: ColdGcRequest): Promise<boolean> {
+    return this.#compactColdShard(shard, order)
   }
 
-  override compactCold (
+  override compactColdOperations (
     shard: number,
     options: CompactionOptions,
     isWanted: () => boolean
@@ -337,28 +339,28 @@ export class SpillingShardSet extends ShardSet {
       const found = this.isInSplit(shard) ? undefined : this.withRecords(shard)
       if (found !== undefined) finish(found.compacting(options))
     }
-    return BlockWork.run(this.cold, shard, isWanted, work => compactCold(work, compact))
+    return BlockWork.run(this.cold, shard, isWanted, work => compactColdOperations(work, compact))
   }
 
-  #foldCold (shard: number, order?: TidyOrder): Promise<boolean> {
-    const fold = (work: BlockWork) => foldCold(work, this.#foldParts(shard), order)
-    return BlockWork.run(this.cold, shard, order?.isWanted ?? (() => true), fold)
+  #compactColdShard (shard: number, order?: ColdGcRequest): Promise<boolean> {
+    const compaction = (work: BlockWork) => compactColdShard(work, this.#compactionParts(shard), order)
+    return BlockWork.run(this.cold, shard, order?.isWanted ?? (() => true), compaction)
   }
 
-  /** @returns whether an oversize shard was mended; undefined where that takes the whole shard */
-  async mendCold (shard: number, mending: Mending): Promise<boolean | undefined> {
-    let isMended = false
-    const parts = this.#foldParts(shard, () => isMended = true)
-    const fold = (work: BlockWork) => foldMended(work, parts, mending)
-    return await BlockWork.run(this.cold, shard, () => true, fold) ? isMended : undefined
+  /** @returns whether an oversize shard was repaired; undefined if that needs the whole shard */
+  async repairCold (shard: number, repairing: RecordRepair): Promise<boolean | undefined> {
+    let isRepaired = false
+    const parts = this.#compactionParts(shard, () => isRepaired = true)
+    const compaction = (work: BlockWork) => compactRepaired(work, parts, repairing)
+    return await BlockWork.run(this.cold, shard, () => true, compaction) ? isRepaired : undefined
   }
 
-  #foldParts (shard: number, onFolded?: () => void): ColdFoldParts {
+  #compactionParts (shard: number, onCompacted?: () => void): ColdCompactionParts {
     return {
       begin: onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent }),
-      onFolded: () => {
+      onCompacted: () => {
         this.digests.changed(shard)
-        onFolded?.()
+        onCompacted?.()
       }
     }
   }
@@ -377,11 +379,11 @@ export class SpillingShardSet extends ShardSet {
     return this.cold.spills.pressure
   }
 
-  override assertRoom (): void {
-    this.cold.assertRoom()
+  override assertCapacity (): void {
+    this.cold.assertCapacity()
   }
 
-  override get isFolding (): boolean {
-    return super.isFolding || !this.cold.chores.isIdle
+  override get isCompacting (): boolean {
+    return super.isCompacting || !this.cold.tasks.isIdle
   }
 }

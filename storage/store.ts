@@ -15,22 +15,23 @@ import type { ColdReads } from './cold-reads.js'
 
 /** The name of the setting that lists the stores which have each placement group. */
 export const ROSTER = 'roster'
-/** The name of the setting that lists the nodes from which shards were copied lately. */
+/** The name of the setting that lists the nodes from which shards were recently copied. */
 export const COPIED = 'copied'
 /** The name of the setting with the last change of the number of replicas. */
 export const REPLICAS = 'replicas'
 
 /**
- * The name of the setting in which a SQLite store lists the shards that have lost records: their
- * numbers with commas between, or ANY_SHARD. It is written in the transaction that sets the damage
- * aside, after which the file looks whole. The node empties it once its roster has the damage.
+ * The name of the setting in which a SQLite store lists the shards that have lost records, as
+ * comma-separated numbers or ANY_SHARD. It is written in the transaction that quarantines the
+ * damage, because the file looks intact afterwards. The node clears it once its roster records the
+ * damage.
  */
 export const DAMAGED = 'damaged'
 /** Records were lost, and it is not known of which shards. */
 export const ANY_SHARD = 'any'
 
-/** A setting of a store. */
-export interface KeptText {
+/** Reads and writes one setting of a store. */
+export interface StoredSetting {
   /** @throws StoreError */
   readonly read: () => string | undefined
   /** @throws StoreError */
@@ -43,7 +44,9 @@ export interface KeptText {
  */
 export const BACKUP = 'backup'
 
-/** The name of the setting that has the history of splits and merges. Absent for none. */
+/**
+ * The name of the setting with the history of splits and merges. It is absent if there were none.
+ */
 export const SPLITS = 'splits'
 
 /** The name of the setting, a MigratedStore as JSON, that the migration from schema 1 writes. */

@@ -1,4 +1,6 @@
-/** Reads the pages of compacted tombstones for the shards of a cache, and keeps the latest. */
+/**
+ * Reads pages of compacted tombstones from the store, with an LRU cache for all shards of a cache.
+ */
 import type { PageReader, TombstonePages } from '../engine/archive/pages.js'
 import { EMPTY_TABLE, readTable, type TombstoneTable } from '../engine/archive/table.js'
 import { checksum32 } from '../engine/base/hash.js'
@@ -7,7 +9,7 @@ import { StoreError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import type { Store } from './store.js'
 
-/** The setting that lists the incomplete shards. Their next snapshot hides the damage. */
+/** The setting that lists the incomplete shards, whose next snapshot would hide the damage. */
 const INCOMPLETE = 'incomplete-tombstones'
 
 export class TombstonePageReader implements PageReader {
@@ -65,7 +67,7 @@ export class TombstonePageReader implements PageReader {
     this.onIncomplete(shard)
   }
 
-  /** The shard has all its compacted tombstones again, or has left this node. */
+  /** Call this when the shard has all its compacted tombstones again, or has left this node. */
   onComplete (shard: number): void {
     if (this.#incomplete.delete(shard)) this.#saveIncomplete()
   }

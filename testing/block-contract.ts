@@ -1,17 +1,17 @@
-/** The part of the contract of a Store (store-contract.ts) that is about blocks. */
+/** The part of the contract that is about blocks. */
 import assert from 'node:assert/strict'
 import type { Store, StoreBatch } from '../storage/store.js'
 import { batch, bytesOf, readAll } from './store-batches.js'
 
-export type DeclareDuty = (
+export type DeclareStoreTest = (
   title: string,
   run: (store: Store, place: { open(): Store }) => Promise<void>
 ) => void
 
-const snapshots = [{ shard: 1, snapshot: bytesOf(0) }]
+const SNAPSHOTS = [{ shard: 1, snapshot: bytesOf(0) }]
 
-/** Blocks of one byte each for shard 1, from an index on. */
-function from (index: number, ...bytes: number[]): StoreBatch['blocks'] {
+/** Creates one-byte blocks for shard 1, starting at an index. */
+function blocksFrom (index: number, ...bytes: number[]): StoreBatch['blocks'] {
   return bytes.map((byte, i) => ({ shard: 1, index: index + i, block: bytesOf(byte) }))
 }
 
@@ -26,46 +26,46 @@ async function assertBlocks (store: Store, ...bytes: number[]): Promise<void> {
   }
 }
 
-export function blockContract (contract: DeclareDuty): void {
+export function blockContract (contract: DeclareStoreTest): void {
   contract(
     'blocks become visible with the commit of their snapshot, and not before',
     async store => {
-      await store.commit(batch({ blocks: from(0, 1, 2, 3), snapshots }))
-      await store.commit(batch({ blocks: from(0, 4), deltas: [{ shard: 1, delta: bytesOf(9) }] }))
+      await store.commit(batch({ blocks: blocksFrom(0, 1, 2, 3), snapshots: SNAPSHOTS }))
+      await store.commit(batch({ blocks: blocksFrom(0, 4), deltas: [{ shard: 1, delta: bytesOf(9) }] }))
       await assertBlocks(store, 1, 2, 3)
       assert.deepEqual(readAll(store)[0]?.deltas, [bytesOf(9)])
-      await store.commit(batch({ blocks: from(1, 5), snapshots }))
+      await store.commit(batch({ blocks: blocksFrom(1, 5), snapshots: SNAPSHOTS }))
       await assertBlocks(store, 4, 5)
       assert.equal(await store.readBlock(2, 0), undefined)
     }
   )
 
   contract('a block replaces all pending blocks from its index on', async store => {
-    await store.commit(batch({ blocks: from(0, 1, 2, 3) }))
-    await store.commit(batch({ blocks: [...from(0, 4, 5, 6), ...from(1, 7)], snapshots }))
+    await store.commit(batch({ blocks: blocksFrom(0, 1, 2, 3) }))
+    await store.commit(batch({ blocks: [...blocksFrom(0, 4, 5, 6), ...blocksFrom(1, 7)], snapshots: SNAPSHOTS }))
     await assertBlocks(store, 4, 7)
   })
 
   contract('the last commit of a snapshot may be repeated', async store => {
-    await store.commit(batch({ blocks: from(0, 1, 2) }))
-    for (let i = 0; i < 2; i++) await store.commit(batch({ blocks: from(2, 3), snapshots }))
+    await store.commit(batch({ blocks: blocksFrom(0, 1, 2) }))
+    for (let i = 0; i < 2; i++) await store.commit(batch({ blocks: blocksFrom(2, 3), snapshots: SNAPSHOTS }))
     await assertBlocks(store, 1, 2, 3)
   })
 
   contract('a dropped shard has no blocks', async store => {
-    await store.commit(batch({ blocks: from(0, 1, 2), snapshots }))
-    await store.commit(batch({ drops: [1], blocks: from(0, 3) }))
+    await store.commit(batch({ blocks: blocksFrom(0, 1, 2), snapshots: SNAPSHOTS }))
+    await store.commit(batch({ drops: [1], blocks: blocksFrom(0, 3) }))
     await assertBlocks(store)
   })
 
   contract('a store that is closed between blocks keeps the old ones', async (store, place) => {
-    await store.commit(batch({ blocks: from(0, 1, 2), snapshots }))
-    await store.commit(batch({ blocks: from(0, 3, 4, 5) }))
+    await store.commit(batch({ blocks: blocksFrom(0, 1, 2), snapshots: SNAPSHOTS }))
+    await store.commit(batch({ blocks: blocksFrom(0, 3, 4, 5) }))
     await store.close()
     const again = place.open()
     try {
       await assertBlocks(again, 1, 2)
-      await again.commit(batch({ blocks: from(0, 6), snapshots }))
+      await again.commit(batch({ blocks: blocksFrom(0, 6), snapshots: SNAPSHOTS }))
       await assertBlocks(again, 6)
     } finally {
       await again.close()
@@ -74,7 +74,7 @@ export function blockContract (contract: DeclareDuty): void {
 
   contract('no caller can change a block through a buffer', async store => {
     const block = Buffer.of(1)
-    await store.commit(batch({ blocks: [{ shard: 1, index: 0, block }], snapshots }))
+    await store.commit(batch({ blocks: [{ shard: 1, index: 0, block }], snapshots: SNAPSHOTS }))
     for (const each of [block, await store.readBlock(1, 0), readAll(store)[0]?.blocks[0]]) {
       each?.fill(9)
     }
@@ -86,7 +86,7 @@ export function blockContract (contract: DeclareDuty): void {
       { length: 300 },
       (_, index) => ({ shard: 1, index, block: new Uint8Array(index * index / 4).fill(index) })
     )
-    await store.commit(batch({ blocks, snapshots }))
+    await store.commit(batch({ blocks, snapshots: SNAPSHOTS }))
     assert.deepEqual(readAll(store)[0]?.blocks, blocks.map(({ block }) => block))
   })
 }

@@ -1,24 +1,24 @@
 /**
- * The part of the contract of a Store (store-contract.ts) that is about `cold`. A store without it
- * has no such duties. Damage is left to the tests of each adapter.
+ * The part of the contract that is about `cold`. These tests pass trivially for a store without it.
+ * Each adapter tests damage itself.
  */
 import assert from 'node:assert/strict'
 import { batch, bytesOf } from './store-batches.js'
 import { blobsIn, type ColdReads } from '../storage/cold-reads.js'
-import type { DeclareDuty } from './block-contract.js'
+import type { DeclareStoreTest } from './block-contract.js'
 import type { Store } from '../storage/store.js'
 
-const delta = (shard: number, byte: number) => ({ shard, delta: bytesOf(byte) })
-const FOLDED = {
+const deltaOf = (shard: number, byte: number) => ({ shard, delta: bytesOf(byte) })
+const COMPACTED = {
   blocks: [{ shard: 1, index: 0, block: bytesOf(8) }],
   snapshots: [{ shard: 1, snapshot: bytesOf(9) }]
 }
 
-async function tailOf (cold: ColdReads, shard: number): Promise<unknown[]> {
-  const tail = await cold.tail(shard)
-  assert.ok(tail !== undefined)
-  assert.deepEqual(tail.onlyBlock ?? bytesOf(8), bytesOf(8))
-  return [tail.snapshot?.[0], ...Array.from(blobsIn(tail.deltas), ({ blob }) => blob[0])]
+async function deltaLogOf (cold: ColdReads, shard: number): Promise<unknown[]> {
+  const deltaLog = await cold.tail(shard)
+  assert.ok(deltaLog !== undefined)
+  assert.deepEqual(deltaLog.onlyBlock ?? bytesOf(8), bytesOf(8))
+  return [deltaLog.snapshot?.[0], ...Array.from(blobsIn(deltaLog.deltas), ({ blob }) => blob[0])]
 }
 
 async function rowsOf (cold: ColdReads): Promise<string[]> {
@@ -35,7 +35,7 @@ async function rowsOf (cold: ColdReads): Promise<string[]> {
   return found
 }
 
-export function coldContract (declare: DeclareDuty): void {
+export function coldContract (declare: DeclareStoreTest): void {
   const contract = (
     title: string,
     run: (store: Store, cold: ColdReads, open: () => Store) => Promise<void>
@@ -45,16 +45,16 @@ export function coldContract (declare: DeclareDuty): void {
     })
 
   contract('tail returns the deltas after the snapshot, in order', async (store, cold) => {
-    assert.deepEqual(await tailOf(cold, 1), [undefined])
-    await store.commit(batch({ deltas: [delta(1, 1), delta(2, 2), delta(1, 3)] }))
-    assert.deepEqual(await tailOf(cold, 1), [undefined, 1, 3])
-    await store.commit(batch(FOLDED))
-    for (const byte of [5, 4]) await store.commit(batch({ deltas: [delta(1, byte)] }))
+    assert.deepEqual(await deltaLogOf(cold, 1), [undefined])
+    await store.commit(batch({ deltas: [deltaOf(1, 1), deltaOf(2, 2), deltaOf(1, 3)] }))
+    assert.deepEqual(await deltaLogOf(cold, 1), [undefined, 1, 3])
+    await store.commit(batch(COMPACTED))
+    for (const byte of [5, 4]) await store.commit(batch({ deltas: [deltaOf(1, byte)] }))
     assert.deepEqual(await cold.mend(1), [])
-    assert.deepEqual(await tailOf(cold, 1), [9, 5, 4])
-    await store.commit(batch({ drops: [1], deltas: [delta(1, 6)] }))
+    assert.deepEqual(await deltaLogOf(cold, 1), [9, 5, 4])
+    await store.commit(batch({ drops: [1], deltas: [deltaOf(1, 6)] }))
     assert.deepEqual(
-      [await tailOf(cold, 1), await tailOf(cold, 2)],
+      [await deltaLogOf(cold, 1), await deltaLogOf(cold, 2)],
       [[undefined, 6], [undefined, 2]]
     )
   })
@@ -62,16 +62,16 @@ export function coldContract (declare: DeclareDuty): void {
   contract(
     'startup needs only rows, and later commits continue from them',
     async (store, _, open) => {
-      await store.commit(batch({ deltas: [delta(1, 1), delta(0, 2), delta(4, 7)] }))
+      await store.commit(batch({ deltas: [deltaOf(1, 1), deltaOf(0, 2), deltaOf(4, 7)] }))
       await store.commit(
         batch({
-          ...FOLDED,
+          ...COMPACTED,
           drops: [4],
           cursors: [{ shard: 3, consumerGroup: 'g', cursor: bytesOf(1) }]
         })
       )
       await store.commit(
-        batch({ deltas: [delta(1, 3)], blocks: [{ shard: 2, index: 0, block: bytesOf(7) }] })
+        batch({ deltas: [deltaOf(1, 3)], blocks: [{ shard: 2, index: 0, block: bytesOf(7) }] })
       )
       await store.close()
       const again = open()
@@ -83,12 +83,12 @@ export function coldContract (declare: DeclareDuty): void {
       for (const byte of [4, 5]) {
         await again.commit(
           batch({
-            deltas: [delta(1, byte)],
+            deltas: [deltaOf(1, byte)],
             blocks: [{ shard: 5, index: 0, block: bytesOf(byte) }]
           })
         )
       }
-      assert.deepEqual(await tailOf(cold, 1), [9, 3, 4, 5])
+      assert.deepEqual(await deltaLogOf(cold, 1), [9, 3, 4, 5])
       assert.deepEqual(await again.readBlock(1, 0), bytesOf(8))
     }
   )

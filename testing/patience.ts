@@ -1,14 +1,14 @@
 /**
- * How long a suite waits. An adapter that loses a message or never answers would make each test
- * wait to the end, so a suite that has waited in vain once waits a shorter time from then on: it
- * has failed already, and the other tests only tell what else is wrong.
+ * How long a suite waits. An adapter that loses messages or never answers would make every test
+ * wait for the full timeout. So after the first timeout, the suite uses a shorter one: it has
+ * failed already, and the other tests only show what else is wrong.
  *
- * Neither time is a measurement: a sound adapter needs a fraction of the shorter one.
+ * Neither time is a performance requirement. A working adapter needs a fraction of the shorter one.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { waitFor } from './wait-for.js'
 
-export class Patience {
+export class SuiteTimeout {
   #ms: number
   readonly #laterMs: number
 
@@ -17,7 +17,10 @@ export class Patience {
     this.#laterMs = laterMs
   }
 
-  /** Waits until the condition holds. @throws Error naming `what` when it does not in time */
+  /**
+   * Waits until the condition holds.
+   * @throws Error that names `what` on a timeout
+   */
   async until (condition: () => boolean, what: string): Promise<void> {
     try {
       await waitFor(condition, what, this.#ms)
@@ -27,7 +30,10 @@ export class Patience {
     }
   }
 
-  /** Waits for a call to settle. @throws as the call; Error naming `what` when it does not */
+  /**
+   * Waits for a call to settle.
+   * @throws the error of the call, or an Error that names `what` on a timeout
+   */
   async settled<T> (call: Promise<T>, what: string): Promise<T> {
     const ms = this.#ms
     const over = new AbortController()

@@ -1,4 +1,4 @@
-/** Short forms for those who write to a Store by hand: tests, and the contract suite itself. */
+/** Shorthands for writing to a Store and reading it back. */
 import type { Store, StoreBatch, StoredShard } from '../storage/store.js'
 
 export function bytesOf (...values: number[]): Uint8Array {

@@ -35,7 +35,7 @@ export interface StoreContractOptions {
   readonly createPlace: () => StorePlace | Promise<StorePlace>
 }
 
-/** The shard that holds nothing, but for its number. */
+/** The contents of an empty shard, without its number. */
 const EMPTY = { snapshot: null, blocks: [], deltas: [], cursors: [], damaged: 0 }
 
 /**

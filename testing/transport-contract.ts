@@ -1,20 +1,21 @@
 /**
- * The duties of every Transport, whatever carries the messages. The in-process and the NATS adapter
- * run the same suite.
+ * The contract suite for every Transport. The in-process adapter and the NATS adapter both run it.
  *
- * The port promises little (at most once, in any order). The suite tests a transport at its best,
- * where nothing is lost. Every test uses subjects of its own, since one server may serve several
- * tests at once.
+ * The port promises little: delivery at most once, in any order. The suite tests a transport under
+ * ideal conditions, in which nothing is lost. Every test uses its own subjects, because one server
+ * may serve several tests at once.
  *
- * The suite does not show these, and an adapter tests them in its own way: a connection that is
- * lost and found again, with its subscriptions; a peer that does not read, so that `publish` must
- * drop and count in `dropped`; a name that is taken; a server that is not there.
+ * The suite does not cover these cases, so each adapter must test them itself:
+ * - a connection that is lost and restored, with its subscriptions
+ * - a peer that does not read, so that `publish` must drop messages and count them in `dropped`
+ * - a name that is taken
+ * - a server that is unreachable
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { IncomingMessage, Transport } from '../replication/transport/transport.js'
 import type { DeclareTest } from './runner.js'
-import { Patience } from './patience.js'
+import { SuiteTimeout } from './patience.js'
 
 /** One network, and the connections to it that a test opens. */
 export interface TransportHarness {
@@ -46,7 +47,7 @@ interface Setting {
   readonly at: string
 }
 
-/** An event that should not come gets this long to come all the same. */
+/** How long to wait for an event that must not occur. */
 const LATE_MS = 50
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -59,14 +60,14 @@ const textOf = (bytes: Uint8Array): string => new TextDecoder().decode(bytes)
  */
 export function transportContract ({ test, name, open }: TransportContractOptions): void {
   let tests = 0
-  const patience = new Patience()
+  const timeout = new SuiteTimeout()
   const waitFor = (condition: () => boolean, what: string): Promise<void> =>
-    patience.until(condition, what)
+    timeout.until(condition, what)
   const flushed = (transport: Transport): Promise<void> =>
-    patience.settled(transport.flush(), 'a flush to resolve')
+    timeout.settled(transport.flush(), 'a flush to resolve')
   const closed = (closing: Promise<void>): Promise<void> =>
-    patience.settled(closing, 'a connection to close')
-  /** Subscribes, and waits until the network knows. */
+    timeout.settled(closing, 'a connection to close')
+  /** Subscribes, and waits until the subscription is active. */
   const collect = async (transport: Transport, pattern: string): Promise<IncomingMessage[]> => {
     const messages: IncomingMessage[] = []
     transport.subscribe(pattern, message => {

@@ -1,11 +1,11 @@
-/** Waits for a condition instead of for a time, and names the condition when it never holds. */
+/** Waiting for conditions. */
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const POLL_MS = 2
 
 /**
- * The deadline is not a measurement: it is far above the time a slow machine needs, and only ends a
- * test that hangs.
+ * Polls until the condition holds, and names it if it never does. The deadline is far above what a
+ * slow machine needs, and only ends a test that hangs.
  */
 export async function waitFor (
   condition: () => boolean | Promise<boolean>,

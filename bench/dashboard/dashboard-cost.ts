@@ -1,8 +1,8 @@
 /**
  * The cost of the dashboard to a node of 30,000 shards and a million records: once with all shards
  * in memory, and once with most of them cold. Each round has 1,000 puts, a pause, and then one
- * piece of work after the other. The results are processor time of all threads, so that other
- * programs on the machine matter less. A wait within a piece counts too, because the check for long
+ * chunk of work after the other. The results are processor time of all threads, so that other
+ * programs on the machine matter less. A wait within a chunk counts too, because the check for long
  * turns keeps the event loop busy. HTTP is left out.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -124,7 +124,7 @@ async function costsOf ({ shards, records, rounds }: Size, more: Partial<NodeCon
   for (let round = 0; round < rounds; round++) {
     await put(0, PUTS, round)
     await sleep(intervals.dashboardPollMs)
-    for (const [name, piece] of Object.entries(work)) costs.get(name)?.push(await costOf(piece))
+    for (const [name, chunk] of Object.entries(work)) costs.get(name)?.push(await costOf(chunk))
   }
   const putMicros = more.dataDir === undefined
     ? await putCostsOf(node as LocalNode, records, rounds)

@@ -5,7 +5,7 @@
  *
  *   millpond   the engine as it is used (millpond-side.ts)
  *   yMap       a Y.Map, the obvious choice on Yjs
- *   plainMap   a floor, not a choice: a last-writer-wins map with CBOR
+ *   plainMap   a GC horizon, not a choice: a last-writer-wins map with CBOR
  *   bareMap    a JavaScript Map from key to record and nothing else: what reading and memory are
  *              held against
  */

@@ -105,7 +105,7 @@ async function measurePuts (plan: Plan): Promise<Speeds[]> {
 
 /**
  * A get of many records is mostly a wait for memory. The places where a process happens to have its
- * records decide a good part of that wait, for as long as the process lives: the same process gives
+ * records decide a good part of that wait, for as long as the incarnations: the same process gives
  * the same figure again and again, and the next one another.
  */
 async function measureReads (plan: Plan): Promise<ReadSpeeds[]> {

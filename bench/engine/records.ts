@@ -35,7 +35,7 @@ export function keyOf (record: number): string {
 
 /**
  * Writes at random, from a pool of values: the cost of making them is not to be measured. The
- * values of the pool exist already, so that records share their texts, or they are parsed anew for
+ * values of the pool exist already, so that records share their texts, or they are parsed again for
  * each write, as those of an event are: that is for measuring memory.
  */
 export class BenchWrites {

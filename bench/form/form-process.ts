@@ -1,6 +1,6 @@
 /** An owner, its replica and a consumer of one tree, in a process of their own, round by round. */
 import type { Fields } from '../../engine/base/values.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
 import { limits } from '../../engine/limits.js'
 import { encodeParts } from '../../replication/messages/envelope.js'
@@ -109,7 +109,7 @@ function getCost (hot: number): number {
 
 function wireBytesOf (deltasPerBatch: number): number {
   let bytes = 0
-  for (const some of piecesOf(deltas, deltasPerBatch)) {
+  for (const some of chunksOf(deltas, deltasPerBatch)) {
     const batch = { incarnation: owner.incarnation, sequence: 1000, ack: false, cursors: [] }
     const content = encodeCbor({ ...batch, ...stages.publish(some.map(delta => [1000, delta])) })
     for (const part of encodeParts('deltas', 1, content, Infinity, '', limits)) bytes += part.length

@@ -1,4 +1,4 @@
-/** A shard without a node, which takes writes as their holder does. */
+/** A shard without a node, which takes writes as their replica does. */
 import assert from 'node:assert/strict'
 import { HybridClock } from '../../engine/base/hlc.js'
 import type { Operation } from '../../engine/fields/kinds.js'
@@ -6,13 +6,13 @@ import { limits } from '../../engine/limits.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
 import { systemPorts } from '../../node/system-ports.js'
-import { takeOver } from '../../engine/blocks/takeover.js'
-import type { Collected } from '../../engine/collection/collecting.js'
-import { nextEra } from '../../engine/merge/closing-eras.js'
+import { compactWriters } from '../../engine/blocks/takeover.js'
+import type { GcResult } from '../../engine/collection/collecting.js'
+import { nextWriterSummary } from '../../engine/merge/closing-eras.js'
 import { finish, type Steps } from '../../engine/steps.js'
 
 const versions = new HybridClock(systemPorts.clock, limits)
-let lastHeir = 1e9
+let lastChild = 1e9
 
 export class LoneShard {
   readonly shard: Shard
@@ -49,20 +49,20 @@ export class LoneShard {
     return finish(this.collecting()).dropped
   }
 
-  collecting (onBurial?: (bytes: Uint8Array) => void): Steps<Collected> {
+  collecting (onPurge?: (bytes: Uint8Array) => void): Steps<GcResult> {
     const options = { stable: this.shard.known, before: Infinity, forcedBefore: 0 }
-    return this.shard.collecting(options, onBurial)
+    return this.shard.collecting(options, onPurge)
   }
 
   /** As a node does with lives that have ended (replication/upkeep/ended-lives.ts). */
   takeOver (): void {
     const { shard } = this
     const ended = new Map(shard.stateVector)
-    const options = { drawIncarnation: () => ++lastHeir, limits }
-    for (const { delta } of takeOver(shard, ended, options)) shard.merge(delta)
+    const options = { drawIncarnation: () => ++lastChild, limits }
+    for (const { delta } of compactWriters(shard, ended, options)) shard.merge(delta)
     shard.retire(ended, new Set())
-    for (let era; (era = nextEra(shard.floor, shard.stateVector, limits)) !== null;) {
-      assert.equal(shard.merge(era).outcome, 'merged')
+    for (let writerSummary; (writerSummary = nextWriterSummary(shard.horizon, shard.stateVector, limits)) !== null;) {
+      assert.equal(shard.merge(writerSummary).outcome, 'merged')
     }
   }
 }

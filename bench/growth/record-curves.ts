@@ -1,6 +1,6 @@
 /** The costs of one record as it grows: by elements, fields, writers' lives and feeds. */
 import assert from 'node:assert/strict'
-import { listOf, piecesOf } from '../../engine/base/pieces.js'
+import { listOf, chunksOf } from '../../engine/base/pieces.js'
 import { limits } from '../../engine/limits.js'
 import { rowOf } from '../../engine/row/row.js'
 import { keyOf, seededRandom } from '../engine/records.js'
@@ -89,7 +89,7 @@ function batchedSet (size: number, scale: number): Costs {
 function wideRecord (size: number, scale: number): Costs {
   const [lone, random] = [new LoneShard(), seededRandom(1)]
   const fields = Array.from({ length: size }, (_, i) => [`field${i}`, i] as const)
-  for (const some of piecesOf(fields, limits.maxFieldsPerWrite)) {
+  for (const some of chunksOf(fields, limits.maxFieldsPerWrite)) {
     lone.put('k', rowOf(Object.fromEntries(some)))
   }
   const puts = listOf(WRITES / scale, i => ({ [`field${Math.floor(random() * size)}`]: i }))
@@ -98,17 +98,17 @@ function wideRecord (size: number, scale: number): Costs {
   return costs
 }
 
-function oldCounter (lives: number, scale: number): Costs {
+function oldCounter (incarnations: number, scale: number): Costs {
   const lone = new LoneShard()
   const increment = [{ kind: 'increment', field: 'n', by: 1 }] as const
-  for (let life = 0; life < lives; life++) {
-    const earlier = new LoneShard(life + 2)
+  for (let incarnation = 0; incarnation < incarnations; incarnation++) {
+    const earlier = new LoneShard(incarnation + 2)
     earlier.operate('k', increment)
     lone.shard.merge(earlier.shard.encode())
     lone.takeOver()
   }
   const costs = writeCosts(lone, WRITES / scale, () => lone.operate('k', increment))
-  assert.equal(lone.shard.get('k')?.['n'], lives + WRITES / scale)
+  assert.equal(lone.shard.get('k')?.['n'], incarnations + WRITES / scale)
   return { ...costs, recordBytes: lone.shard.encode().length }
 }
 
@@ -119,7 +119,7 @@ function manyFeeds (feeds: number, scale: number): Costs {
   const lone = new LoneShard()
   keys.forEach((key, i) => {
     const fields = Array.from({ length: 12 }, (_, f) => [`field${f}`, `value ${i} ${f}`] as const)
-    for (const some of piecesOf(fields, 12 / feeds)) lone.put(key, rowOf(Object.fromEntries(some)))
+    for (const some of chunksOf(fields, 12 / feeds)) lone.put(key, rowOf(Object.fromEntries(some)))
   })
   lone.shard.flush()
   const recordBytes = (heapBytes() - before) / keys.length

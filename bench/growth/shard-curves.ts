@@ -10,7 +10,7 @@ import { warmed, withSteps } from './pauses.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { changesSince } from '../../engine/changes.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeFloor } from '../../engine/garbage/floor.js'
+import { encodeHorizon } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { decodeUpdate } from '../../engine/log/update.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
@@ -30,7 +30,7 @@ export const SHARD_CURVES: readonly Curve[] = [
     name: 'lives of a shard',
     sizes: [500, 5000],
     measure: old,
-    mostRatio: { cursorBytes: 1.5, vectorBytes: 1.5, floorBytes: 1.5 }
+    mostRatio: { cursorBytes: 1.5, vectorBytes: 1.5, horizonBytes: 1.5 }
   },
   { name: 'graves of an empty shard', sizes: [1024], measure: emptied, most: { shardBytes: 4000 } },
   { name: 'records of an idle shard', sizes: [1], measure: idle, most: { shardBytes: 3000 } },
@@ -56,11 +56,14 @@ function stepCosts (steps: Steps<unknown>): Costs {
   return { allMs: withSteps(() => steps.next().done === true) }
 }
 
-/** Each life overwrites one record. The sizes go up and down with eras: these are the greatest. */
-function old (lives: number): Costs {
+/**
+ * Each life overwrites one record. The sizes go up and down with writer summaries: these are the
+ * greatest.
+ */
+function old (incarnations: number): Costs {
   const lone = new LoneShard()
   let [cursor, cursorBytes, vectorBytes] = [startOf(0), 0, 0]
-  for (let life = 0; life < lives; life++) {
+  for (let life = 0; life < incarnations; life++) {
     const earlier = new LoneShard(2 ** 31 + life)
     earlier.put('k', rowOf({ life }))
     lone.shard.merge(earlier.shard.encode())
@@ -71,7 +74,7 @@ function old (lives: number): Costs {
     vectorBytes = Math.max(vectorBytes, encodeStateVector(lone.shard.known).length)
     lone.takeOver()
   }
-  return { cursorBytes, vectorBytes, floorBytes: encodeFloor(lone.shard.floor).length }
+  return { cursorBytes, vectorBytes, horizonBytes: encodeHorizon(lone.shard.horizon).length }
 }
 
 /** The replica has missed one delete, whose tombstone is gone. */
@@ -81,15 +84,15 @@ function reset (records: number): Costs {
   peer.put(keyOf(0), NO_ROW)
   peer.collect()
   const runs = decodeUpdate(peer.shard.encode(), limits) // a transfer does that block by block
-  const costs = stepCosts(shard.merging(runs, peer.shard.floor))
+  const costs = stepCosts(shard.merging(runs, peer.shard.horizon))
   assert.equal(shard.countRecords(), records - 1)
   return costs
 }
 
-function emptied (graves: number, scale: number): Costs {
+function emptied (purgedVersions: number, scale: number): Costs {
   return sizeOfEach(500 / scale, () => {
-    const lone = filled(graves, graves)
-    assert.equal(lone.collect(), graves)
+    const lone = filled(purgedVersions, purgedVersions)
+    assert.equal(lone.collect(), purgedVersions)
     return lone
   })
 }

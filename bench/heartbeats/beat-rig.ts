@@ -9,21 +9,21 @@ import { limits } from '../../engine/limits.js'
 import { TimingConfig, timingOf } from '../../engine/timing.js'
 import * as v from '../../engine/checks/schema.js'
 import type { ClusterContext } from '../../replication/contexts.js'
-import { BeatWire } from '../../replication/membership/beats/beat-wire.js'
-import { bytesOfLives, type Heartbeat } from '../../replication/membership/heartbeat.js'
+import { HeartbeatWire } from '../../replication/membership/beats/beat-wire.js'
+import { bytesOfIncarnations, type Heartbeat } from '../../replication/membership/heartbeat.js'
 import { Membership } from '../../replication/membership/membership.js'
 import { Placement } from '../../replication/membership/placement.js'
 import { Messenger } from '../../replication/messages/messenger.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
 import type { IncomingMessage, Transport } from '../../replication/transport/transport.js'
 
-export interface BeatScene {
+export interface HeartbeatScene {
   readonly nodes: number
   /** Whether the sequence and both roots of every placement group change with each heartbeat. */
   readonly isBusy: boolean
 }
 
-export interface BeatCost {
+export interface HeartbeatCost {
   readonly sentBytesPerSecond: number
   readonly receivedBytesPerSecond: number
   /** Processor time of the listener, from the bytes of a heartbeat to its member. */
@@ -35,7 +35,7 @@ export interface BeatCost {
 const SHAPE = { shards: 32_768, groups: 1024, replicas: 3 }
 const START_MS = Date.UTC(2027, 0, 1)
 /** Until the first partial heartbeats, and a little longer. */
-const WARM_UP_BEATS = 20
+const WARM_UP_HEARTBEATS = 20
 const timing = timingOf(v.parse(TimingConfig, {}))
 const subjects = subjectsOf('bench')
 
@@ -73,13 +73,13 @@ function contextOf (nowMs: () => number, handlers: Handlers, sent: IncomingMessa
 }
 
 /** The heartbeats of each node by their count, as a node in its second hour has them. */
-function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number) => Heartbeat]> {
+function statesOf ({ nodes, isBusy }: HeartbeatScene): Array<[string, (count: number) => Heartbeat]> {
   const places = Array.from({ length: nodes }, (_, i) => ({ id: `node-${i}`, weight: 1 }))
   const owners = new Placement('offers', SHAPE).among(places)
-  const lifeOf = (id: string): number => Number(hashOfText(id) & 0xffffffffn)
+  const incarnationOf = (id: string): number => Number(hashOfText(id) & 0xffffffffn)
   return places.map(({ id }, i) => {
     const groups = owners.flatMap((ids, group) => ids.includes(id) ? [group] : [])
-    const hears = bytesOfLives(places.filter(other => other.id !== id).map(it => lifeOf(it.id)))
+    const hears = bytesOfIncarnations(places.filter(other => other.id !== id).map(it => incarnationOf(it.id)))
     const store = { id: hexOf(hashOfText(id)), durable: true, openedMs: START_MS }
     return [id, count => {
       const step = isBusy ? count : 0
@@ -91,7 +91,7 @@ function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number)
       )
       const wallMs = START_MS + count * timing.heartbeatMs
       return {
-        incarnation: lifeOf(id),
+        incarnation: incarnationOf(id),
         count: 7200 + count,
         beganMs: START_MS,
         leaving: false,
@@ -108,18 +108,18 @@ function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number)
   })
 }
 
-/** @param beats of each node that are counted: a multiple of intervals.wholeEveryBeats */
-export async function beatCost (scene: BeatScene, beats: number): Promise<BeatCost> {
+/** @param heartbeats of each node that are counted: a multiple of intervals.wholeEveryBeats */
+export async function heartbeatCost (scene: HeartbeatScene, heartbeats: number): Promise<HeartbeatCost> {
   let nowMs = 0
   const sent: IncomingMessage[] = []
   const nodes = statesOf(scene).map(([id, stateAt]) => {
     const context = contextOf(() => nowMs, new Map(), sent)
     const ignore = (): void => {}
-    const wire = new BeatWire(context, {
+    const wire = new HeartbeatWire(context, {
       self: undefined,
       pace: () => timing,
       inTurn: ignore,
-      onBeat: ignore,
+      onHeartbeat: ignore,
       onHello: ignore
     })
     return (count: number) => wire.send(id, stateAt(count))
@@ -132,11 +132,11 @@ export async function beatCost (scene: BeatScene, beats: number): Promise<BeatCo
   })
   listener.start()
   let [bytes, heard, spentUs] = [0, 0, 0]
-  listener.onBeat(() => heard++)
-  for (let count = 1; count <= WARM_UP_BEATS + beats; count++) {
-    if (count === WARM_UP_BEATS + 1) bytes = heard = spentUs = 0
+  listener.onHeartbeat(() => heard++)
+  for (let count = 1; count <= WARM_UP_HEARTBEATS + heartbeats; count++) {
+    if (count === WARM_UP_HEARTBEATS + 1) bytes = heard = spentUs = 0
     nowMs += timing.heartbeatMs
-    for (const beat of nodes) beat(count)
+    for (const heartbeat of nodes) heartbeat(count)
     const before = process.cpuUsage()
     for (const message of sent.splice(0)) {
       bytes += message.bytes.length
@@ -147,11 +147,11 @@ export async function beatCost (scene: BeatScene, beats: number): Promise<BeatCo
     spentUs += user + system
   }
   listener.close()
-  const receivedBytesPerSecond = bytes / (beats * timing.heartbeatMs / 1000)
+  const receivedBytesPerSecond = bytes / (heartbeats * timing.heartbeatMs / 1000)
   return {
     sentBytesPerSecond: receivedBytesPerSecond / scene.nodes,
     receivedBytesPerSecond,
     heardUs: spentUs / heard,
-    heardShare: heard / (beats * scene.nodes)
+    heardShare: heard / (heartbeats * scene.nodes)
   }
 }

@@ -3,26 +3,26 @@
  * The processor time is the median of rounds that take turns.
  */
 import { atMost, median, short, table, targetsTable, type Target } from '../measure.js'
-import { beatCost, type BeatCost, type BeatScene } from './beat-rig.js'
+import { heartbeatCost, type HeartbeatCost, type HeartbeatScene } from './beat-rig.js'
 
 /** The bounds of SPEC R35, for 200 nodes. */
 export const MOST_RECEIVED_BYTES_PER_SECOND = { idle: 50_000, busy: 200_000 } as const
 
 export interface HeartbeatsReport {
-  readonly rows: ReadonlyArray<BeatScene & BeatCost>
+  readonly rows: ReadonlyArray<HeartbeatScene & HeartbeatCost>
   readonly targets: readonly Target[]
   readonly pass: boolean
 }
 
 export async function runHeartbeats (quick: boolean): Promise<HeartbeatsReport> {
   const scenes = [200, 3].flatMap(nodes => [false, true].map(isBusy => ({ nodes, isBusy })))
-  const measured = scenes.map(scene => ({ scene, costs: [] as BeatCost[] }))
+  const measured = scenes.map(scene => ({ scene, costs: [] as HeartbeatCost[] }))
   for (let round = 0; round < (quick ? 1 : 5); round++) {
-    for (const { scene, costs } of measured) costs.push(await beatCost(scene, quick ? 20 : 60))
+    for (const { scene, costs } of measured) costs.push(await heartbeatCost(scene, quick ? 20 : 60))
   }
   const rows = measured.map(({ scene, costs }) => ({
     ...scene,
-    ...costs[0] as BeatCost,
+    ...costs[0] as HeartbeatCost,
     heardUs: median(costs.map(({ heardUs }) => heardUs))
   }))
   const targets = rows.filter(({ nodes }) => nodes === 200).map(row => {

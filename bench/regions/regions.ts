@@ -10,7 +10,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { LinkTraffic } from '../../chaos/network/link.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { bitsToName } from '../../replication/rounds/repair-tally.js'
@@ -88,7 +88,7 @@ async function write (regions: LinkedRegions, writes: readonly BenchWrite[]): Pr
   const caches = [0, 1].flatMap(n => [regions.cache('eu', n), regions.cache('us', n)])
   for (const [place, cache] of caches.entries()) {
     const share = writes.filter((_, i) => i % caches.length === place)
-    for (const some of piecesOf(share, 1000)) {
+    for (const some of chunksOf(share, 1000)) {
       await cache.putMany(some.map(({ key, fields }) => [key, fields]), {
         ack: 'buffered',
         timeoutMs: 60_000

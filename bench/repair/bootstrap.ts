@@ -12,20 +12,20 @@ const LINK_BYTES_PER_SECOND = 1_000_000
 export async function bootstrap ({ quick, figures, targets }: RepairRun): Promise<void> {
   const records = quick ? 5_000 : 1_000_000
   await withProxiedCluster({ shards: quick ? 64 : 256, replicas: 2 }, async cluster => {
-    const [holder, joiner, writer] = await Promise.all([
+    const [replica, joiner, writer] = await Promise.all([
       cluster.add('holder'),
       cluster.add('joiner'),
       cluster.add('writer')
     ])
-    await holder.open()
-    const plainBytes = await holder.ask('fill', records)
+    await replica.open()
+    const plainBytes = await replica.ask('fill', records)
     await writer.connect()
     const traffic = joiner.proxy.watch()
     await writer.ask('startWriting')
     const seconds = await secondsToJoin(joiner, records)
     const busyMs = await writer.ask('stopWriting')
     const answerBytes = traffic.bytes({ way: 'received', kind: 'answers' })
-    await untilInSync([holder, joiner])
+    await untilInSync([replica, joiner])
     await writer.ask('startWriting')
     await sleep(quick ? 500 : 10_000)
     const quietMs = await writer.ask('stopWriting')
@@ -42,9 +42,9 @@ export async function bootstrap ({ quick, figures, targets }: RepairRun): Promis
 export async function narrowBootstrap ({ quick, figures, targets }: RepairRun): Promise<void> {
   const records = quick ? 5_000 : 250_000
   await withProxiedCluster({ replicas: 2 }, async cluster => {
-    const [holder, joiner] = await Promise.all([cluster.add('holder'), cluster.add('joiner')])
-    await holder.open()
-    const plainBytes = await holder.ask('fill', records)
+    const [replica, joiner] = await Promise.all([cluster.add('holder'), cluster.add('joiner')])
+    await replica.open()
+    const plainBytes = await replica.ask('fill', records)
     joiner.proxy.link.slow({ latencyMs: 0, bytesPerSecond: LINK_BYTES_PER_SECOND })
     const traffic = joiner.proxy.watch()
     const seconds = await secondsToJoin(joiner, records)

@@ -12,7 +12,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { Link } from '../../chaos/network/link.js'
 import type { Scope } from '../../chaos/scope.js'
 import { NatsFrames, type NatsFrame } from './nats-frames.js'
-import { kindOfSubject, opOfQuestion, Traffic, type TrafficKind, type Way } from './traffic.js'
+import { kindOfSubject, opOfRequest, Traffic, type TrafficKind, type Way } from './traffic.js'
 
 export interface SeenMessage {
   readonly way: Way
@@ -21,8 +21,8 @@ export interface SeenMessage {
   readonly subject: string
 }
 
-/** The answers to so many questions are known as such. */
-const MOST_QUESTIONS = 10_000
+/** The answers to so many requests are known as such. */
+const MOST_REQUESTS = 10_000
 
 export class CountingProxy {
   /** Says which messages get lost. Default: none. */
@@ -30,7 +30,7 @@ export class CountingProxy {
   /** For `slow`, `cut`, `silence` and `mend`. */
   readonly link: Link
   readonly #server = createServer(near => this.#join(near))
-  /** The operations of questions by their reply subjects, the oldest first. */
+  /** The operations of requests by their reply subjects, the oldest first. */
   readonly #asked = new Map<string, string>()
   #traffic = new Traffic()
 
@@ -85,10 +85,10 @@ export class CountingProxy {
     if (answered !== undefined) return ['answers', answered]
     const kind = kindOfSubject(subject)
     if (kind !== 'questions' || replyTo === undefined || payload === undefined) return [kind, '']
-    const op = this.#asked.get(replyTo) ?? opOfQuestion(payload) // only its first part names it
+    const op = this.#asked.get(replyTo) ?? opOfRequest(payload) // only its first part names it
     this.#asked.set(replyTo, op)
     const [oldest = ''] = this.#asked.keys()
-    if (this.#asked.size > MOST_QUESTIONS) this.#asked.delete(oldest)
+    if (this.#asked.size > MOST_REQUESTS) this.#asked.delete(oldest)
     return [kind, op]
   }
 }

@@ -5,7 +5,7 @@
 import { hashOfText, hexOf } from '../../engine/base/hash.js'
 import { GroupSketch, shardOfItem } from '../../engine/sketch/group-sketch.js'
 import { peel } from '../../engine/sketch/peeling.js'
-import { differenceOf, noSymbols, SUMS_PER_SYMBOL,
+import { differenceOf, emptySymbols, SUMS_PER_SYMBOL,
   type Symbols } from '../../engine/sketch/symbols.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { seededRandom } from '../engine/records.js'
@@ -28,7 +28,7 @@ class Replica {
   }
 
   symbols (count: number): Symbols {
-    const symbols = noSymbols(count)
+    const symbols = emptySymbols(count)
     for (const sketch of this.#sketches) {
       sketch.update((shard, kind) =>
         kind === 'entries' ? hexOf(hashOfText(String(this.#changes[shard]))) : null
@@ -41,8 +41,8 @@ class Replica {
 
 export function decoding ({ quick, figures, targets }: RepairRun): Promise<void> {
   const random = seededRandom(1)
-  const [asker, peer] = [new Replica(), new Replica()]
-  asker.symbols(1)
+  const [client, peer] = [new Replica(), new Replica()]
+  client.symbols(1)
   for (const k of [1, 5, 50, 500]) {
     const [tookMs, needed]: [number[], number[]] = [[], []]
     for (let round = 0; round < (quick ? 3 : 200); round++) {
@@ -52,12 +52,12 @@ export function decoding ({ quick, figures, targets }: RepairRun): Promise<void>
       const count = 2 * k + 60
       const theirs = peer.symbols(count)
       const fromMs = performance.now()
-      const difference = differenceOf(theirs, asker.symbols(count))
+      const difference = differenceOf(theirs, client.symbols(count))
       const found = peel(difference.slice(), isItem)
       tookMs.push(performance.now() - fromMs)
       if (found?.length !== k) throw new Error(`${found?.length} of ${k} shards were found`)
       needed.push(leastSymbols(difference, k, count))
-      for (const shard of shards) asker.change(shard)
+      for (const shard of shards) client.change(shard)
     }
     figures[`k = ${k}: symbols needed, mean`] = needed.reduce((a, b) => a + b) / needed.length
     targets.push(atMost(`k = ${k}: decoding, p95, ms`, quantile(tookMs, 0.95), 5))

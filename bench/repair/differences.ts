@@ -3,7 +3,7 @@
  *
  *   B = log2 C(shards, k) bits + the entries, each as CBOR of its key, version and fields
  *
- * Every byte of questions and answers counts, both ways and with the lines of the NATS protocol.
+ * Every byte of requests and answers counts, both ways and with the lines of the NATS protocol.
  * So does a round that the node which lacks nothing begins. Each case begins where heartbeats have
  * told that the replicas are equal. Before that neither side knows which one lacks something.
  */

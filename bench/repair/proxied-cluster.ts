@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
-import { removeInTheEnd, RunScope } from '../../chaos/scope.js'
+import { removeOnTeardown, RunScope } from '../../chaos/scope.js'
 import type { NodeConfig } from '../../index.js'
 import { groupsThatDiffer, type CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -81,7 +81,7 @@ export async function withProxiedCluster<T> (
   const scope = new RunScope(console.error, new AbortController().signal)
   try {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-repair-'))
-    removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+    removeOnTeardown(scope, () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     const server = await startNatsServer()
     scope.teardown(() => server.stop())
     return await work({

@@ -1,6 +1,6 @@
 /** A node or a client of the repair benchmark, in a process of its own. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
 import { connect, openNode, type Cache, type ClientConfig, type Fields, type MillpondNode,
   type NodeConfig } from '../../index.js'
@@ -62,7 +62,7 @@ const tasks = {
     return bytes
   },
   async put (puts: ReadonlyArray<readonly [key: string, fields: Fields]>) {
-    for (const some of piecesOf(puts, BATCH)) await cache.putMany(some, { ack: 'buffered' })
+    for (const some of chunksOf(puts, BATCH)) await cache.putMany(some, { ack: 'buffered' })
     await cache.flush()
   },
   startWriting () {

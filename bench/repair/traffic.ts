@@ -2,13 +2,13 @@
 
 /** As the node sees it. */
 export type Way = 'sent' | 'received'
-/** Questions are those of peers, and answers are the replies to them. */
+/** Requests are those of peers, and answers are the replies to them. */
 export type TrafficKind = 'heartbeats' | 'deltas' | 'questions' | 'answers' | 'rest'
 
 export interface Tally {
   readonly way: Way
   readonly kind: TrafficKind
-  /** Of a question and its answer, such as 'pull'; else ''. */
+  /** Of a request and its answer, such as 'pull'; else ''. */
   readonly op: string
   /** With the lines of the NATS protocol around the payloads. */
   bytes: number
@@ -52,7 +52,7 @@ export class Traffic {
   }
 }
 
-/** By the subjects of replication/messages/subjects.ts. Answers are known by their questions. */
+/** By the subjects of replication/messages/subjects.ts. Answers are known by their requests. */
 export function kindOfSubject (subject: string): TrafficKind {
   if (/^mp\.[^.]+\.hb\.[^.]+$/.test(subject)) return 'heartbeats'
   if (/^mp\.[^.]+\.ae\.[^.]+\.[^.]+$/.test(subject)) return 'questions'
@@ -63,8 +63,8 @@ export function kindOfSubject (subject: string): TrafficKind {
 const OP_KEY = Buffer.from([0x62, 0x6f, 0x70])
 const SHORT_TEXT = 0x60
 
-/** The operation of a question, which is its first field. */
-export function opOfQuestion (payload: Buffer): string {
+/** The operation of a request, which is its first field. */
+export function opOfRequest (payload: Buffer): string {
   const at = payload.indexOf(OP_KEY)
   if (at < 0) return ''
   const from = at + OP_KEY.length + 1

@@ -10,8 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
-import { removeInTheEnd, RunScope, type Scope } from '../../chaos/scope.js'
-import type { NodeFigures } from '../../cli/sizing/unit-costs.js'
+import { removeOnTeardown, RunScope, type Scope } from '../../chaos/scope.js'
+import type { NodeResources } from '../../cli/sizing/unit-costs.js'
 import { connect, type MillpondClient } from '../../index.js'
 import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -19,7 +19,7 @@ import { BenchProcess } from '../engine/engine-rounds.js'
 import { INDEXED_FIELDS, SteppedLoad } from './stepped-load.js'
 import { NO_LOAD, othersOf, regionNames, SIZING_CACHE, type Observation, type RealScene,
   type SceneLoad } from './scenes.js'
-import type { SizingQuestion } from './sizing-process.js'
+import type { SizingRequest } from './sizing-process.js'
 
 export const SIZING_PROGRAM = fileURLToPath(
   import.meta.url.replace(/real-cluster(\.\w+)$/, 'sizing-process$1')
@@ -32,12 +32,12 @@ interface RealNode {
   readonly cluster: string
   readonly name: string
   readonly folder: string
-  readonly child: BenchProcess<SizingQuestion, NodeFigures>
+  readonly child: BenchProcess<SizingRequest, NodeResources>
 }
 
 function startNodes (scope: Scope, scene: RealScene, nats: string): RealNode[] {
   const root = mkdtempSync(join(tmpdir(), 'millpond-sizing-'))
-  removeInTheEnd(scope, () => rmSync(root, { recursive: true, force: true, maxRetries: 20 }))
+  removeOnTeardown(scope, () => rmSync(root, { recursive: true, force: true, maxRetries: 20 }))
   const { nodes, shards, groups, replicas, indexes } = scene
   const index = INDEXED_FIELDS.slice(0, indexes).map(field => `${field}=range`).join()
   const clusters = regionNames(scene).flatMap(cluster => Array<string>(nodes).fill(cluster))
@@ -140,7 +140,7 @@ export async function observeReal (scene: RealScene, seconds: number): Promise<O
     const held = await untilSame(clients, nodes, scene)
     const { loads, ...given } = scene
     const observed = nodes.map((): Observation[] => [])
-    const note = (figures: Array<Partial<NodeFigures>>, when: Partial<SceneLoad & RealScene>) =>
+    const note = (figures: Array<Partial<NodeResources>>, when: Partial<SceneLoad & RealScene>) =>
       figures.forEach((each, i) => {
         const situation = {
           ...given,

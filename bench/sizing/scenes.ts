@@ -3,7 +3,7 @@
  * checked cluster has the shape, records or load of a fitted one.
  */
 import { SIZED_STEP_MS, type CacheDemand, type NodeSituation } from '../../cli/sizing/amounts.js'
-import type { NodeFigures } from '../../cli/sizing/unit-costs.js'
+import type { NodeResources } from '../../cli/sizing/unit-costs.js'
 import { intervals } from '../../engine/timing.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 
@@ -33,7 +33,7 @@ export interface RealScene
 }
 
 /** The figures that were measured of one node, or the mean of several. */
-export interface Observation extends Partial<NodeFigures> {
+export interface Observation extends Partial<NodeResources> {
   readonly situation: NodeSituation
 }
 

@@ -42,7 +42,7 @@ async function passUntil (machines: SimulatedMachines, what: string, isSo: () =>
   throw new Error(`after ${WITHIN_MS} virtual ms it is not so that ${what}`)
 }
 
-/** The first node of a region begins alone. With no proven holder, each would search for all. */
+/** The first node of a region begins alone. With no proven replica, each would search for all. */
 async function openAll (machines: SimulatedMachines, scene: SimulatedScene) {
   const { shards, groups, replicas } = scene
   const caches = { [SIZING_CACHE]: { shards, groups, replicas } }
@@ -99,7 +99,7 @@ function keepWriting (machines: SimulatedMachines, caches: readonly Cache[], per
 }
 
 /**
- * @param forMs virtual time of each measurement: a multiple of wholeEveryMs
+ * @param forMs virtual time of each measurement: a multiple of fullHeartbeatEveryMs
  * @returns the mean node: its heap without records, and its work at each rate
  * @throws Error where a write fails or does not reach all regions, or placement groups move
  */

@@ -8,19 +8,19 @@ import { run } from '../../cli/program.js'
 import { heapBytes } from '../measure.js'
 import type { SimulatedScene } from './scenes.js'
 
-export type SizingQuestion =
+export type SizingRequest =
   | { readonly type: 'work' | 'memory' }
   | { readonly type: 'simulate', readonly scene: SimulatedScene, readonly forMs: number }
 
 const sockets: Socket[] = []
 subscribe('net.client.socket', message => sockets.push((message as { socket: Socket }).socket))
 
-async function answer (question: SizingQuestion): Promise<unknown> {
-  if (question.type === 'simulate') {
+async function answer (request: SizingRequest): Promise<unknown> {
+  if (request.type === 'simulate') {
     const { observeSimulated } = await import('./simulated-cluster.js')
-    return await observeSimulated(question.scene, question.forMs)
+    return await observeSimulated(request.scene, request.forMs)
   }
-  if (question.type === 'memory') {
+  if (request.type === 'memory') {
     return { heapBytes: heapBytes(), processBytes: process.resourceUsage().maxRSS * 1024 }
   }
   const { user, system } = process.cpuUsage()
@@ -29,7 +29,7 @@ async function answer (question: SizingQuestion): Promise<unknown> {
 }
 
 process.on('disconnect', () => process.exit())
-process.on('message', (question: SizingQuestion) => {
-  void answer(question).then(result => process.send?.(result))
+process.on('message', (request: SizingRequest) => {
+  void answer(request).then(result => process.send?.(result))
 })
 if (process.argv.length > 2) process.exit(await run(process.argv.slice(2)))

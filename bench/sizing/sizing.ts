@@ -9,7 +9,7 @@
  * does not run is taken from there.
  */
 import { readFileSync } from 'node:fs'
-import { figuresOf, UNIT_COSTS, type NodeFigures,
+import { resourcesOf, UNIT_COSTS, type NodeResources,
   type UnitCosts } from '../../cli/sizing/unit-costs.js'
 import { BenchProcess } from '../engine/engine-rounds.js'
 import { ensureServer } from '../ensure-server.js'
@@ -18,11 +18,11 @@ import { fitCosts, type Observations } from './fitting.js'
 import { observeReal, SIZING_PROGRAM } from './real-cluster.js'
 import { CHECKED_SCENES, FITTED_SCENES, SIMULATED_SCENES, simulatedScene, type Observation,
   type RealScene, type SimulatedScene } from './scenes.js'
-import type { SizingQuestion } from './sizing-process.js'
+import type { SizingRequest } from './sizing-process.js'
 
 const PARTS = ['simulated', 'real', 'check']
 /** They were set before the first check. Processor time varies most, with the machine's load. */
-export const MOST_ERROR_PERCENT: NodeFigures = {
+export const MOST_ERROR_PERCENT: NodeResources = {
   heapBytes: 15,
   processBytes: 25,
   diskBytes: 25,
@@ -38,7 +38,7 @@ const [REAL_SECONDS, QUICK_SECONDS] = [6, 0.6]
 export interface SizingError {
   /** Its regions and nodes, in words. */
   readonly cluster: string
-  readonly figure: keyof NodeFigures
+  readonly figure: keyof NodeResources
   readonly modelled: number
   readonly measured: number
   /** Above 0 where the model says too much. */
@@ -63,8 +63,8 @@ export function recordedObservations (): SizingObservations {
 
 export function errorsOf (observations: readonly Observation[]): SizingError[] {
   return observations.flatMap(({ situation, ...figures }) =>
-    (Object.keys(MOST_ERROR_PERCENT) as Array<keyof NodeFigures>).flatMap(figure => {
-      const [modelled, measured] = [figuresOf(situation)[figure], figures[figure]]
+    (Object.keys(MOST_ERROR_PERCENT) as Array<keyof NodeResources>).flatMap(figure => {
+      const [modelled, measured] = [resourcesOf(situation)[figure], figures[figure]]
       if (measured === undefined) return []
       const errorPercent = (modelled / measured - 1) * 100
       const { regions, nodes } = situation
@@ -76,7 +76,7 @@ export function errorsOf (observations: readonly Observation[]): SizingError[] {
 
 /** In a process of its own: the heap of an earlier cluster is freed at no known time. */
 async function simulate (scene: SimulatedScene): Promise<Observation[]> {
-  const child = new BenchProcess<SizingQuestion, Observation[]>(SIZING_PROGRAM, [], [])
+  const child = new BenchProcess<SizingRequest, Observation[]>(SIZING_PROGRAM, [], [])
   try {
     // Code that is compiled would count as heap and as work.
     await child.ask({ type: 'simulate', scene: WARM_UP_SCENE, forMs: SIMULATED_MS })
@@ -132,7 +132,7 @@ function ofMean (nodes: Observation[][]): Observation[] {
       ...situation,
       heldGroups: situation.groups * situation.replicas / situation.nodes
     },
-    ...Object.fromEntries((Object.keys(figures) as Array<keyof NodeFigures>).map(figure => [
+    ...Object.fromEntries((Object.keys(figures) as Array<keyof NodeResources>).map(figure => [
       figure,
       nodes.reduce((sum, node) => sum + (node[moment]?.[figure] ?? NaN), 0) / nodes.length
     ]))

@@ -8,7 +8,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { Cache, Fields } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -36,7 +36,7 @@ export class SteppedLoad {
     const topology = new Topology(this.scene)
     const keys = Array.from({ length: to - from }, (_, i) => keyOf(from + i))
     const byShard = [...groupedBy(keys, key => topology.shardOf(key)).values()].flat()
-    for (const [i, some] of [...piecesOf(byShard, BATCH)].entries()) {
+    for (const [i, some] of [...chunksOf(byShard, BATCH)].entries()) {
       await this.caches[i % this.caches.length]?.putMany(
         some.map(key => [key, this.#fields()] as const),
         WRITTEN

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode, type NodeConfig } from '../../index.js'
 import { patch } from '../../sim/patch.js'
-import { Births } from '../../storage/splitting/births.js'
+import { Materializer } from '../../storage/splitting/births.js'
 import { exitTraced } from '../turns/collector-trace.js'
 import { now, TurnMeter, type Turn } from '../turns/turn-meter.js'
 
@@ -21,7 +21,7 @@ export interface Written {
   readonly failed: number
   readonly timesMs: readonly number[]
   readonly turns: readonly Turn[]
-  /** In which heirs were made. Those that were done at once count as one. */
+  /** In which child shards were made. Those that were done at once count as one. */
   readonly steps: readonly Turn[]
   /** The share of the time in which the event loop had work. */
   readonly busy: number
@@ -34,7 +34,7 @@ const stepMeter = new TurnMeter()
 let depth = 0
 
 function metered<T> (original: (parent: number) => T) {
-  return function (this: Births, parent: number): T {
+  return function (this: Materializer, parent: number): T {
     if (depth++ === 0) stepMeter.look(Infinity)
     try {
       return original.call(this, parent)
@@ -43,8 +43,8 @@ function metered<T> (original: (parent: number) => T) {
     }
   }
 }
-patch(Births.prototype, 'step', metered)
-patch(Births.prototype, 'now', metered)
+patch(Materializer.prototype, 'step', metered)
+patch(Materializer.prototype, 'now', metered)
 
 function put (record: number, turn: number, ack: 'all' | 'buffered' = 'all'): Promise<unknown> {
   const fields = { price: turn, stock: record % 100, seller: `seller-${record % 1000}` }

@@ -7,7 +7,7 @@ import Database from 'better-sqlite3'
 import { limits } from '../../engine/limits.js'
 import { UPDATE_FORM } from '../../engine/log/update.js'
 import type { Store } from '../../storage/store.js'
-import { asOnThread } from '../../storage/stores/sqlite-options.js'
+import { optionsForThread } from '../../storage/stores/sqlite-options.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import { seededRandom } from '../engine/records.js'
 import { writtenBytes } from './stored-shards.js'
@@ -26,7 +26,7 @@ type Appender = Pick<Store, 'commit' | 'close'>
 
 /** As the thread of the stores opens it. */
 export function openAsOnThread (path: string, shards: number): Store {
-  return openSqliteStore(asOnThread({ path, shards, limits }))
+  return openSqliteStore(optionsForThread({ path, shards, limits }))
 }
 
 export function openBareRows (path: string): Appender {

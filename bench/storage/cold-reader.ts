@@ -1,7 +1,7 @@
-/** Gets and pages of changes from excerpts of a stored shard, without a node around them. */
+/** Gets and pages of changes from partial shards of a stored shard, without a node around them. */
 import type { BlockSource } from '../../engine/cold/block-reads.js'
 import type { Fields } from '../../engine/base/values.js'
-import type { Floor } from '../../engine/garbage/floor.js'
+import type { Horizon } from '../../engine/garbage/floor.js'
 import { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import type { Selection } from '../../engine/cold/excerpt.js'
 import { Shard } from '../../engine/shard.js'
@@ -12,27 +12,27 @@ import { limits } from '../../engine/limits.js'
 import { startOf } from '../../engine/cursor.js'
 
 export class ColdReader {
-  private constructor (readonly reader: SnapshotReader, private readonly floor: Floor) {}
+  private constructor (readonly reader: SnapshotReader, private readonly horizon: Horizon) {}
 
   static async open (snapshot: Snapshot, read: BlockSource['read']): Promise<ColdReader> {
     const reader = await SnapshotReader.open({
       snapshot,
       read,
       limits,
-      inTurn: async piece => piece()
+      inTurn: async chunk => chunk()
     })
-    return new ColdReader(reader, snapshot.floor)
+    return new ColdReader(reader, snapshot.horizon)
   }
 
   async get (key: string, now: number): Promise<Fields | undefined> {
-    return this.#excerpt(await this.reader.selectKeys([key]), now).get(key)
+    return this.#partialShard(await this.reader.selectKeys([key]), now).get(key)
   }
 
   async changes (seen: StateVector, limit: number, now: number) {
     const selection = await this.reader.selectAbove(seen, limit)
-    const excerpt = this.#excerpt(selection, now)
+    const partialShard = this.#partialShard(selection, now)
     const page = changesSince(
-      excerpt,
+      partialShard,
       { ...startOf(0), seen },
       limit,
       Infinity,
@@ -44,7 +44,7 @@ export class ColdReader {
     return { changes: page.changes, seen: page.cursor.seen, more: page.more }
   }
 
-  #excerpt (selection: Selection | null, now: number): Shard {
+  #partialShard (selection: Selection | null, now: number): Shard {
     if (selection === null) throw new Error('a record is too large for an excerpt')
     const shard = new Shard({
       limits,
@@ -54,7 +54,7 @@ export class ColdReader {
       onDelta: () => {},
       onEvent: () => {}
     })
-    this.reader.makeExcerpt(shard, selection, this.floor)
+    this.reader.makeExcerpt(shard, selection, this.horizon)
     return shard
   }
 }

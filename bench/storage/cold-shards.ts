@@ -21,14 +21,14 @@ const SAMPLE = 2000
 const FEW_RECORDS = 1000
 
 type StartFigure = 'readMs' | 'rssBytes' | 'tailDeltas' | 'warmMs' | 'resident'
-type Life = TaskProcess<ColdTasks>
+type Incarnation = TaskProcess<ColdTasks>
 
 /** Its process is killed in the end. */
-async function life<T> (
+async function incarnation<T> (
   setup: ColdSetup,
-  work: (node: Life, start: Awaited<ReturnType<ColdTasks['open']>>) => Promise<T>
+  work: (node: Incarnation, start: Awaited<ReturnType<ColdTasks['open']>>) => Promise<T>
 ): Promise<T> {
-  const node: Life = new TaskProcess(programBeside(import.meta.url, 'cold-process'), {
+  const node: Incarnation = new TaskProcess(programBeside(import.meta.url, 'cold-process'), {
     name: 'node'
   }, ['--expose-gc', '--max-semi-space-size=4'])
   try {
@@ -54,7 +54,7 @@ function withRecords (
       records: 1e6 / scale,
       budgetBytes: ANY_BUDGET
     }
-    const [{ bytes }, liveBytes] = await life(setup, async node => {
+    const [{ bytes }, liveBytes] = await incarnation(setup, async node => {
       await node.ask('load')
       const sizes = [await node.ask('residency'), await node.ask('liveBytes')] as const
       await node.ask('spillAll')
@@ -68,14 +68,14 @@ function withRecords (
 export function coldRestart (run: StorageRun): Promise<void> {
   const { scale, figures, targets } = run
   return withRecords(run, 30_000, async setup => {
-    await life(setup, async node => {
+    await incarnation(setup, async node => {
       await node.ask('warmUp')
       await node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND)
     })
     const starts: Array<Record<StartFigure, number>> = []
     for (let round = 0; round < (scale > 1 ? 1 : 5); round++) {
       starts.push(
-        await life(setup, async (node, start) => {
+        await incarnation(setup, async (node, start) => {
           if (!start.isFound) throw new Error('the first record is missing')
           const { tailDeltas } = await node.ask('residency')
           const warmMs = await node.ask('warm')
@@ -100,11 +100,11 @@ export function coldRestart (run: StorageRun): Promise<void> {
     )
     // No work on rows can get below these.
     const small = { ...setup, dataDir: `${setup.dataDir}-small`, records: FEW_RECORDS }
-    await life(small, node => node.ask('load'))
-    figures['restart, few records: first read, ms'] = await life(small, async (_, s) => s.readMs)
+    await incarnation(small, node => node.ask('load'))
+    figures['restart, few records: first read, ms'] = await incarnation(small, async (_, s) => s.readMs)
     figures['restart, few records: a client reads, ms'] = await seenByClientMs(small)
     const heapOf = (of: ColdSetup) =>
-      life({ ...of, budgetBytes: NO_BUDGET }, node => node.ask('heapBytes'))
+      incarnation({ ...of, budgetBytes: NO_BUDGET }, node => node.ask('heapBytes'))
     const bytes = await heapOf(setup) -
       await heapOf({ ...setup, dataDir: `${setup.dataDir}-empty` })
     targets.push(
@@ -119,10 +119,10 @@ async function seenByClientMs (given: ColdSetup): Promise<number> {
   const nats = { servers: server.url }
   const setup = { ...given, config: { nats } }
   try {
-    const client = await life(setup, () => connect({ cluster: 'cold', nats }))
+    const client = await incarnation(setup, () => connect({ cluster: 'cold', nats }))
     try {
       const fromMs = performance.now()
-      return await life(setup, async () => {
+      return await incarnation(setup, async () => {
         await client.cache('items').get(itemKey(0), { timeoutMs: 10_000 })
         return performance.now() - fromMs
       })
@@ -140,7 +140,7 @@ export async function coldGets (run: StorageRun): Promise<void> {
       run,
       shards,
       setup =>
-        life({ ...setup, budgetBytes: NO_BUDGET }, async node => {
+        incarnation({ ...setup, budgetBytes: NO_BUDGET }, async node => {
           await node.ask('traffic', 20_000 / run.scale, 200) // the shards have tails
           await node.ask('allCold')
           const times = await node.ask('coldGets', 4000 / run.scale)
@@ -158,12 +158,12 @@ export function overBudget (run: StorageRun): Promise<void> {
   return withRecords(run, 30_000, async (setup, liveBytes) => {
     const whole = { ...setup, dataDir: `${setup.dataDir}-whole`, budgetBytes: ANY_BUDGET }
     cpSync(setup.dataDir, whole.dataDir, { recursive: true })
-    const traffic = async (node: Life, forMs: number) => {
+    const traffic = async (node: Incarnation, forMs: number) => {
       await node.ask('warmUp')
       await node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND) // for the compiler
       return await node.ask('traffic', forMs / scale, CALLS_PER_SECOND)
     }
-    const resident = await life(whole, async node => {
+    const resident = await incarnation(whole, async node => {
       const hydrate = await node.ask('hydrateAll')
       const measured = await traffic(node, 60_000)
       for (
@@ -174,7 +174,7 @@ export function overBudget (run: StorageRun): Promise<void> {
       }
       return measured
     })
-    const { latencies, mostRssBytes, longTurns, longestMs } = await life(
+    const { latencies, mostRssBytes, longTurns, longestMs } = await incarnation(
       setup,
       node => traffic(node, 300_000)
     )

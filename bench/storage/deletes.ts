@@ -47,7 +47,7 @@ async function deleteItems (node: ColdNode, from: number, to: number): Promise<v
   }
   await node.until(() => [...node.shards.residents()].every(({ index }) => index.size === 0))
   do await sleep(QUIET_MS)
-  while (node.shards.isFolding)
+  while (node.shards.isCompacting)
   await node.stored()
 }
 

@@ -49,6 +49,6 @@ async function count (node: ColdNode, from: number, to: number, waitMs: number):
     }))
   }
   await sleep(waitMs)
-  while (node.shards.isFolding) await sleep(QUIET_MS)
+  while (node.shards.isCompacting) await sleep(QUIET_MS)
   await node.stored()
 }

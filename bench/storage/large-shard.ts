@@ -3,7 +3,7 @@
  * a get and a page of changes take from its blocks. The system has the file in its cache.
  */
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { foldWhole } from '../../engine/blocks/fold.js'
+import { compactWhole } from '../../engine/blocks/fold.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
 import { limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
@@ -57,7 +57,7 @@ async function foldTimes (store: Store, rows: readonly Row[], records: number) {
     fold.push(pause(() => node.flush()))
     await node.persister.synced()
   }
-  return { fold, atOnce: [pause(() => foldWhole(node.shards.open(0), limits))] }
+  return { fold, atOnce: [pause(() => compactWhole(node.shards.open(0), limits))] }
 }
 
 async function readTimes (store: Store, records: number) {

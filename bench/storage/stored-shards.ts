@@ -6,7 +6,7 @@ import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Row } from '../../engine/row/row.js'
 import { intervals } from '../../engine/timing.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import type { Store } from '../../storage/store.js'
@@ -28,7 +28,7 @@ export class StoredShards {
 
   constructor (store: Store, shards: number) {
     const shared = { limits, onEvent: () => {} }
-    const turns = turnsOf(systemPorts)
+    const turns = timeSlicerOf(systemPorts)
     const { timers } = systemPorts
     this.persister = new Persister({ ...shared, store, timers, turns, storeIntervalMs: 20 })
     this.shards = new ShardSet({

@@ -74,11 +74,11 @@ export function collectorWorkOf (events: readonly V8TraceEvent[]): CollectorWork
 export function ownMsOf (turn: Turn, work: readonly CollectorWork[]): number {
   let collectorMs = 0
   let idleInCollectorMs = 0
-  for (const piece of work) {
-    const ms = overlapMs(turn, piece)
+  for (const chunk of work) {
+    const ms = overlapMs(turn, chunk)
     if (ms === 0) continue
     collectorMs += ms
-    idleInCollectorMs += ms * Math.max(0, 1 - piece.cpuMs / lengthMs(piece))
+    idleInCollectorMs += ms * Math.max(0, 1 - chunk.cpuMs / lengthMs(chunk))
   }
   return Math.max(0, lengthMs(turn) - collectorMs - Math.max(0, turn.queuedMs - idleInCollectorMs))
 }

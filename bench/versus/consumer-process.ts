@@ -16,7 +16,7 @@ export interface ConsumerReport {
   readonly p99Ms: number
 }
 
-const PATIENCE_MS = 300_000
+const TIMEOUT_MS = 300_000
 
 const [name, address = ''] = process.argv.slice(2)
 const connecting = SYSTEMS[name as SystemName].consumer(address)
@@ -43,7 +43,7 @@ async function run (task: ConsumerTask): Promise<ConsumerReport> {
   for (const fromMs = machineMs(); task.type === 'finish'; await sleep(20)) {
     const nowMs = machineMs()
     if (count >= task.least && nowMs - Math.max(lastMs, fromMs) >= task.quietMs) break
-    if (nowMs - fromMs > PATIENCE_MS) throw new Error(`${count} of ${task.least} records came`)
+    if (nowMs - fromMs > TIMEOUT_MS) throw new Error(`${count} of ${task.least} records came`)
   }
   const all = latencies ?? []
   return { count, lastMs, p50Ms: quantile(all, 0.5), p99Ms: quantile(all, 0.99) }

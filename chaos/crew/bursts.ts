@@ -1,7 +1,7 @@
 /**
- * The history of a firehose, and the verdict on it. A burst writes a block of records, and is one
- * line on disk: ten million writes fit into a few dozen megabytes. Every acknowledged write has to
- * outlive every fault.
+ * The history of a firehose, and its check. A burst writes one block of records and takes one line
+ * on disk, so ten million writes fit into a few dozen megabytes. Every acknowledged write must
+ * survive every fault.
  */
 import type { Fields } from '../../engine/base/values.js'
 
@@ -10,7 +10,7 @@ export type Answer = number | 'unchanged' | 'unknown' | 'left out'
 
 export interface Burst {
   readonly block: number
-  /** Counts from 1, over all blocks. Each record of the burst gets it as a field. */
+  /** Counts from 1 across all blocks. The burst writes it into each record as a field. */
   readonly round: number
   /** By the clock of the model. */
   readonly submittedMs: number
@@ -18,7 +18,7 @@ export interface Burst {
   readonly readMs?: number
   /** By record. */
   readonly answers: readonly Answer[]
-  /** By record that was left out, the round that it showed. Default: 0, for none. */
+  /** For each skipped record, the round that the read returned. Default: 0, for none. */
   readonly shown?: Readonly<Record<number, number>>
 }
 
@@ -28,22 +28,25 @@ export interface BurstsVerdict {
   readonly missed: number
 }
 
-/** No holder answers for so long without an acknowledged write: the longest cut takes 17 s. */
-const MOST_MISSED_MS = 60_000
-/** Of the acknowledged writes of a record: at the usual rate, those of 3 minutes. */
-const MOST_REMEMBERED = 16
+/**
+ * No replica may serve reads without an acknowledged write for this long. The longest partition
+ * lasts 17 s.
+ */
+const MAX_MISSED_MS = 60_000
+/** Acknowledged writes to remember per record, which covers 3 minutes at the default rate. */
+const MAX_REMEMBERED = 16
 
 /**
- * @param name the keys of the records begin with it
+ * @param name the prefix of the keys
  * @param blocks the final records, by block and record
  */
-export async function judgeBursts (
+export async function checkBursts (
   name: string,
   bursts: AsyncIterable<Burst> | Iterable<Burst>,
   blocks: ReadonlyArray<ReadonlyArray<Fields | undefined>>
 ): Promise<BurstsVerdict> {
   const problems: string[] = []
-  /** The records that no call accounts for so far, in words. */
+  /** A message for each record that no call accounts for so far. */
   const unexplained = new Map<string, string>()
   for (const [block, records] of blocks.entries()) {
     for (const [record, fields] of records.entries()) {
@@ -72,32 +75,35 @@ export async function judgeBursts (
   return { problems, missed: reads.count }
 }
 
-/** The reads before bursts that missed a write, though it may be there in the end. */
+/** Finds reads before a burst that missed a write, even if the write is there in the end. */
 class MissedReads {
   count = 0
   readonly #name: string
-  /** By block and record, the last bursts that were acknowledged and are no mistake yet. */
+  /** By block and record, the latest acknowledged bursts that have not been reported as missed. */
   readonly #acked: Burst[][][] = []
 
   constructor (name: string) {
     this.#name = name
   }
 
-  /** Takes the bursts in their order. @returns the mistakes, in words */
+  /**
+   * Call it with the bursts in order.
+   * @returns a message for each violation
+   */
   *judge (burst: Burst): Generator<string> {
     const acked = this.#acked[burst.block] ??= []
     for (const [record, answer] of burst.answers.entries()) {
       const ofRecord = acked[record] ??= []
-      if (typeof answer === 'number' && ofRecord.push(burst) > MOST_REMEMBERED) {
+      if (typeof answer === 'number' && ofRecord.push(burst) > MAX_REMEMBERED) {
         ofRecord.shift()
       }
       if (answer !== 'left out') continue
       this.count++
       const ageMs = (write: Burst): number =>
         Math.round((burst.readMs ?? burst.submittedMs) - ackedMsOf(write, record))
-      // The newest write may be too young to be due.
+      // The newest write may be too recent to be required.
       const missed = ofRecord.findLast(write =>
-        write.round > (burst.shown?.[record] ?? 0) && ageMs(write) > MOST_MISSED_MS
+        write.round > (burst.shown?.[record] ?? 0) && ageMs(write) > MAX_MISSED_MS
       )
       if (missed === undefined) continue
       acked[record] = []
@@ -115,7 +121,7 @@ export function keyOf (name: string, block: number, record: number): string {
   return `${name}.s.${block}.${record}`
 }
 
-/** The round that wrote a record; 0 where it is not there. */
+/** The round that wrote a record, or 0 if the record is absent. */
 export function roundOf (fields: Fields | undefined): number {
   return Number(fields?.['round'] ?? 0)
 }

@@ -9,7 +9,7 @@ import { DEFAULT_CONCERN } from '../../replication/deltas/write-concern.js'
 import { Model } from '../../sim/model.js'
 import type { SimRandom } from '../../sim/random.js'
 import { START_MS } from '../../sim/world/process.js'
-import type { WorkHost, Workplace } from '../../sim/world/surroundings.js'
+import type { WorkHost, WorkloadEnvironment } from '../../sim/world/surroundings.js'
 import { Writer } from '../../sim/workloads/writer.js'
 import { WRITES, type WritesPlan } from '../../sim/workloads/writes.js'
 
@@ -17,23 +17,24 @@ export interface ChapterOptions {
   readonly name: string
   readonly random: SimRandom
   readonly limits: Limits
-  /** The cache as each connection of the process has it. */
+  /** The cache handle of each connection of the process. */
   readonly caches: readonly Cache[]
-  /** Asked for in turn, for a second each. */
+  /** The replica count of the cache, which is passed on to the workloads. */
   readonly replicas: number
-  /** Is awaited after each pause of a loop. */
+  /** Awaited after each pause of a loop. */
   readonly mayGoOn: () => Promise<void>
-  /** Hears of each write that was acknowledged, and how long that took ... */
+  /** Called for each acknowledged write, with its latency. */
   readonly onDone: (tookMs: number) => void
-  /** ... and of each call that failed, in words. */
+  /** Called for each failed call, with its description. */
   readonly onFailed: (call: string, error: Error) => void
-  /** Is given the model before the cluster hears of a call, and right after each answer. */
+  /** Called with the model before each call is sent, and right after each answer. */
   readonly writeDown?: ((model: Model) => void) | undefined
 }
 
 /**
- * Of each kind so many loops, the pause between two writes of a loop, and its records. Such a write
- * travels alone, and costs a cluster several times as much as one of a firehose.
+ * For each workload: the number of loops, the pause between two writes of a loop, and the number of
+ * keys. These writes are not batched, and cost the cluster several times as much as those of a
+ * firehose.
  */
 const LOOPS: ReadonlyArray<
   readonly [kind: WritesPlan['kind'], loops: number, pauseMs: number, keys: number]
@@ -55,27 +56,27 @@ const CACHE = 'c'
 const WRITE_TIMEOUT_MS = 8000
 /** An increment with an id makes four calls at most, one after the other. */
 export const ENDED_MS = 5 * WRITE_TIMEOUT_MS
-const LOOK_MS = 100
+const POLL_MS = 100
 
-/** The names of all chapters, and so the keys of their records, begin with it. */
-export const CREW = 'crew'
+/** The prefix of all chapter names, and so of the keys of their records. */
+export const LOAD_GENERATOR = 'crew'
 
-/** Whether the record is one of a crew: others write beside it. */
-export function isOfCrew (key: string): boolean {
-  return key.startsWith(CREW)
+/** Whether a record belongs to a load generator. Other writers use the same cache. */
+export function isOfLoadGenerator (key: string): boolean {
+  return key.startsWith(LOAD_GENERATOR)
 }
 
-/** Where the model of the chapter of this name has its records. */
+/** The place under which the model of this chapter keeps its records. */
 export const placeOf = (chapter: string): string => `${chapter}/${CACHE}`
 
-/** The name of the chapter that has written a record of a crew. */
+/** The name of the chapter that has written a record of a load generator. */
 export const chapterOf = (key: string): string => key.split('.', 1)[0] ?? ''
 
-/** A wall-clock time as the model has it. */
+/** Converts a wall-clock time to the clock of the model. */
 export const modelMs = (wallMs: number): number => wallMs - START_MS
 export const nowModelMs = (): number => modelMs(performance.timeOrigin + performance.now())
 
-/** A mistake in the words of the model, with the times that the log of faults goes by. */
+/** Converts the times in a message of the model to the clock of the fault log. */
 export function byRunClock (mistake: string, beganWallMs: number): string {
   return mistake.replaceAll(
     /(?<=(?:submitted|acked) at )-?\d+\.\d/g,
@@ -83,7 +84,7 @@ export function byRunClock (mistake: string, beganWallMs: number): string {
   )
 }
 
-export class Chapter implements Workplace {
+export class Chapter implements WorkloadEnvironment {
   readonly limits: Limits
   readonly model = new Model()
   readonly problems: string[] = []
@@ -93,7 +94,7 @@ export class Chapter implements Workplace {
   readonly operated: (tookMs: number) => void
   readonly lagMs = 1000
   winding = false
-  /** A workload that wakes after this makes no call: the history would not have it. */
+  /** A workload that wakes after the end makes no call, because the history would lack it. */
   #isEnded = false
   readonly #name: string
   readonly #loops: Array<Promise<void>>
@@ -108,7 +109,7 @@ export class Chapter implements Workplace {
       const { ackedMs = 0, submittedMs = 0 } = this.model.ops[id] ?? {}
       this.operated(ackedMs - submittedMs)
     }
-    // A workload tells of an answer before its model has all of it.
+    // A workload reports an answer before it has fully recorded it in the model.
     this.operated = tookMs => {
       queueMicrotask(writeDown)
       onDone(tookMs)
@@ -168,8 +169,9 @@ export class Chapter implements Workplace {
   }
 
   /**
-   * Ends the writing; resolves when every call has its answer, or is overdue. A loop finishes its
-   * burst first, which takes several timeouts in an outage: so each write has a time of its own.
+   * Stops writing, and resolves when every call has been answered or is overdue. A loop first
+   * finishes its burst, which takes several timeouts in an outage, so each write has its own
+   * deadline.
    */
   async end (): Promise<void> {
     this.winding = true
@@ -177,18 +179,18 @@ export class Chapter implements Workplace {
     let busyMs = nowModelMs()
     for (;;) {
       const haveEnded = await Promise.race([loopsEnded, sleep(0, false)])
-      const open = [...this.model.ops, ...this.model.fields.ops]
+      const openCalls = [...this.model.ops, ...this.model.fields.ops]
         .filter(({ outcome }) => outcome === 'open')
-      if (haveEnded && open.length === 0) break
+      if (haveEnded && openCalls.length === 0) break
       const nowMs = nowModelMs()
-      if (open.length > 0) busyMs = nowMs
-      const late = open.find(({ submittedMs }) => nowMs - submittedMs > ENDED_MS)
+      if (openCalls.length > 0) busyMs = nowMs
+      const late = openCalls.find(({ submittedMs }) => nowMs - submittedMs > ENDED_MS)
       if (late !== undefined || nowMs - busyMs > ENDED_MS) {
         const call = late === undefined ? `a read of ${this.#name}` : `a write of ${late.key}`
         this.fail('a call ends within its timeout', `${call} has not ended after ${ENDED_MS} ms`)
         break
       }
-      await sleep(LOOK_MS)
+      await sleep(POLL_MS)
     }
     this.#isEnded = true
   }
@@ -206,7 +208,7 @@ export class Chapter implements Workplace {
     return !key.startsWith(`${this.#name}.`)
   }
 
-  /** No node of another process can be looked into. */
+  /** Nodes in other processes cannot be inspected. */
   replicasOf (): readonly [] {
     return []
   }

@@ -1,6 +1,6 @@
 /**
- * Processes that write thousands of records a second, with every workload of the simulation, and
- * judge what is left of it. Each has records of its own, and its history on disk.
+ * The load generator: processes that write thousands of records a second with every workload of the
+ * simulation, and check the outcome. Each has its own records, and keeps its history on disk.
  *
  *   start --> chapters, until end() --> the cluster settles --> verdict()
  */
@@ -10,108 +10,111 @@ import type { Model } from '../../sim/model.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
-import { CREW } from './chapter.js'
-import type { CrewOrders, CrewTally, CrewVerdict } from './crew-process.js'
+import { LOAD_GENERATOR } from './chapter.js'
+import type { LoadGeneratorConfig, LoadGeneratorTally, LoadGeneratorVerdict } from './crew-process.js'
 import { History } from './history.js'
 
-const FILE = fileOf('../crew/crew-process.js')
-/** Memory that could be freed is, before a process of the crew has taken a gibibyte. */
+const GENERATOR_PROGRAM = fileOf('../crew/crew-process.js')
+/** Forces garbage collection before a load generator process reaches a gibibyte. */
 const HEAP_MEBIBYTES = 768
 /**
- * The calls of a burst live for a second. In a small young generation each is copied twice, and a
- * small old one is soon full of them.
+ * The calls of a burst live for a second. A small young generation would copy each of them twice,
+ * and a small old one would soon fill up.
  */
 const V8_FLAGS = [`--max-old-space-size=${HEAP_MEBIBYTES}`, '--min-semi-space-size=32',
   '--max-semi-space-size=32', '--heap-growing-percent=300']
 
-export interface CrewOptions extends Omit<CrewOrders, 'name'> {
+export interface LoadGeneratorOptions extends Omit<LoadGeneratorConfig, 'name'> {
   readonly members: number
-  readonly onTally: (tally: CrewTally) => void
+  readonly onTally: (tally: LoadGeneratorTally) => void
 }
 
-type CrewProcess = SuiteProcess<'begun' | 'ended' | CrewTally | CrewVerdict>
+type LoadGeneratorProcess = SuiteProcess<'begun' | 'ended' | LoadGeneratorTally | LoadGeneratorVerdict>
 
-export class Crew {
+export class LoadGenerator {
   readonly #scope: Scope
-  readonly #options: CrewOptions
-  readonly #members: CrewProcess[] = []
+  readonly #options: LoadGeneratorOptions
+  readonly #members: LoadGeneratorProcess[] = []
 
-  private constructor (scope: Scope, options: CrewOptions) {
+  private constructor (scope: Scope, options: LoadGeneratorOptions) {
     this.#scope = scope
     this.#options = options
   }
 
   /** Resolves when all are writing; they end with the scope. */
-  static async start (scope: Scope, options: CrewOptions): Promise<Crew> {
-    const crew = new Crew(scope, options)
-    await Promise.all(Array.from({ length: options.members }, (_, i) => crew.begin(i)))
-    return crew
+  static async start (scope: Scope, options: LoadGeneratorOptions): Promise<LoadGenerator> {
+    const loadGenerator = new LoadGenerator(scope, options)
+    await Promise.all(Array.from({ length: options.members }, (_, i) => loadGenerator.begin(i)))
+    return loadGenerator
   }
 
-  /** Starts a member, on the history that its name left. Resolves when it is writing. */
+  /** Starts a member, which continues any history under its name. Resolves when it is writing. */
   async begin (i: number): Promise<void> {
     const { members: _, onTally, folder, ...rest } = this.#options
-    const name = `${CREW}${i}`
-    const orders: CrewOrders = { ...rest, name, folder: join(folder, name) }
-    const member: CrewProcess = this.#members[i] = new SuiteProcess(FILE, orders, V8_FLAGS)
+    const name = `${LOAD_GENERATOR}${i}`
+    const config: LoadGeneratorConfig = { ...rest, name, folder: join(folder, name) }
+    const member: LoadGeneratorProcess = this.#members[i] = new SuiteProcess(GENERATOR_PROGRAM, config, V8_FLAGS)
     this.#scope.teardown(() => member.kill())
-    member.onMessage(said => {
-      if (typeof said !== 'string' && 'done' in said) onTally(said)
+    member.onMessage(message => {
+      if (typeof message !== 'string' && 'done' in message) onTally(message)
     })
-    await member.next(said => said === 'begun')
+    await member.next(message => message === 'begun')
   }
 
-  /** Ends a member without warning; it needs `mayBeKilled`. @throws Error where it had crashed */
+  /**
+   * Kills a member. This requires `mayBeKilled`.
+   * @throws Error if the member had already crashed
+   */
   async kill (i: number): Promise<void> {
-    const member = this.#members[i] as CrewProcess
+    const member = this.#members[i] as LoadGeneratorProcess
     await member.kill()
     const { how, wasKilled } = await member.ended
-    if (!wasKilled) throw new Error(`${CREW}${i} exited unexpectedly with ${how}`)
+    if (!wasKilled) throw new Error(`${LOAD_GENERATOR}${i} exited unexpectedly with ${how}`)
   }
 
   /** The calls of all chapters, by their names. Call it after `end`, and only for a short run. */
   async chapters (): Promise<Map<string, Model>> {
     const models = new Map<string, Model>()
     for (const i of this.#members.keys()) {
-      const history = new History(join(this.#options.folder, `${CREW}${i}`))
+      const history = new History(join(this.#options.folder, `${LOAD_GENERATOR}${i}`))
       for (let n = 0; n < history.chapters; n++) {
-        models.set(`${CREW}${i}-${n}`, await history.read(n))
+        models.set(`${LOAD_GENERATOR}${i}-${n}`, await history.read(n))
       }
     }
     return models
   }
 
-  /** No member begins a call until the work has ended. */
-  async restFor<T> (work: Promise<T>): Promise<T> {
-    this.#tell('rest')
+  /** Pauses all members until `work` has settled. */
+  async pauseLoadFor<T> (work: Promise<T>): Promise<T> {
+    this.#broadcast('rest')
     try {
       return await work
     } finally {
-      this.#tell('go on')
+      this.#broadcast('go on')
     }
   }
 
-  #tell (what: string): void {
+  #broadcast (what: string): void {
     for (const member of this.#members) member.tell(what)
   }
 
   /** Ends the writing; resolves when every call has its answer. */
   async end (): Promise<void> {
-    const ends = this.#members.map(member => member.next(said => said === 'ended'))
-    this.#tell('end')
-    await Promise.allSettled(ends) // the verdict tells of those that are gone
+    const ends = this.#members.map(member => member.next(message => message === 'ended'))
+    this.#broadcast('end')
+    await Promise.allSettled(ends) // the verdict reports members that have died
   }
 
   /**
    * Call it once the cluster has settled.
-   * @returns the verdict of each member; that of one that is gone says so
+   * @returns the verdict of each member. For a member that has died, the verdict says so
    */
-  async verdict (): Promise<CrewVerdict[]> {
-    const verdicts = this.#members.map(async (member): Promise<CrewVerdict> => {
+  async verdict (): Promise<LoadGeneratorVerdict[]> {
+    const verdicts = this.#members.map(async (member): Promise<LoadGeneratorVerdict> => {
       try {
-        return await member.next(said =>
-          typeof said !== 'string' && 'problems' in said
-        ) as CrewVerdict
+        return await member.next(message =>
+          typeof message !== 'string' && 'problems' in message
+        ) as LoadGeneratorVerdict
       } catch (error) {
         const problems = [`its writes were not checked: ${messageOf(error)}`]
         return {
@@ -124,7 +127,7 @@ export class Crew {
         }
       }
     })
-    this.#tell('judge')
+    this.#broadcast('judge')
     return await Promise.all(verdicts)
   }
 }

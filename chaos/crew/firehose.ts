@@ -1,9 +1,9 @@
 /**
- * A pipeline that overwrites its records in turn, a block of them at a time, at a steady rate.
+ * A firehose overwrites its records in turn, one block at a time, at a steady rate.
  *
- * The next write would hide that one was lost. So a block is read before it is written, and a
- * record that does not show its last acknowledged write is left alone. Each acknowledged write is
- * thus either read back, or still the last one of its record when bursts.ts judges it.
+ * An overwrite would hide the loss of the previous write. So each block is read before it is
+ * written, and a record that lacks its last acknowledged write is skipped. Every acknowledged write
+ * is therefore either read back, or still the last write of its record at the final check.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
@@ -13,41 +13,46 @@ import { keyOf, roundOf, type Answer, type Burst } from './bursts.js'
 import { nowModelMs } from './chapter.js'
 
 export interface FirehoseOptions {
-  /** The keys of its records begin with it. */
+  /** The prefix of its keys. */
   readonly name: string
   readonly caches: ReadonlyArray<Pick<Cache, 'put' | 'getMany'>>
   /** Writes per second, at most. */
   readonly ratePerSecond: number
-  /** Is awaited before each burst. */
+  /** Awaited before each burst. */
   readonly mayGoOn: () => Promise<void>
   readonly onDone: (tookMs: number) => void
   readonly onFailed: (call: string, error: Error) => void
-  /** Hears of errors that are none of Millpond, and of values that no read may show. */
+  /** Called for errors that are not MillpondErrors, and for values that no read may return. */
   readonly onWrong: (mistake: string) => void
   readonly onBurst: (burst: Burst) => Promise<void>
-  /** A connection without an acknowledged put for so long is a mistake. Default: 2 minutes. */
+  /**
+   * It is a violation if a connection has no put acknowledged for this long. Default: 2 minutes.
+   */
   readonly mostRefusedMs?: number
 }
 
 export const BLOCKS = 16
 export const RECORDS_PER_BLOCK = 1000
-/** A cluster that is behind by so many is given no more. */
-const MOST_OPEN_BURSTS = 6
-/** No faults in a row keep a whole cluster away for so long. */
-const MOST_REFUSED_MS = 120_000
+/** No further burst starts while this many are in flight. */
+const MAX_OPEN_BURSTS = 6
+/** No sequence of faults keeps the whole cluster unavailable for this long. */
+const MAX_REFUSED_MS = 120_000
 
 export class Firehose {
   calls = 0
-  /** Acknowledged writes that a read has shown. */
+  /** Acknowledged writes that a read has confirmed. */
   readBack = 0
   readonly #options: FirehoseOptions
-  /** By block and record, the round of the last acknowledged write ... */
+  /** By block and record, the round of the last acknowledged write. */
   readonly #acked = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
-  /** ... and of the last one that was read back. It may still be lost after that. */
+  /**
+   * By block and record, the round of the last write that was read back. It may still be lost
+   * later.
+   */
   readonly #read = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
-  /** By round and record, 1 where the writer was told that nothing changed (SPEC K3). */
+  /** By round and record, 1 if the error said that nothing changed (SPEC K3). */
   readonly #refused = new Map<number, Uint8Array>()
-  /** By block. */
+  /** The bursts in flight, by block. */
   readonly #open = new Map<number, Promise<void>>()
   /** By connection, when its first burst began after the last acknowledged put. */
   readonly #triesSinceMs: Array<number | undefined> = []
@@ -64,10 +69,10 @@ export class Firehose {
     for (let round = 1; !end.aborted; round++) {
       const block = round % BLOCKS
       await this.#open.get(block)
-      if (this.#open.size >= MOST_OPEN_BURSTS) await Promise.race(this.#open.values())
+      if (this.#open.size >= MAX_OPEN_BURSTS) await Promise.race(this.#open.values())
       await mayGoOn()
       this.#open.set(block, this.#burst(block, round).finally(() => this.#ended(block, round)))
-      // Time that was lost is not made up for: a cluster that recovers is given no flood.
+      // Lost time is not made up, so a recovering cluster is not flooded.
       dueMs = Math.max(dueMs + everyMs, performance.now())
       await sleep(Math.max(0, dueMs - performance.now()))
     }
@@ -122,7 +127,7 @@ export class Firehose {
 
   /**
    * Writes a block of other records over each connection. Call it once the cluster has settled.
-   * @returns the refusals, in words
+   * @returns a message for each connection that cannot write
    */
   async writeOnceMore (): Promise<string[]> {
     const { name, caches } = this.#options
@@ -140,9 +145,12 @@ export class Firehose {
     return refusals
   }
 
-  /** A client that is refused for good would lose nothing. */
+  /**
+   * Also checks for progress: a client that is always refused would lose nothing, and pass the
+   * other checks.
+   */
   #ended (block: number, round: number): void {
-    const { name, caches, onWrong, mostRefusedMs = MOST_REFUSED_MS } = this.#options
+    const { name, caches, onWrong, mostRefusedMs = MAX_REFUSED_MS } = this.#options
     this.#open.delete(block)
     const connection = round % caches.length
     const forMs = Math.ceil(nowModelMs() - (this.#triesSinceMs[connection] ?? Infinity))
@@ -151,7 +159,9 @@ export class Firehose {
     onWrong(`connection ${connection} of ${name} had no put acknowledged for ${forMs} ms`)
   }
 
-  /** Why no read before this round may show these fields; null where one may. */
+  /**
+   * Explains why a read before this round must not return these fields, or returns null if it may.
+   */
   #whyNot (fields: Fields, record: number, round: number): string | null {
     if (!isOfEarlierBurst(fields, record, round)) return 'no put had these fields'
     const wasRefused = this.#refused.get(roundOf(fields))?.[record] === 1

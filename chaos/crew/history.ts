@@ -1,9 +1,9 @@
 /**
- * The calls of writers and what they were told, on disk: a run of half an hour makes millions of
- * them. They lie in chapters, each with records of its own, so that one chapter at a time can be
- * held against the final records. The bursts of a firehose lie beside them.
+ * The calls of writers and their outcomes. They are kept on disk, because a run of half an hour
+ * makes millions. Each chapter has its own file and its own records, so chapters can be checked one
+ * at a time. The bursts of the firehose have a separate file.
  *
- * A chapter is written when it has ended, or call by call where its process may be killed.
+ * A chapter is saved when it ends, or call by call if its process may be killed.
  */
 import { appendFileSync, createReadStream, existsSync, mkdirSync } from 'node:fs'
 import { appendFile, mkdir, open } from 'node:fs/promises'
@@ -12,7 +12,7 @@ import type { FieldOp } from '../../sim/judges/field-op.js'
 import { Model, valueOf, type Op } from '../../sim/model.js'
 import type { Burst } from './bursts.js'
 
-/** Written at a time: a line per call would cost a system call each. */
+/** Lines are batched to save system calls. */
 const LINES_PER_WRITE = 1000
 const BURSTS = 'bursts.ndjson'
 
@@ -24,7 +24,7 @@ export class History {
   readonly #folder: string
   #chapters = 0
 
-  /** @param folder is made if it is not there; it may have chapters of earlier processes */
+  /** @param folder is created if missing, and may contain chapters of earlier processes */
   constructor (folder: string) {
     this.#folder = folder
     while (existsSync(this.#path(this.#chapters))) this.#chapters++
@@ -38,7 +38,7 @@ export class History {
     return join(this.#folder, `chapter-${chapter}.ndjson`)
   }
 
-  /** Writes down the calls of a chapter, which have all ended. */
+  /** Saves the calls of a chapter, which must all have ended. */
   async write ({ ops, fields }: Model): Promise<void> {
     await mkdir(this.#folder, { recursive: true })
     const file = await open(this.#path(this.#chapters), 'w')
@@ -56,22 +56,23 @@ export class History {
   }
 
   /**
-   * Begins a chapter that outlives a kill. A call without an answer stays open: it may count.
-   * @returns a function that has written down the new calls and answers when it returns
+   * Begins a chapter that survives a kill. A call without an answer stays open, and may have taken
+   * effect.
+   * @returns a function that synchronously saves the new calls and answers
    */
   follow (): (model: Model) => void {
     const path = this.#path(this.#chapters++)
     mkdirSync(this.#folder, { recursive: true })
     appendFileSync(path, '')
-    const [newsOfOps, newsOfFields] = [watchCalls<Op>(), watchCalls<FieldOp>()]
+    const [changedOps, changedFieldOps] = [watchCalls<Op>(), watchCalls<FieldOp>()]
     return ({ ops, fields }) => {
-      const lines = [...linesOf(newsOfOps(ops), newsOfFields(fields.ops))]
+      const lines = [...linesOf(changedOps(ops), changedFieldOps(fields.ops))]
       if (lines.length === 0) return
       appendFileSync(path, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
     }
   }
 
-  /** The calls of a chapter as a model that can judge its records. */
+  /** Loads the calls of a chapter into a model that can check its records. */
   async read (chapter: number): Promise<Model> {
     // By id: the later line of a call has its answer.
     const [ops, fieldOps]: [Op[], FieldOp[]] = [[], []]
@@ -85,7 +86,7 @@ export class History {
     return model
   }
 
-  /** Writes down a burst, whose calls have all ended. */
+  /** Saves a burst, whose calls must all have ended. */
   async writeBurst (burst: Burst): Promise<void> {
     await mkdir(this.#folder, { recursive: true })
     await appendFile(join(this.#folder, BURSTS), `${JSON.stringify(burst)}\n`)
@@ -97,7 +98,7 @@ export class History {
   }
 }
 
-/** The lines of a file of NDJSON, without a last one that a kill has cut. */
+/** Reads an NDJSON file, and skips a last line that was cut off by a kill. */
 export async function* wholeLines<T> (path: string): AsyncGenerator<T> {
   let rest = ''
   for await (const chunk of createReadStream(path, 'utf8')) {
@@ -107,7 +108,9 @@ export async function* wholeLines<T> (path: string): AsyncGenerator<T> {
   }
 }
 
-/** @returns a function that gives the calls that were made or answered since it was last asked */
+/**
+ * @returns a function that returns the calls that were made or answered since it was last called
+ */
 function watchCalls<T extends Op | FieldOp> (): (all: readonly T[]) => T[] {
   let known = 0
   let waiting: T[] = []

@@ -1,20 +1,26 @@
-/** Large records, for faults that the load alone does not bring to bear. No judge looks at them. */
+/**
+ * Ballast: large records for faults that the normal load would not trigger. The oracle does not
+ * check them.
+ */
 import { randomBytes } from 'node:crypto'
-import type { Arena } from '../scenario.js'
+import type { ScenarioContext } from '../scenario.js'
 
-/** Random ones: a store compresses its blocks. */
+/** The bytes are random, because a store compresses its blocks. */
 const BALLAST_BYTES = 150_000
-/** Each put may wait until its time is up. */
-const MOST_BALLAST_MS = 180_000
+/** Bounds the total time, because each put may block until its timeout. */
+const MAX_BALLAST_MS = 180_000
 
-/** Writes records until they are enough, or `most`. @returns a function that deletes them */
+/**
+ * Writes records until `isEnough` returns true, but no more than `most`.
+ * @returns a function that deletes them
+ */
 export async function writeBallast (
-  { cluster: { cache }, truth, sleep }: Arena,
+  { cluster: { cache }, truth, sleep }: ScenarioContext,
   most: number,
   isEnough: () => boolean
 ): Promise<() => Promise<unknown>> {
   const keys: string[] = []
-  const untilMs = performance.now() + MOST_BALLAST_MS
+  const untilMs = performance.now() + MAX_BALLAST_MS
   while (!isEnough() && keys.length < most && performance.now() < untilMs) {
     const key = `ballast${keys.length}`
     keys.push(key)

@@ -1,49 +1,50 @@
 /**
- * Disks that are full, lost, damaged, or put back as they were. Other replicas cover up for a node
- * that confirms what it has not stored: the stories of chaos/scenarios/ take those away.
+ * Disks that are full, lost, damaged, or restored from an older copy. Here the other replicas would
+ * mask a node that confirms what it has not stored. The scripted scenarios take those replicas
+ * away.
  */
 import { existsSync } from 'node:fs'
 import { cp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
 import { CHAOS_CACHE, type Cluster } from '../machines/cluster.js'
-import type { Arena } from '../scenario.js'
+import type { ScenarioContext } from '../scenario.js'
 import { writeBallast } from './ballast.js'
 import { anyNode, type Fault } from './fault.js'
 
-/** The status of a node that could not start. */
+/** Part of the error message for a node that refused to start. */
 const REFUSED = 'ended with 2 '
 const COMMIT_FAILED = 'store-commit-failed'
-/** So many large records are more than a small disk holds. */
-const MOST_BALLAST = 700
+/** This many large records exceed a small disk. */
+const MAX_BALLAST = 700
 
 export const diskFaults: readonly Fault[] = [
   {
     name: 'disk-lost',
     shows: 'a node that lost its disk fetches everything from the others',
     destroysDisk: true,
-    run: async arena => {
-      const name = anyNode(arena)
-      await arena.cluster.kill(name)
-      await arena.cluster.wipe(name)
-      await arena.cluster.startNode(name)
+    run: async context => {
+      const name = anyNode(context)
+      await context.cluster.kill(name)
+      await context.cluster.wipe(name)
+      await context.cluster.startNode(name)
     }
   },
   {
     name: 'disk-full',
     shows: 'a node whose disk was full for a while resumes storing, and nothing is lost',
-    run: async arena => {
-      const { cluster, sleep } = arena
+    run: async context => {
+      const { cluster, sleep } = context
       const name = smallDisk(cluster)
       if (name === undefined || !cluster.disks.canFill(name)) return false
       if (await cluster.outlook.holdsNothing(name)) return false
-      const told = cluster.eventsOf(name, COMMIT_FAILED)
+      const loggedBefore = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.fill(name)
-      // SQLite goes on for long in pages that it had freed.
-      const isFull = (): boolean => cluster.eventsOf(name, COMMIT_FAILED) > told
-      const deleteBallast = await writeBallast(arena, MOST_BALLAST, isFull)
+      // SQLite can keep writing into freed pages for a long time.
+      const isFull = (): boolean => cluster.eventsOf(name, COMMIT_FAILED) > loggedBefore
+      const deleteBallast = await writeBallast(context, MAX_BALLAST, isFull)
       await sleep(3000)
-      isTold(arena, name, told)
+      expectFailureLogged(context, name, loggedBefore)
       await deleteBallast()
       await cluster.disks.empty(name)
       return true
@@ -52,15 +53,15 @@ export const diskFaults: readonly Fault[] = [
   {
     name: 'disk-read-only',
     shows: 'a node whose disk refuses writes reports that, and nothing is lost',
-    run: async arena => {
-      const { cluster, sleep } = arena
+    run: async context => {
+      const { cluster, sleep } = context
       const name = smallDisk(cluster)
       if (name === undefined || !cluster.disks.canFail(name)) return false
       if (await cluster.outlook.holdsNothing(name)) return false
-      const told = cluster.eventsOf(name, COMMIT_FAILED)
+      const loggedBefore = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.turnReadOnly(name)
       await sleep(3000)
-      isTold(arena, name, told)
+      expectFailureLogged(context, name, loggedBefore)
       await cluster.kill(name)
       await cluster.disks.mend(name)
       await cluster.startNode(name)
@@ -83,9 +84,9 @@ export const diskFaults: readonly Fault[] = [
     name: 'disk-put-back',
     shows: 'a node that gets an older copy of its disk catches up with the others',
     destroysDisk: true,
-    run: async arena => {
-      const { cluster, sleep } = arena
-      const name = anyNode(arena)
+    run: async context => {
+      const { cluster, sleep } = context
+      const name = anyNode(context)
       const data = cluster.dataOf(name)
       await cluster.stop(name)
       await cp(data, `${data}.copy`, { recursive: true })
@@ -102,16 +103,16 @@ export const diskFaults: readonly Fault[] = [
     name: 'files-removed',
     shows: 'a node whose files are removed while it runs reports that, and nothing is lost',
     destroysDisk: true,
-    run: async arena => {
-      const { cluster, sleep, chance } = arena
+    run: async context => {
+      const { cluster, sleep, chance } = context
       const names = [...cluster.nodes.keys()].sort()
       const isEmpty = await Promise.all(names.map(each => cluster.outlook.holdsNothing(each)))
       const name = chance.pick(names.filter((_, i) => isEmpty[i] === false))
       cluster.onFault(`the files of ${name} are removed`)
-      const told = cluster.eventsOf(name, COMMIT_FAILED)
+      const loggedBefore = cluster.eventsOf(name, COMMIT_FAILED)
       await removeFiles(cluster, name)
       await sleep(2000)
-      isTold(arena, name, told)
+      expectFailureLogged(context, name, loggedBefore)
       await cluster.kill(name)
       await cluster.startNode(name)
     }
@@ -121,11 +122,11 @@ export const diskFaults: readonly Fault[] = [
     shows: 'damage on a disk is detected and quarantined or refused, and never returned to a ' +
       'reader',
     destroysDisk: true,
-    run: async arena => {
-      const { cluster, chance } = arena
-      const name = anyNode(arena)
+    run: async context => {
+      const { cluster, chance } = context
+      const name = anyNode(context)
       await cluster.kill(name)
-      await flipInStore(fileOf(cluster, name), chance.fraction())
+      await flipInStore(storeFileOf(cluster, name), chance.fraction())
       try {
         await cluster.startNode(name)
       } catch (error) {
@@ -143,21 +144,24 @@ function smallDisk ({ options: { smallDisks = [] }, nodes }: Cluster): string | 
   return smallDisks.find(name => nodes.has(name))
 }
 
-/** @param before how often the node had told of a failed commit */
-function isTold ({ cluster, expect }: Arena, name: string, before: number): void {
+/** @param before how many failed commits the node had logged before the fault */
+function expectFailureLogged ({ cluster, expect }: ScenarioContext, name: string, before: number): void {
   expect(cluster.eventsOf(name, COMMIT_FAILED) > before, `${name} reports that it cannot store`)
 }
 
-const fileOf = (cluster: Cluster, name: string): string =>
+const storeFileOf = (cluster: Cluster, name: string): string =>
   join(cluster.dataOf(name), `${CHAOS_CACHE}.sqlite`)
 
-/** The database, and what SQLite keeps beside it: neither is of use without the other. */
+/** Removes the database with its companion files, because neither is usable without the other. */
 async function removeFiles (cluster: Cluster, name: string): Promise<void> {
-  const path = fileOf(cluster, name)
+  const path = storeFileOf(cluster, name)
   for (const file of [path, `${path}-wal`, `${path}-shm`]) await rm(file, { force: true })
 }
 
-/** Turns one bit, at this share of the database and its write-ahead log, which has the latest. */
+/**
+ * Flips one bit at this relative position in the database and its write-ahead log, which has the
+ * latest data.
+ */
 async function flipInStore (path: string, share: number): Promise<void> {
   const log = `${path}-wal`
   const { size } = await stat(path)

@@ -1,4 +1,4 @@
-/** All kinds of faults. A storm draws from them, and each is a scenario of its own. */
+/** All kinds of faults. A storm draws from them, and each is also a scenario of its own. */
 import { clockFaults } from './clocks.js'
 import { diskFaults } from './disks.js'
 import type { Fault } from './fault.js'

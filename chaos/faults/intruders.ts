@@ -1,4 +1,4 @@
-/** Programs that reach the servers of a cluster, and are not meant to take part as they try to. */
+/** Programs that can reach the cluster's servers, but must be refused. */
 import { connect } from '../../node/client.js'
 import { stopped } from '../machines/millpond.js'
 import { OTHER_RELEASE } from '../machines/node-command.js'
@@ -6,9 +6,9 @@ import { READER } from '../network/logins.js'
 import type { Fault } from './fault.js'
 import { forge, refusals } from './messages.js'
 
-/** A process starts within this time on a busy machine too. */
-const HEARD_MS = 60_000
-/** A node that takes itself for the first one is ready in a third of this time. */
+/** A process starts within this time even on a busy machine. */
+const DISCOVERY_MS = 60_000
+/** A node that believed it was the first would be ready in a third of this time. */
 const LEFT_ALONE_MS = 5000
 const TRIED_RECORDS = 20
 /** A write that is let through is acknowledged within this time. */
@@ -19,14 +19,14 @@ export const intruderFaults: readonly Fault[] = [
     name: 'release-other',
     shows: 'a node of a later release is refused, says so, and does not begin a cluster of its own',
     run: async ({ cluster, sleep, until, expect }) => {
-      const told = refusals(cluster)
+      const loggedBefore = refusals(cluster)
       cluster.onFault('a node of a later release starts')
       const node = cluster.startIntruder('later-release', OTHER_RELEASE)
       try {
         await until(
-          () => node.stderr.includes('"reason":"version"') && refusals(cluster) > told,
+          () => node.stderr.includes('"reason":"version"') && refusals(cluster) > loggedBefore,
           'both releases to report that they refuse the other',
-          HEARD_MS
+          DISCOVERY_MS
         )
         await sleep(LEFT_ALONE_MS)
         expect(node.stdout === '', `the later release is not ready; it says ${node.stdout}`)
@@ -40,9 +40,9 @@ export const intruderFaults: readonly Fault[] = [
   {
     name: 'role-exceeded',
     shows: 'a program with the login of a reader changes no record, whatever it sends',
-    run: async arena => {
-      const { cluster, truth, expect } = arena
-      const { cluster: name, cache, servers, access } = cluster.crewOrders()
+    run: async context => {
+      const { cluster, truth, expect } = context
+      const { cluster: name, cache, servers, access } = cluster.childConfig()
       const login = { user: READER, pass: READER }
       const client = await connect(
         { cluster: name, name: READER, nats: { servers, ...access, ...login } },
@@ -50,7 +50,7 @@ export const intruderFaults: readonly Fault[] = [
       )
       cluster.onFault('a reader deletes records')
       try {
-        // The verdict asks for each of these records in the end.
+        // The final check verifies that each of these records still exists.
         const keys = truth.keptBefore(truth.nowMs).slice(0, TRIED_RECORDS)
         const deletes = await Promise.allSettled(
           keys.map(key => client.cache(cache).delete(key, { timeoutMs: TRIED_MS }))
@@ -60,7 +60,7 @@ export const intruderFaults: readonly Fault[] = [
       } finally {
         await client.close()
       }
-      await forge(arena, login)
+      await forge(context, login)
     }
   }
 ]

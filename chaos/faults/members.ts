@@ -1,7 +1,7 @@
-/** Nodes that come and go as their operators want it. */
+/** Nodes that operators add, remove and restart. */
 import { anyNode, type Fault } from './fault.js'
 
-/** A process hands over before it gives way. */
+/** Allows for the handover that a replaced process makes before it exits. */
 const GIVES_WAY_MS = 30_000
 
 export const memberFaults: readonly Fault[] = [
@@ -29,9 +29,9 @@ export const memberFaults: readonly Fault[] = [
     name: 'join-in-outage',
     shows: 'a node that joins while another is down gets all data of the others',
     needsWholeCluster: true,
-    run: async arena => {
-      const { cluster, sleep } = arena
-      const name = anyNode(arena)
+    run: async context => {
+      const { cluster, sleep } = context
+      const name = anyNode(context)
       await cluster.kill(name)
       await cluster.startNode('newcomer')
       await sleep(1000)
@@ -43,9 +43,9 @@ export const memberFaults: readonly Fault[] = [
     name: 'name-taken',
     shows: 'of two processes with the same name, the earlier one hands over its data and exits',
     needsWholeCluster: true,
-    run: async arena => {
-      const { cluster, sleep, expect, truth } = arena
-      const name = anyNode(arena)
+    run: async context => {
+      const { cluster, sleep, expect, truth } = context
+      const name = anyNode(context)
       cluster.signal(name, 'SIGSTOP')
       await sleep(4000)
       const first = cluster.leaveOut(name)

@@ -4,20 +4,20 @@ import { limits } from '../../engine/limits.js'
 import { connectNats } from '../../replication/transport/nats/nats-transport.js'
 import type { Transport } from '../../replication/transport/transport.js'
 import { systemPorts } from '../../node/system-ports.js'
-import { inFormat } from '../../replication/messages/envelope.js'
+import { withFormatVersion } from '../../replication/messages/envelope.js'
 import { HostileMessages } from '../../sim/hostile/hostile.js'
 import type { Cluster } from '../machines/cluster.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
 import { ANYONE, CHAOS, type Login } from '../network/logins.js'
-import type { Arena } from '../scenario.js'
+import type { ScenarioContext } from '../scenario.js'
 import type { Fault } from './fault.js'
 
 const FORGED = 300
 const PAUSE_MS = 10
-const OVERHEARD_MS = 1000
-/** A put may meet the end of the fault before it. */
+const CAPTURE_MS = 1000
+/** A put may still be affected by the previous fault. */
 const ATTEMPTS = 4
-/** Larger than any field that a program should have, and smaller than the bound of an entry. */
+/** Larger than any sensible field, and below the size limit of an entry. */
 const LARGE_CHARS = 200_000
 
 export const messageFaults: readonly Fault[] = [
@@ -25,21 +25,21 @@ export const messageFaults: readonly Fault[] = [
     name: 'messages-forged',
     shows: 'a client with valid credentials that sends damaged, late and forged messages does no ' +
       'harm',
-    run: arena => forge(arena)
+    run: context => forge(context)
   },
   {
     name: 'version-unknown',
     shows: 'messages of an unknown format version are refused, and no others',
-    run: arena =>
-      whileSent(arena, 'messages of another version', async transport => {
+    run: context =>
+      whileSent(context, 'messages of another version', async transport => {
         let left = FORGED
-        const heard = transport.subscribe('mp.chaos.>', ({ subject, bytes }) => {
-          if (left-- <= 0) return // it hears its own ones as well
-          // Beside such a heartbeat no node would start (SPEC R29).
-          if (!subject.includes('.hb.')) transport.publish(subject, inFormat(255, bytes, subject))
+        const subscription = transport.subscribe('mp.chaos.>', ({ subject, bytes }) => {
+          if (left-- <= 0) return // it also receives its own messages
+          // Such a heartbeat would keep any node from starting (SPEC R29).
+          if (!subject.includes('.hb.')) transport.publish(subject, withFormatVersion(255, bytes, subject))
         })
-        await arena.sleep(3000)
-        heard.close()
+        await context.sleep(3000)
+        subscription.close()
       })
   },
   {
@@ -69,12 +69,12 @@ export const messageFaults: readonly Fault[] = [
 ]
 
 /**
- * Overhears messages, and sends damaged, late and false ones of their kinds.
- * @param login of the sender. Default: one that may do everything
+ * Captures messages, and sends damaged, delayed and forged versions of them.
+ * @param login the sender's login. Default: one with all permissions
  */
-export function forge (arena: Arena, login?: Login): Promise<void> {
-  return whileSent(arena, 'hostile messages', async transport => {
-    const { cluster, chance, sleep } = arena
+export function forge (context: ScenarioContext, login?: Login): Promise<void> {
+  return whileSent(context, 'hostile messages', async transport => {
+    const { cluster, chance, sleep } = context
     const hostile = new HostileMessages(chance, { hit () {} }, () => ({
       limits,
       maxMessageBytes: transport.maxMessageBytes,
@@ -85,13 +85,14 @@ export function forge (arena: Arena, login?: Login): Promise<void> {
       const status = await cluster.client.statusOf(name).catch(() => undefined)
       if (status !== undefined) hostile.met(status.incarnation)
     }
-    // The server lets a login with few rights overhear nothing, so that would have nothing to send.
+    // Capture with full permissions: a restricted login would receive nothing, and so have nothing
+    // to forge.
     const listener = await connectAs(cluster)
     listener.subscribe('mp.chaos.>', message => hostile.record(message))
     try {
-      await sleep(OVERHEARD_MS)
+      await sleep(CAPTURE_MS)
     } finally {
-      await listener.close() // it would hear the forged messages
+      await listener.close() // it would capture the forged messages
     }
     for (let sent = 0; sent < FORGED; sent++) {
       hostile.send()
@@ -114,15 +115,15 @@ function connectAs (cluster: Cluster, login?: Login): Promise<Transport> {
   })
 }
 
-/** Sends over a connection of its own: nodes refuse it, and say so. */
+/** Sends over a separate connection, and expects nodes to log that they refuse the messages. */
 async function whileSent (
-  { cluster, expect }: Arena,
+  { cluster, expect }: ScenarioContext,
   what: string,
   send: (transport: Transport) => Promise<void>,
   login?: Login
 ): Promise<void> {
   const transport = await connectAs(cluster, login)
-  const told = refusals(cluster)
+  const loggedBefore = refusals(cluster)
   cluster.onFault(`${what} are sent`)
   try {
     await send(transport)
@@ -130,10 +131,10 @@ async function whileSent (
     await transport.close()
   }
   cluster.onFault(`no more ${what}`, 'mend')
-  expect(refusals(cluster) > told, `nodes report that they refuse ${what}`)
+  expect(refusals(cluster) > loggedBefore, `nodes report that they refuse ${what}`)
 }
 
-/** How often nodes told of messages that they refused. */
+/** Counts how often nodes have logged a refused message. */
 export function refusals (cluster: Cluster): number {
   return [...cluster.nodes.keys()].reduce(
     (sum, name) => sum + cluster.eventsOf(name, 'message-refused'),

@@ -1,30 +1,33 @@
-/** Servers that are away, or that may not be used. */
+/** NATS servers that are down, or that nodes must not use. */
 import { subjectsOf } from '../../replication/messages/subjects.js'
-import type { Arena } from '../scenario.js'
+import type { ScenarioContext } from '../scenario.js'
 import { anyNode, type Fault } from './fault.js'
 
-/** One of the servers that nodes use: they stay where they are when another one is started. */
-export function anyServer ({ cluster, chance }: Arena): number {
+/**
+ * Picks a server that nodes use. Some may be unused, because nodes do not move back to a restarted
+ * server.
+ */
+export function anyServer ({ cluster, chance }: ScenarioContext): number {
   const all = [...cluster.nats.ports.keys()]
   const names = [...cluster.nodes.keys()]
   const used = all.filter(n => names.some(name => cluster.linksOf(name)[n]?.isUsed === true))
   return chance.pick(used.length === 0 ? all : used)
 }
 
-/** A server that refuses a client ends the connection much sooner. */
+/** A connection this old was accepted, because a refused one ends much sooner. */
 const TAKEN_MS = 1000
-/** Nodes have found the only server by then. */
+/** Nodes have found the only server within this time. */
 const USED_MS = 3500
 
 export const serverFaults: readonly Fault[] = [
   {
     name: 'server-killed',
     shows: 'nodes and clients go to another nats-server when theirs dies',
-    run: async arena => {
-      const server = anyServer(arena)
-      await arena.cluster.killServer(server)
-      await arena.sleep(arena.chance.between(500, 5000))
-      await arena.cluster.startServer(server)
+    run: async context => {
+      const server = anyServer(context)
+      await context.cluster.killServer(server)
+      await context.sleep(context.chance.between(500, 5000))
+      await context.cluster.startServer(server)
     }
   },
   {
@@ -54,17 +57,17 @@ export const serverFaults: readonly Fault[] = [
   {
     name: 'permission-revoked',
     shows: 'a node that may not publish its heartbeats says so, and does no harm',
-    run: async arena => {
-      const { cluster, sleep, expect } = arena
-      const name = anyNode(arena)
-      const told = cluster.eventsOf(name, 'connection-problem')
+    run: async context => {
+      const { cluster, sleep, expect } = context
+      const name = anyNode(context)
+      const loggedBefore = cluster.eventsOf(name, 'connection-problem')
       cluster.onFault(`${name} may not publish its heartbeats`, 'cut')
       await cluster.nats.deny([subjectsOf('chaos').heartbeat(name)])
       await sleep(6000)
       await cluster.nats.deny([])
       cluster.onFault(`${name} may publish its heartbeats`, 'mend')
       expect(
-        cluster.eventsOf(name, 'connection-problem') > told,
+        cluster.eventsOf(name, 'connection-problem') > loggedBefore,
         `${name} reports the permission that it lacks`
       )
     }
@@ -72,9 +75,9 @@ export const serverFaults: readonly Fault[] = [
   {
     name: 'certificate-expired',
     shows: 'no node uses a NATS server whose certificate has expired, even if it is the only one',
-    run: async arena => {
-      const { cluster, sleep, expect } = arena
-      const server = anyServer(arena)
+    run: async context => {
+      const { cluster, sleep, expect } = context
+      const server = anyServer(context)
       if (!await cluster.nats.certify(server, 'good')) return false
       const others = [...cluster.nats.ports.keys()].filter(other => other !== server)
       await Promise.all(others.map(other => cluster.killServer(other)))

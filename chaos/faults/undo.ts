@@ -1,4 +1,6 @@
-/** After a fault that broke off, the next ones find the cluster as it was before any fault. */
+/**
+ * Restores the cluster after a fault was aborted, so that later faults start from a healthy state.
+ */
 import type { Cluster } from '../machines/cluster.js'
 
 export async function undoFaults (cluster: Cluster): Promise<void> {
@@ -15,7 +17,7 @@ export async function undoFaults (cluster: Cluster): Promise<void> {
   for (const name of options.smallDisks ?? []) {
     await disks.empty(name).catch(async (error: unknown) => {
       if (!disks.canFail(name)) throw error
-      // A disk that is read-only has to be mended first, while its node is down.
+      // A disk that is read-only has to be repaired first, while its node is down.
       if (nodes.has(name)) await cluster.kill(name)
       await disks.mend(name)
       await disks.empty(name)

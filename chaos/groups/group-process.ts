@@ -1,7 +1,7 @@
 /**
- * A consumer of a group (groups.ts) or a member of one (members.ts), in a process that may be
- * killed at any time. It writes down each change before it commits, so that its successors and the
- * verdict know what the group was shown.
+ * A consumer of a paced group or a member of the shared group (chaos/groups/groups.ts), in a
+ * process that may be killed at any time. It logs each change to a file before it commits, so that
+ * its successors and the final check know what the group received.
  */
 import { mkdir, open } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -11,26 +11,26 @@ import { MillpondError } from '../../engine/errors.js'
 import { connect, type MillpondClient } from '../../node/client.js'
 import type { ClientConfig } from '../../node/config.js'
 import type { ConsumerEvent } from '../../pubsub/events.js'
-import { goneBack, type Shown } from '../../sim/judges/going-back.js'
-import { isOfCrew } from '../crew/chapter.js'
+import { regressionOf, type DeliveredState } from '../../sim/judges/going-back.js'
+import { isOfLoadGenerator } from '../crew/chapter.js'
 import { endWithSuite } from '../end-with-suite.js'
 import { line, lineOf } from '../work/shown.js'
 import type { NatsAccess } from '../network/logins.js'
 
-export interface GroupOrders {
+export interface GroupConfig {
   readonly name: string
   readonly group: string
   readonly cluster: string
   readonly cache: string
   readonly servers: readonly string[]
   readonly access: NatsAccess
-  /** The changes that the group was shown, a line each. */
+  /** The delivery log of the group, with one change per line. */
   readonly file: string
   readonly ratePerSecond: number
 }
 
-export interface MemberOrders extends Omit<GroupOrders, 'ratePerSecond'> {
-  /** So long it works on a batch before it writes that down, as a MemberBatch on a line. */
+export interface MemberConfig extends Omit<GroupConfig, 'ratePerSecond'> {
+  /** How long it works on a batch before logging it as a MemberBatch line. */
   readonly workMs: number
 }
 
@@ -42,34 +42,34 @@ export interface MemberBatch {
 }
 
 /** A message of the consumer to the suite. */
-export interface GroupNews {
-  /** Mistakes, in words. */
+export interface GroupMessage {
+  /** A message for each violation. */
   readonly problems?: readonly string[]
   /** Shards that may have changes for the group. */
   readonly behind?: number
-  /** The name that a member has at its coordinator. */
+  /** The member's name at its coordinator. */
   readonly seatedAs?: string
 }
 
-const TOLD_MS = 500
+const REPORT_MS = 500
 
-function tell (news: GroupNews, then: () => void = () => {}): void {
-  process.send?.(news, then)
+function send (message: GroupMessage, then: () => void = () => {}): void {
+  process.send?.(message, then)
 }
 
-async function consume (orders: GroupOrders): Promise<void> {
-  const { name, group, cluster, cache, servers, access, file, ratePerSecond } = orders
+async function consume (config: GroupConfig): Promise<void> {
+  const { name, group, cluster, cache, servers, access, file, ratePerSecond } = config
   const client = await connected({ cluster, name, nats: { servers: [...servers], ...access } })
   await mkdir(dirname(file), { recursive: true })
   const out = await open(file, 'a')
-  // The last consumer may have been killed within a line.
+  // The previous consumer may have been killed in the middle of a line.
   await out.write(`\n${line(`begin ${name}`)}`)
-  const look = watchOrder()
-  setInterval(() => tell({ behind: client.consumers[0]?.dirtyShards ?? 0 }), TOLD_MS)
+  const checkOrder = watchOrder()
+  setInterval(() => send({ behind: client.consumers[0]?.dirtyShards ?? 0 }), REPORT_MS)
   for await (const batch of client.cache(cache).consume({ group, ratePerSecond })) {
-    const changes = batch.changes.filter(({ key }) => isOfCrew(key))
-    const problems = look(changes, batch.resets)
-    if (problems.length > 0) tell({ problems })
+    const changes = batch.changes.filter(({ key }) => isOfLoadGenerator(key))
+    const problems = checkOrder(changes, batch.resets)
+    if (problems.length > 0) send({ problems })
     await out.write(
       [
         ...batch.resets.map(shard => line(`reset ${shard}`)),
@@ -81,27 +81,29 @@ async function consume (orders: GroupOrders): Promise<void> {
       await batch.commit()
       await out.write(line('commit'))
     } catch (error) {
-      if (!(error instanceof MillpondError)) throw error // shown again to the next one
+      // the next consumer receives the batch again
+      if (!(error instanceof MillpondError)) throw error
     }
   }
 }
 
-async function share (orders: MemberOrders): Promise<void> {
-  const { name, group, cluster, cache, servers, access, file, workMs } = orders
-  const look = watchOrder()
+async function share (config: MemberConfig): Promise<void> {
+  const { name, group, cluster, cache, servers, access, file, workMs } = config
+  const checkOrder = watchOrder()
   const client = await connected(
     { cluster, name, nats: { servers: [...servers], ...access } },
     event => {
-      // A shard that comes back is read from the group's cursor: it may show older states then.
-      look([], event.lost.shards)
-      tell({ seatedAs: event.member })
+      // A shard that is assigned again is read from the group's cursor, and may then deliver older
+      // states.
+      checkOrder([], event.lost.shards)
+      send({ seatedAs: event.member })
     }
   )
   const out = await open(file, 'a')
   for await (const batch of client.cache(cache).consume({ group })) {
-    const changes = batch.changes.filter(({ key }) => isOfCrew(key))
-    const problems = look(changes, batch.resets)
-    if (problems.length > 0) tell({ problems })
+    const changes = batch.changes.filter(({ key }) => isOfLoadGenerator(key))
+    const problems = checkOrder(changes, batch.resets)
+    if (problems.length > 0) send({ problems })
     await sleep(workMs)
     const done: MemberBatch = { writtenMs: Date.now(), resets: batch.resets, changes }
     await out.appendFile(`${JSON.stringify(done)}\n`)
@@ -111,7 +113,7 @@ async function share (orders: MemberOrders): Promise<void> {
   }
 }
 
-/** All nodes may be away just now. */
+/** Retries the connection, because all nodes may be down right now. */
 async function connected (
   config: ClientConfig,
   onAssigned?: (event: Extract<ConsumerEvent, { type: 'consumer-assigned' }>) => void
@@ -122,7 +124,7 @@ async function connected (
         onEvent (event) {
           if (event.type === 'consumer-assigned') onAssigned?.(event)
           if (event.type !== 'handler-failed') return
-          tell({ problems: [`a handler of a consumer threw: ${String(event.error)}`] })
+          send({ problems: [`a handler of a consumer threw: ${String(event.error)}`] })
         }
       })
     } catch (error) {
@@ -131,9 +133,11 @@ async function connected (
   }
 }
 
-/** Finds records that go back: within one life a key is never shown in an older version. */
+/**
+ * Detects records that go back in time. One consumer must never receive an older version of a key.
+ */
 function watchOrder (): (changes: readonly Change[], resets: readonly number[]) => string[] {
-  const shown = new Map<string, Shown & { readonly shard: number }>()
+  const shown = new Map<string, DeliveredState & { readonly shard: number }>()
   return (changes, resets) => {
     for (const shard of resets) {
       for (const [key, known] of shown) if (known.shard === shard) shown.delete(key)
@@ -142,16 +146,16 @@ function watchOrder (): (changes: readonly Change[], resets: readonly number[]) 
       const { key, shard, version, fields } = change
       const before = shown.get(key)
       shown.set(key, { shard, version, fields })
-      const back = before === undefined ? null : goneBack(key, before, change)
+      const back = before === undefined ? null : regressionOf(key, before, change)
       return back === null ? [] : [`a consumer received ${key} in ${back}`]
     })
   }
 }
 
 endWithSuite()
-const given = JSON.parse(process.argv[2] ?? '') as GroupOrders | MemberOrders
+const given = JSON.parse(process.argv[2] ?? '') as GroupConfig | MemberConfig
 await ('workMs' in given ? share(given) : consume(given)).catch((error: unknown) => {
-  // Another one goes on from what was committed. Any other status than 0 is a crash.
+  // Another consumer resumes from the last commit. Any status other than 0 counts as a crash.
   if (error instanceof MillpondError && error.retryable) process.exit(0)
-  tell({ problems: [`a consumer ended: ${String(error)}`] }, () => process.exit(0))
+  send({ problems: [`a consumer ended: ${String(error)}`] }, () => process.exit(0))
 })

@@ -1,6 +1,6 @@
 /**
- * Consumer groups at different paces. Their consumers are killed, and others go on elsewhere from
- * what was committed: each group has to be shown every record as it is in the end.
+ * Consumer groups that read at different rates. Their consumers are killed repeatedly, and new ones
+ * resume from the last commit. Each group must receive the final state of every record.
  */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,75 +9,82 @@ import type { SimRandom } from '../../sim/random.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
-import { isOfCrew } from '../crew/chapter.js'
-import type { GroupNews, GroupOrders } from './group-process.js'
+import { isOfLoadGenerator } from '../crew/chapter.js'
+import type { GroupMessage, GroupConfig } from './group-process.js'
 import { problemsOf, type Problem } from '../work/problem.js'
-import { ShownRecords, stateOf } from '../work/shown.js'
+import { DeliveryLog, stateOf } from '../work/shown.js'
 
 const FILE = fileOf('../groups/group-process.js')
-/** How long a consumer lives, at least and at most ... */
-const LIFE_MS = [5000, 30_000] as const
-/** ... times the number of its life, up to this one: a start takes seconds of a processor. */
-const LONGEST_LIFE = 4
+/** The range from which the lifetime of a consumer is drawn. */
+const LIFETIME_MS = [5000, 30_000] as const
+/**
+ * The lifetime is multiplied by the consumer's number, up to this factor, because a start costs
+ * seconds of CPU time.
+ */
+const MAX_LIFETIME_FACTOR = 4
 /** A group that was slow catches up at this rate. */
 const FAST_PER_SECOND = 20_000
 /**
- * A group that comes no nearer to the records for so long has stopped, as has a consumer that does
- * not begin; and how often that is looked at.
+ * A group that makes no progress for this long is stuck, and so is a consumer that has not started
+ * by then.
  */
 const STOPPED_MS = 30_000
-const LOOK_MS = 1000
+const POLL_MS = 1000
 
-/** A record that is given out ahead of its turn comes once more (engine/changes.ts). */
+/**
+ * A record that is delivered ahead of its position in the log is delivered once more
+ * (engine/changes.ts).
+ */
 const TIMES_SHOWN = 2
 
-/** The consumer that reads the rest, and that nobody kills. */
+/** The name suffix of the consumer that reads the remainder, and is not killed. */
 const LAST = '-last'
 
-export interface GroupsOptions
-  extends Omit<GroupOrders, 'name' | 'group' | 'file' | 'ratePerSecond'>
+export interface PacedGroupsOptions
+  extends Omit<GroupConfig, 'name' | 'group' | 'file' | 'ratePerSecond'>
 {
   /** The records per second of each group. */
   readonly rates: readonly number[]
   readonly folder: string
   readonly random: SimRandom
-  /** Whether nodes are cut off from each other, or were a moment ago. */
-  readonly isApart: () => boolean
+  /** Whether nodes are partitioned, or were a moment ago. */
+  readonly isPartitioned: () => boolean
 }
 
-export interface GroupFigures {
+export interface GroupStats {
   readonly group: string
-  /** Changes that it was shown while the faults went on ... */
+  /** The changes that it received during the faults. */
   readonly shown: number
-  /** ... and how often a shard began anew. */
+  /** How often a shard was reset. */
   readonly resets: number
 }
 
-export class Groups {
+export class PacedGroups {
   /** Filled by the verdict. */
-  readonly figures: GroupFigures[] = []
+  readonly figures: GroupStats[] = []
   readonly #problems: string[] = []
   /** By group, the shards that may have changes for it. */
   readonly #behind = new Map<string, number>()
-  readonly #options: GroupsOptions
+  readonly #options: PacedGroupsOptions
   readonly #ending = new AbortController()
   readonly #loops: Array<Promise<void>>
-  readonly #running = new Set<SuiteProcess<GroupNews>>()
+  readonly #running = new Set<SuiteProcess<GroupMessage>>()
 
-  constructor (scope: Scope, options: GroupsOptions) {
+  constructor (scope: Scope, options: PacedGroupsOptions) {
     this.#options = options
-    this.#loops = options.rates.map((rate, i) => this.#live(`paced${i}`, rate))
+    this.#loops = options.rates.map((rate, i) => this.#runConsumers(`paced${i}`, rate))
     scope.teardown(() => this.#end())
   }
 
-  async #live (group: string, ratePerSecond: number): Promise<void> {
+  async #runConsumers (group: string, ratePerSecond: number): Promise<void> {
     const random = this.#options.random.fork(group)
-    for (let life = 1; !this.#ending.signal.aborted; life++) {
-      const consumer = this.#start(group, `${group}-${life}`, ratePerSecond)
-      const lifeMs = random.between(...LIFE_MS) * Math.min(life, LONGEST_LIFE)
-      await sleep(lifeMs, undefined, { signal: this.#ending.signal }).catch(() => {})
-      // One that starts on the other side of a cut may go back (docs/failures.md).
-      while (this.#options.isApart() && !this.#ending.signal.aborted) await sleep(LOOK_MS)
+    for (let incarnation = 1; !this.#ending.signal.aborted; incarnation++) {
+      const consumer = this.#start(group, `${group}-${incarnation}`, ratePerSecond)
+      const lifetimeMs = random.between(...LIFETIME_MS) * Math.min(incarnation, MAX_LIFETIME_FACTOR)
+      await sleep(lifetimeMs, undefined, { signal: this.#ending.signal }).catch(() => {})
+      // A consumer that starts on the other side of a partition may see older states
+      // (docs/failures.md).
+      while (this.#options.isPartitioned() && !this.#ending.signal.aborted) await sleep(POLL_MS)
       await consumer.kill() // the next one writes into the same file
     }
   }
@@ -86,9 +93,9 @@ export class Groups {
     return join(this.#options.folder, `${group}.txt`)
   }
 
-  #start (group: string, name: string, ratePerSecond: number): SuiteProcess<GroupNews> {
+  #start (group: string, name: string, ratePerSecond: number): SuiteProcess<GroupMessage> {
     const { cluster, cache, servers, access } = this.#options
-    const orders: GroupOrders = {
+    const config: GroupConfig = {
       name,
       group,
       cluster,
@@ -98,7 +105,7 @@ export class Groups {
       file: this.#file(group),
       ratePerSecond
     }
-    const consumer = new SuiteProcess<GroupNews>(FILE, orders)
+    const consumer = new SuiteProcess<GroupMessage>(FILE, config)
     this.#running.add(consumer)
     void consumer.ended.then(({ how, wasKilled }) => {
       const isWanted = this.#running.delete(consumer)
@@ -118,13 +125,16 @@ export class Groups {
     return [...this.#behind.values()].reduce((sum, shards) => sum + shards, 0)
   }
 
-  /** Call it once nothing is written any more. @returns every mistake */
+  /**
+   * Call it once all writing has stopped.
+   * @returns every violation
+   */
   async verdict (cache: Cache): Promise<Problem[]> {
     this.#ending.abort()
     await Promise.all(this.#loops)
     const records = new Map<string, string>()
     for await (const { key, fields } of cache.scan()) {
-      if (isOfCrew(key)) records.set(key, stateOf(fields))
+      if (isOfLoadGenerator(key)) records.set(key, stateOf(fields))
     }
     const groups = this.#options.rates.map((_, i) => `paced${i}`)
     const late = await Promise.all(groups.map(group => this.#readRest(group, records)))
@@ -132,11 +142,11 @@ export class Groups {
     return [...problemsOf('always', this.#problems), ...problemsOf('eventually', late.flat())]
   }
 
-  /** @returns why the copy of the group is not what the records are, in words */
+  /** @returns a message for each way in which the group's copy differs from the final records */
   async #readRest (group: string, records: ReadonlyMap<string, string>): Promise<string[]> {
     const last = `${group}${LAST}`
-    const shown = new ShownRecords(this.#file(group))
-    await shown.read().catch(() => {}) // half an hour of it takes a while
+    const shown = new DeliveryLog(this.#file(group))
+    await shown.read().catch(() => {}) // the log of half an hour takes a while to read
     this.figures.push({ group, shown: shown.shownInAll, resets: shown.resets })
     if (shown.shownInAll === 0) {
       this.#problems.push(`group ${group} received nothing during the faults`)
@@ -146,8 +156,8 @@ export class Groups {
     let nearerMs = performance.now()
     const isStuck = (): boolean => performance.now() - nearerMs > STOPPED_MS
     for (;;) {
-      await sleep(LOOK_MS)
-      await shown.read().catch(() => {}) // it may not be there yet
+      await sleep(POLL_MS)
+      await shown.read().catch(() => {}) // the file may not exist yet
       if (shown.consumer !== last) {
         if (isStuck()) return [`${last} does not start`]
         continue

@@ -1,8 +1,8 @@
 /**
- * The members of one consumer group, each in a process that a scenario may kill (SPEC C24). Each
- * writes down its batches, and they are judged together as the deliveries of a simulation are:
- * every final record of the crew has come, and no state that nobody wrote. A member finds by itself
- * that a record goes back while it has the shard (group-process.ts).
+ * The members of one shared consumer group, each in a process that a scenario may kill (SPEC C24).
+ * Each logs its batches, and the logs are checked together like the deliveries of a simulation:
+ * every final record of the load generator must have arrived, and no state that was never written.
+ * Each member checks by itself that no record goes back while it owns the shard (group-process.ts).
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,39 +14,44 @@ import { Deliveries } from '../../sim/checkers/deliveries.js'
 import type { Model } from '../../sim/model.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { chapterOf, placeOf } from '../crew/chapter.js'
-import type { Crew } from '../crew/crew.js'
+import type { LoadGenerator } from '../crew/crew.js'
 import { wholeLines } from '../crew/history.js'
 import type { Cluster } from '../machines/cluster.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
 import { scanned } from '../work/final-reads.js'
-import type { GroupNews, MemberBatch, MemberOrders } from './group-process.js'
-import type { GroupFigures } from './groups.js'
+import type { GroupMessage, MemberBatch, MemberConfig } from './group-process.js'
+import type { GroupStats } from './groups.js'
 import { problemsOf, type Problem } from '../work/problem.js'
 
 const FILE = fileOf('../groups/group-process.js')
 const GROUP = 'shared'
-/** So most kills meet a member that has a batch, and has neither done nor committed it. */
+/**
+ * With this delay, most kills hit a member that holds a batch and has neither logged nor committed
+ * it.
+ */
 const WORK_MS = 300
-/** A group that has not committed everything so long after the last write has stopped. */
+/** A group that has not committed everything this long after the last write is stuck. */
 const STOPPED_MS = 30_000
-/** Each look at the group walks through all that waits for it. */
-const LOOK_MS = 250
+/** Each poll of the group walks its whole backlog. */
+const DESCRIBE_MS = 250
 
 export class SharedGroup {
   /** Filled by the verdict. */
-  readonly figures: GroupFigures[] = []
+  readonly figures: GroupStats[] = []
   readonly #scope: Scope
   readonly #cluster: Cluster
-  readonly #running: Array<SuiteProcess<GroupNews>> = []
-  /** One for each process that there was. */
+  readonly #running: Array<SuiteProcess<GroupMessage>> = []
+  /** One log file for each process that was started. */
   readonly #files: string[] = []
   readonly #problems: string[] = []
-  /** Of those that run, at the coordinator: it still lists one that was killed for a while. */
+  /**
+   * The coordinator's names for the running members. It keeps listing a killed member for a while.
+   */
   readonly #names: string[] = []
 
-  /** Starts so many; they end with the scope. */
+  /** Starts `count` members, which end with the scope. */
   constructor (scope: Scope, cluster: Cluster, count: number) {
     this.#scope = scope
     this.#cluster = cluster
@@ -55,13 +60,13 @@ export class SharedGroup {
 
   /** Starts a member, which is new to the group. */
   begin (i: number): void {
-    const { folder, cluster, cache, servers, access } = this.#cluster.crewOrders()
+    const { folder, cluster, cache, servers, access } = this.#cluster.childConfig()
     const name = `member${i}-${this.#files.length}`
     const file = join(folder, `${name}.ndjson`)
     mkdirSync(folder, { recursive: true })
     writeFileSync(file, '')
     this.#files.push(file)
-    const orders: MemberOrders = {
+    const config: MemberConfig = {
       name,
       group: GROUP,
       cluster,
@@ -71,7 +76,7 @@ export class SharedGroup {
       file,
       workMs: WORK_MS
     }
-    const member = this.#running[i] = new SuiteProcess<GroupNews>(FILE, orders)
+    const member = this.#running[i] = new SuiteProcess<GroupMessage>(FILE, config)
     this.#scope.teardown(() => member.kill())
     member.onMessage(({ problems = [], seatedAs }) => {
       this.#problems.push(...problems)
@@ -88,7 +93,7 @@ export class SharedGroup {
     this.#names[i] = ''
   }
 
-  /** Whether the members that run, and no others, have equal shares of so many shards. */
+  /** Whether exactly the running members are in the group, with equal shares of `shards` shards. */
   async shareEvenly (shards: number): Promise<boolean> {
     const seated = (await this.#described())?.members ?? []
     return seated.length === this.#running.length &&
@@ -98,12 +103,15 @@ export class SharedGroup {
   }
 
   async #described (): Promise<DescribedGroup | undefined> {
-    await sleep(LOOK_MS)
+    await sleep(DESCRIBE_MS)
     return await this.#cluster.cache.describeGroup(GROUP).catch(() => undefined)
   }
 
-  /** Call it once nothing is written any more. @returns every mistake */
-  async verdict (crew: Pick<Crew, 'chapters'>): Promise<Problem[]> {
+  /**
+   * Call it once all writing has stopped.
+   * @returns every violation
+   */
+  async verdict (loadGenerator: Pick<LoadGenerator, 'chapters'>): Promise<Problem[]> {
     if (this.#running.length === 0) return []
     const isRead = async (): Promise<boolean> => (await this.#described())?.lag.keys === 0
     const late = await waitFor(isRead, 'the members to commit everything', STOPPED_MS)
@@ -114,7 +122,7 @@ export class SharedGroup {
       for await (const batch of wholeLines<MemberBatch>(file)) batches.push(batch)
     }
     const records = await scanned(this.#cluster.cache, this.#problems)
-    const { wrong, missed } = judgeBatches(batches, await crew.chapters(), records)
+    const { wrong, missed } = checkBatches(batches, await loadGenerator.chapters(), records)
     this.figures.push({
       group: GROUP,
       shown: batches.flatMap(({ changes }) => changes).length,
@@ -128,11 +136,12 @@ export class SharedGroup {
 }
 
 /**
- * @param batches of all members, in any order
- * @param chapters the calls of the crew
- * @returns in words, states that nobody wrote; and of each chapter a row that is wrong in a copy
+ * @param batches the batches of all members, in any order
+ * @param chapters the calls of the load generator
+ * @returns messages for states that were never written (`wrong`), and for a record of each chapter
+ *   that is wrong in the group's copy (`missed`)
  */
-export function judgeBatches (
+export function checkBatches (
   batches: readonly MemberBatch[],
   chapters: ReadonlyMap<string, Model>,
   records: ReadonlyMap<string, Fields>
@@ -151,7 +160,8 @@ export function judgeBatches (
       )
     }
     const final = new Map([...records].filter(([key]) => chapterOf(key) === chapter))
-    // A write that was not acknowledged may be shown, and go with its holder: no delete follows.
+    // An unacknowledged write may be delivered and then lost with its replica, and no delete
+    // follows.
     const unsure = [...model.ops, ...model.fields.ops].filter(op => !model.isGuaranteed(op))
       .map(({ key }): [string, Fields] => [key, {}])
     missed.push(

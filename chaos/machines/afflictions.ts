@@ -1,18 +1,17 @@
 /**
- * Is loaded into the process of a node before the command, which is the one that users run: its
- * wall clock can be wrong, its event loop can stand still, its machine can be suspended, and it can
- * need more memory. With `?clock=` the clock is wrong from the start on, and with `?slow=` the
- * process is slow for so long. Then the lines of standard input decide.
+ * Injects faults from inside a node's process. It is preloaded before the real `millpond` command.
+ * The URL parameter `?clock=` offsets the wall clock from the start, and `?slow=` slows the process
+ * down for that many milliseconds. After that it takes commands from standard input:
  *
- *   clock 3600000   the wall clock is an hour ahead from now on
- *   stall 4000      nothing else runs for four seconds
- *   suspend 4000    the same, and the monotonic clock stands still
- *   burden 500      the program keeps 500 MiB more, until it is told another number
- *   now             answered: the wall clock
- *   timers          answered: the timers and handles that keep the process alive
- *   heap            answered: the bytes of the heap and of buffers that a whole collection leaves
- *   cursors         answered: how far each committed cursor is (chaos/work/cursor-watch.ts)
- *   encodings       answered: digests of the canonical encodings (sim/judges/encodings.ts)
+ *   clock 3600000   sets the wall clock an hour ahead
+ *   stall 4000      blocks the event loop for four seconds
+ *   suspend 4000    does the same, and also stops the monotonic clock
+ *   burden 500      holds 500 MiB of extra memory until the next such command
+ *   now             prints the wall clock
+ *   timers          prints the number of timers and handles that keep the process alive
+ *   heap            prints the bytes of heap and buffers that survive a full collection
+ *   cursors         prints the position of each committed cursor (chaos/work/cursor-watch.ts)
+ *   encodings       prints digests of the canonical encodings (sim/judges/encodings.ts)
  */
 import { rmSync } from 'node:fs'
 import { createInterface } from 'node:readline'
@@ -21,23 +20,23 @@ import { runInNewContext } from 'node:vm'
 import { heightsOf, join } from '../../engine/base/state-vector.js'
 import { decodeCursor, entriesBelow } from '../../engine/cursor.js'
 import { limits } from '../../engine/limits.js'
-import { Turns } from '../../engine/turns.js'
+import { TimeSlicer } from '../../engine/turns.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { patch } from '../../sim/patch.js'
 import { heldShard } from '../../sim/checkers/shard-contents.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { encodingsOf, type ShardEncodings } from '../../sim/judges/encodings.js'
 
-const PIECE_BYTES = 1024 * 1024
-/** Of so much time a slow process gets a tenth. */
-const TURN_MS = 200
+const CHUNK_BYTES = 1024 * 1024
+/** A slow process runs for a tenth of each period of this length. */
+const PERIOD_MS = 200
 
 const settings = new URL(import.meta.url).searchParams
 const rightMs = Date.now
 let aheadMs = Number(settings.get('clock'))
 Date.now = () => rightMs() + aheadMs
 
-// libfaketime has these open already. It would remove them at an exit, but not after a kill.
+// libfaketime has already opened these. It would remove them on exit, but not after a kill.
 if (process.env['FAKETIME_TIMESTAMP_FILE'] !== undefined) {
   for (const name of ['faketime_shm', 'sem.faketime_sem']) {
     rmSync(`/dev/shm/${name}_${process.pid}`, { force: true })
@@ -53,13 +52,13 @@ function wait (forMs: number): void {
 }
 
 const slowMs = Number(settings.get('slow'))
-function slowTurn (): void {
-  wait(TURN_MS * 0.9)
-  if (upMs() < slowMs) setTimeout(slowTurn, TURN_MS * 0.1)
+function stallForPeriod (): void {
+  wait(PERIOD_MS * 0.9)
+  if (upMs() < slowMs) setTimeout(stallForPeriod, PERIOD_MS * 0.1)
 }
-if (slowMs > 0) slowTurn()
+if (slowMs > 0) stallForPeriod()
 
-/** Each heartbeat asks them for their digests. */
+/** Collected by patching `loggedRoot`, which each heartbeat calls for its digests. */
 const shardSets = new Set<ShardSet>()
 patch(
   ShardSet.prototype,
@@ -71,17 +70,19 @@ patch(
     }
 )
 
-/** Turn by turn: a node that looks at all of its shards at once may be taken for gone. */
+/**
+ * Works in time slices, because a node that inspects all its shards at once may be declared dead.
+ */
 async function ofEachShard<T> (
-  look: (set: ShardSet, shard: number) => T[] | Promise<T[]>
+  inspect: (set: ShardSet, shard: number) => T[] | Promise<T[]>
 ): Promise<T[]> {
-  const turns = new Turns(systemPorts)
+  const turns = new TimeSlicer(systemPorts)
   const found: T[] = []
   for (const set of shardSets) {
     for (const shard of set.topology.allShards()) {
       found.push(
-        ...await turns.runAhead(() =>
-          set.withCursors([set.topology.groupOf(shard)], () => look(set, shard))
+        ...await turns.runWithPriority(() =>
+          set.withCursors([set.topology.groupOf(shard)], () => inspect(set, shard))
         )
       )
     }
@@ -108,21 +109,21 @@ function liveBytes (): number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
   collect()
-  collect() // buffers are let go of by the collection after the one that found them dead
+  collect() // buffers are freed only by the collection after the one that found them dead
   const { heapUsed, arrayBuffers } = process.memoryUsage()
   return heapUsed + arrayBuffers
 }
 
-function answer (question: string, value: unknown): void {
-  process.stdout.write(`${question} ${JSON.stringify(value)}\n`)
+function answer (request: string, value: unknown): void {
+  process.stdout.write(`${request} ${JSON.stringify(value)}\n`)
 }
 
-/** Written to, so that the operating system has to give it. */
+/** The buffers are filled, so that the operating system really has to allocate them. */
 const burden: Buffer[] = []
 
-const orders = createInterface(process.stdin)
-orders.on('close', () => process.exit(1)) // whoever gives them is gone
-orders.on('line', line => {
+const commands = createInterface(process.stdin)
+commands.on('close', () => process.exit(1)) // the suite has exited
+commands.on('line', line => {
   const [what, number] = line.split(' ')
   if (what === 'clock') aheadMs = Number(number)
   if (what === 'stall' || what === 'suspend') wait(Number(number))
@@ -136,6 +137,6 @@ orders.on('line', line => {
   if (what === 'encodings') void ofEachShard(encodings).then(all => answer(what, all))
   if (what === 'burden') {
     burden.length = 0
-    for (let left = Number(number); left > 0; left--) burden.push(Buffer.alloc(PIECE_BYTES, left))
+    for (let left = Number(number); left > 0; left--) burden.push(Buffer.alloc(CHUNK_BYTES, left))
   }
 })

@@ -1,4 +1,3 @@
-/** Programs that use the cluster from within this process. */
 import { connect, type MillpondClient } from '../../node/client.js'
 import { systemPorts } from '../../node/system-ports.js'
 import type { NatsAccess } from '../network/logins.js'
@@ -9,11 +8,11 @@ export interface ClientOptions {
   readonly name: string
   /** How far its wall clock is ahead, in milliseconds. */
   readonly clockMs?: number
-  /** Whether its ways to the servers are links, which can be cut, silent or slow. */
+  /** Whether it reaches the servers through links, which can be cut, silenced or slowed. */
   readonly isLinked?: boolean
 }
 
-/** It ends with the scope. */
+/** Connects a client in this process. It is closed when the scope ends. */
 export async function connectClient (
   scope: Scope,
   { name, clockMs = 0 }: ClientOptions,

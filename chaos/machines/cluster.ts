@@ -8,31 +8,31 @@ import { readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { everyStepAtOnce } from '../../engine/base/every-step.js'
+import { runAllStepsConcurrently } from '../../engine/base/every-step.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
-import { removeInTheEnd, type Scope } from '../scope.js'
+import { removeOnTeardown, type Scope } from '../scope.js'
 import { connectClient, type ClientOptions } from './clients.js'
 import { Disks } from './disks.js'
 import { Link } from '../network/link.js'
 import { answerOf, startMillpond, startNode, stopped, type Ended,
   type MillpondProcess } from './millpond.js'
 import { CHAOS, FAR_REGION } from '../network/logins.js'
-import { USUAL_CLIENTS, usersOf, type ClusterOptions,
+import { DEFAULT_CLIENTS, usersOf, type ClusterOptions,
   type StartOptions } from '../cluster-options.js'
 import { NatsCluster } from '../network/nats-cluster.js'
 import { startNeighbourNode } from './neighbour-node.js'
-import { afflictions, nodeArgs } from './node-command.js'
-import { Outlook } from './outlook.js'
-import { OwnNetwork } from '../network/own-network.js'
+import { faultInjectorUrl, nodeArgs } from './node-command.js'
+import { ClusterHealth } from './outlook.js'
+import { NetworkNamespace } from '../network/own-network.js'
 import type { FaultStep } from '../fault-step.js'
 import type { ShardEncodings } from '../../sim/judges/encodings.js'
-import { Programs } from './programs.js'
+import { InProcessFaults } from './programs.js'
 import { NodeStarts } from './starts.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
-/** An operator lets nodes start for so long before it gives a wiped disk up. */
+/** How long the simulated operator lets nodes start before it forgets a wiped disk. */
 const OPERATOR_MS = 4000
 
 export class Cluster {
@@ -40,28 +40,28 @@ export class Cluster {
   readonly nats: NatsCluster
   readonly options: ClusterOptions
   readonly folder: string
-  /** Nodes that ended although nobody had ended them, and handlers of clients that threw. */
+  /** Nodes that exited unexpectedly, and handlers of clients that threw. */
   readonly crashes: string[] = []
-  /** The cluster by the words of its nodes. */
-  readonly outlook: Outlook
+  /** The state of the cluster, as its nodes report it. */
+  readonly outlook: ClusterHealth
   readonly disks = new Disks({
     pidOf: node => this.nodes.get(node)?.child.pid,
     onFault: (what, step) => this.onFault(what, step)
   })
-  readonly programs = new Programs({
+  readonly programs = new InProcessFaults({
     processOf: node => this.nodes.get(node),
     onFault: (what, step) => this.onFault(what, step)
   })
-  /** Is told what is done to the cluster. */
+  /** Called for each step of a fault. */
   onFault: (what: string, step?: FaultStep) => void = () => {}
-  /** Is given what nodes write into their logs, which have warnings only; and events of links. */
+  /** Called with the logs of the nodes, which have only warnings, and with the events of links. */
   onLog: (name: string, text: string) => void = () => {}
   readonly starts = new NodeStarts()
   readonly #scope: Scope
-  readonly #networks = new Map<string, OwnNetwork>()
+  readonly #networks = new Map<string, NetworkNamespace>()
   readonly #links = new Map<string, Link[]>()
   readonly #clients: MillpondClient[] = []
-  /** Nodes of other caches, to which no fault is done. */
+  /** Nodes of other caches, which faults do not target. */
   readonly #neighbours = new Set<string>()
   /** Nodes that have not been started since their data was removed. */
   readonly #wiped = new Set<string>()
@@ -71,7 +71,7 @@ export class Cluster {
     this.options = options
     this.folder = folder
     this.nats = nats
-    this.outlook = new Outlook({
+    this.outlook = new ClusterHealth({
       cache: CHAOS_CACHE,
       nodes: () => [...this.nodes.keys(), ...this.#neighbours],
       starting: this.starts.open,
@@ -82,9 +82,9 @@ export class Cluster {
   /** Starts a cluster; it ends with the scope. */
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-chaos-'))
-    removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
-    const { nodes, smallDisks = [], cabled, clients = USUAL_CLIENTS, servers = 1 } = options
-    const network = cabled === undefined ? undefined : await OwnNetwork.make(scope)
+    removeOnTeardown(scope, () => rmSync(folder, { recursive: true, force: true }))
+    const { nodes, smallDisks = [], cabled, clients = DEFAULT_CLIENTS, servers = 1 } = options
+    const network = cabled === undefined ? undefined : await NetworkNamespace.make(scope)
     const users = usersOf(options)
     const nats = await NatsCluster.start(scope, servers, users, network?.host, options.hasFarRegion)
     const cluster = new Cluster(scope, options, folder, nats)
@@ -104,8 +104,8 @@ export class Cluster {
     this.#clients.push(await connectClient(this.#scope, options, CHAOS, nats, this))
   }
 
-  /** The orders of processes that use the cluster, as far as they follow from it. */
-  crewOrders () {
+  /** The part of a child process's configuration that follows from the cluster. */
+  childConfig () {
     const { replicas = 2 } = this.options
     const folder = join(this.folder, 'history')
     const [servers, access] = [this.nats.urls, this.nats.accessOf('crew')]
@@ -127,12 +127,12 @@ export class Cluster {
     return this.client.cache(CHAOS_CACHE)
   }
 
-  /** The cache as each client has it. */
+  /** The cache handle of each client. */
   get caches (): Cache[] {
     return this.#clients.map(client => client.cache(CHAOS_CACHE))
   }
 
-  /** The ways of a node to its servers. */
+  /** The links from a node to its servers. */
   linksOf (name: string): readonly Link[] {
     return this.#links.get(name) ?? []
   }
@@ -148,13 +148,16 @@ export class Cluster {
     return links.map(({ url }) => url)
   }
 
-  /** Where a node keeps its data. @param folder the name that it stands under */
+  /**
+   * The data directory of a node.
+   * @param folder the name of the directory
+   */
   dataOf (name: string, folder = name): string {
     const disk = folder === name ? this.disks.folderOf(name) : undefined
     return disk ?? join(this.folder, folder)
   }
 
-  /** Starts a node on the data that its name left, and waits until it says that it is ready. */
+  /** Starts a node on any data left under its name, and waits until it reports ready. */
   async startNode (
     name: string,
     expectNodes = 1,
@@ -177,7 +180,7 @@ export class Cluster {
         'scrub-period-ms': this.options.scrubPeriodMs,
         durability: inMemory ? undefined : this.disks.has(name) ? 'sync' : durability
       })
-      const modules = [afflictions({ clock, slow: slowMs }), ...imports]
+      const modules = [faultInjectorUrl({ clock, slow: slowMs }), ...imports]
       const before = [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
       const onLog = (text: string): void => this.onLog(name, text)
       return await startNode(this.#scope, args, modules, before, onLog, onSpawn)
@@ -194,7 +197,7 @@ export class Cluster {
     return node
   }
 
-  /** Nodes may wait for a disk that was wiped, and only an operator can say that it is gone. */
+  /** Nodes may wait for a wiped disk, and only an operator can declare it lost. */
   async #forgetWhileStarting (name: string): Promise<void> {
     for (;;) {
       await sleep(OPERATOR_MS, undefined, { ref: false })
@@ -209,11 +212,14 @@ export class Cluster {
     return { cache: CHAOS_CACHE, replicas, shards, groups, regions }
   }
 
-  /** Starts a node that is not expected to join. @param module is loaded before the command */
+  /**
+   * Starts a node that is not expected to join.
+   * @param module is loaded before the command
+   */
   startIntruder (name: string, module: string): MillpondProcess {
     const access = this.nats.accessOf('nodes')
     const args = nodeArgs({ name, ...this.#cacheSettings, servers: this.nats.urls, access })
-    const imports = [afflictions({ clock: 0, slow: 0 }), module]
+    const imports = [faultInjectorUrl({ clock: 0, slow: 0 }), module]
     return startMillpond(this.#scope, ['node', ...args], imports)
   }
 
@@ -231,15 +237,18 @@ export class Cluster {
     const missing = this.options.nodes.filter(name =>
       !this.nodes.has(name) && !this.starts.open.has(name)
     )
-    await everyStepAtOnce(missing.map(name => () => this.startNode(name)))
+    await runAllStepsConcurrently(missing.map(name => () => this.startNode(name)))
   }
 
-  /** Starts one node of other caches. @returns those by name, and a way to kill and restart it */
+  /**
+   * Starts one node that runs other caches.
+   * @returns those caches by name, and a function that kills and restarts the node
+   */
   async startNeighbour (names: readonly string[]) {
     const name = 'neighbour'
     const [servers, access, data] = [this.nats.urls, this.nats.accessOf('nodes'), this.dataOf(name)]
-    const orders = { name, cluster: CHAOS, caches: names, servers, access, data }
-    const start = () => startNeighbourNode(this.#scope, orders, how => this.crashes.push(how))
+    const config = { name, cluster: CHAOS, caches: names, servers, access, data }
+    const start = () => startNeighbourNode(this.#scope, config, how => this.crashes.push(how))
     let kill = await start()
     this.#neighbours.add(name)
     const restart = async (): Promise<void> => {
@@ -255,7 +264,7 @@ export class Cluster {
     await this.leaveOut(name).end('SIGKILL')
   }
 
-  /** Ends a node as its operator would. One that does not end well, or in time, has crashed. */
+  /** Stops a node as its operator would. A failed or late exit counts as a crash. */
   async stop (name: string): Promise<Ended> {
     this.onFault(`stop ${name}`)
     const ended = await stopped(this.leaveOut(name))
@@ -269,7 +278,7 @@ export class Cluster {
     this.onFault(`wipe ${name}`)
     this.#wiped.add(name)
     const folder = this.dataOf(name)
-    // The folder itself stays: it may be a disk of its own.
+    // The folder itself stays, because it may be a mount point.
     for (const file of await readdir(folder).catch(() => [])) {
       await rm(join(folder, file), { recursive: true, force: true })
     }
@@ -280,7 +289,10 @@ export class Cluster {
     this.nodes.get(name)?.child.kill(signal)
   }
 
-  /** Packets to and from the node are lost. @returns false where it has no cable */
+  /**
+   * Drops all packets to and from the node.
+   * @returns false if the node has no cable
+   */
   async pullCable (name: string): Promise<boolean> {
     if (this.#networks.has(name)) this.onFault(`the cable of ${name} is pulled`, 'cut')
     await this.#networks.get(name)?.pull()
@@ -314,7 +326,7 @@ export class Cluster {
     return node
   }
 
-  /** A node is no longer one that should run; its process goes on. */
+  /** Stops tracking a node as one that should run. Its process keeps running. */
   leaveOut (name: string): MillpondProcess {
     const node = this.#running(name)
     this.nodes.delete(name)

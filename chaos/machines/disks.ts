@@ -1,10 +1,10 @@
-/** The nodes whose data lies on a disk of its own, and what can be done to these disks. */
+/** The small disks of a cluster by node, and the faults that can be applied to them. */
 import type { Scope } from '../scope.js'
 import { SmallDisk } from './small-disk.js'
 import type { FaultStep } from '../fault-step.js'
 
 export interface DisksParts {
-  /** The process of a node that runs. */
+  /** The process id of a running node. */
   readonly pidOf: (node: string) => number | undefined
   readonly onFault: (what: string, step: FaultStep) => void
 }
@@ -17,7 +17,7 @@ export class Disks {
     this.#parts = parts
   }
 
-  /** It is gone when the scope is. */
+  /** The disk is removed when the scope ends. */
   async make (scope: Scope, node: string): Promise<void> {
     this.#disks.set(node, await SmallDisk.make(scope, 96, true))
   }
@@ -32,7 +32,7 @@ export class Disks {
     return disk
   }
 
-  /** Where the disk is mounted; undefined where the node has none of its own. */
+  /** The mount point, or undefined if the node has no disk of its own. */
   folderOf (node: string): string | undefined {
     return this.#disks.get(node)?.folder
   }
@@ -61,12 +61,12 @@ export class Disks {
     await this.#of(node).turnReadOnly()
   }
 
-  /** The node must not run: then the disk takes writes again. */
+  /** Makes the disk writable again. The node must not be running. */
   async mend (node: string): Promise<void> {
     await this.#of(node).mend()
   }
 
-  /** The node must not run: everything that was not synced is gone. */
+  /** Discards everything that was not synced. The node must not be running. */
   async losePower (node: string): Promise<void> {
     this.#parts.onFault(`the disk of ${node} loses its power`, 'harm')
     await this.#of(node).losePower()

@@ -12,17 +12,19 @@ import { fileURLToPath } from 'node:url'
 import { waitFor } from '../../testing/wait-for.js'
 import type { Scope } from '../scope.js'
 
-/** A file beside this one, as it was built, or else as its source. */
+/**
+ * Resolves a path relative to this module: to the built file if it exists, or else to its source.
+ */
 export function fileOf (path: string): URL {
   const built = new URL(path, import.meta.url)
   return existsSync(built) ? built : new URL(path.replace(/\.js$/, '.ts'), import.meta.url)
 }
 
 const COMMAND = fileOf('../../cli/main.js')
-/** Source needs a loader, which this process was started with as well. */
+/** Running from source needs the same loader that this process was started with. */
 const LOADERS = COMMAND.pathname.endsWith('.ts') ? process.execArgv : []
 
-/** A node waits for others, and for what they have: on a busy machine a minute and more. */
+/** A node waits for its peers and their data, which can take over a minute on a busy machine. */
 export const READY_MS = 180_000
 const ANSWERED_MS = 30_000
 /** A node that is stopped hands over for 8 s at most. */
@@ -52,7 +54,7 @@ export interface MillpondProcess {
 
 /**
  * @param imports modules that the process loads before the command
- * @param before a command that runs the one behind it, and becomes it
+ * @param before a wrapper command that execs the rest of the command line
  */
 export function startMillpond (
   scope: Pick<Scope, 'teardown'>,
@@ -60,7 +62,8 @@ export function startMillpond (
   imports: readonly string[] = [],
   before: readonly string[] = []
 ): MillpondProcess {
-  // On Linux a colour or a terminal in our own environment must not change what it prints.
+  // Colour, Node and Millpond settings in our own environment must not change what the child
+  // prints.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) =>
       !/^(?:FORCE_COLOR|NODE_OPTIONS|MILLPOND_)/.test(name)
@@ -70,7 +73,7 @@ export function startMillpond (
   const [command, ...rest] = [...before, process.execPath, ...loaded, fileURLToPath(COMMAND),
     ...args]
   const child = spawn(command as string, rest, {
-    env: { ...env, MILLPOND_CONFIG: '' }, // no file of this directory, and no selected context
+    env: { ...env, MILLPOND_CONFIG: '' }, // ignores any local config file and selected context
     stdio: ['pipe', 'pipe', 'pipe']
   })
   running.add(child)
@@ -82,7 +85,7 @@ export function startMillpond (
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
     stderr.push(text)
   })
-  child.stdin.on('error', () => {}) // it need not read what it is given
+  child.stdin.on('error', () => {}) // the child may exit without reading its input
   const ended = once(child, 'close').then(([status, signal]): Ended => {
     running.delete(child)
     return {
@@ -110,19 +113,20 @@ export function startMillpond (
   }
 }
 
-/** Ends a node as its operator would; one that goes on for a minute is killed. */
+/** Stops a node as its operator would, and kills it if it is still running after a minute. */
 export async function stopped (node: MillpondProcess): Promise<Ended> {
   const late = sleep(STOPPED_MS, undefined, { ref: false })
   return await Promise.race([node.end('SIGTERM'), late]) ?? await node.end('SIGKILL')
 }
 
 /**
- * Asks the afflictions of a node (afflictions.ts), which answer on its standard output. An answer
- * can have megabytes, and this process relays all links. So it is searched only when a line ends.
+ * Sends a request to afflictions.ts inside a node, which answers on standard output. An answer can
+ * have megabytes, and this process also relays all links, so the text is searched only when a line
+ * ends.
  */
-export async function answerOf (node: MillpondProcess, question: string): Promise<unknown> {
+export async function answerOf (node: MillpondProcess, request: string): Promise<unknown> {
   const { stdin, stdout } = node.child
-  const line = new RegExp(`^${question} (.*)\n`, 'm')
+  const line = new RegExp(`^${request} (.*)\n`, 'm')
   let received = ''
   let answer: string | undefined
   const receive = (text: string): void => {
@@ -131,13 +135,13 @@ export async function answerOf (node: MillpondProcess, question: string): Promis
   }
   const isAnswered = (): boolean => {
     if (answer !== undefined) return true
-    if (stdout.readableEnded) throw new Error(`a node exited before it reported ${question}`)
+    if (stdout.readableEnded) throw new Error(`a node exited before it reported ${request}`)
     return false
   }
   stdout.on('data', receive)
-  stdin.write(`${question}\n`)
+  stdin.write(`${request}\n`)
   try {
-    await waitFor(isAnswered, `${question} of a node`, ANSWERED_MS)
+    await waitFor(isAnswered, `${request} of a node`, ANSWERED_MS)
   } finally {
     stdout.off('data', receive)
   }
@@ -145,9 +149,9 @@ export async function answerOf (node: MillpondProcess, question: string): Promis
 }
 
 /**
- * Starts `millpond node` and waits until it says that it is ready.
- * @throws AbortError when the run is to end early: Ctrl-C has ended the nats-servers as well, and
- *   the node would wait for them
+ * Starts `millpond node` and waits until it reports ready.
+ * @throws AbortError if the run is interrupted. Ctrl-C has also ended the nats-servers, so the node
+ *   would keep waiting for them
  */
 export async function startNode (
   scope: Pick<Scope, 'teardown' | 'signal'>,
@@ -176,11 +180,11 @@ export async function startNode (
     throw new Error(`millpond node was not ready after ${READY_MS} ms: ${node.stderr.slice(-500)}`)
   })
   late.catch(() => {})
-  early.catch(() => {}) // once it is ready, its end is the caller's business
+  early.catch(() => {}) // once the node is ready, the caller handles its exit
   try {
     await Promise.race([ready, early, late])
   } catch (error) {
-    await node.end('SIGKILL') // it would be one more than anybody knows of
+    await node.end('SIGKILL') // it would be left running untracked
     throw error
   } finally {
     over.abort()

@@ -1,9 +1,11 @@
-/** A program with a node inside that runs several caches; `millpond node` runs only one. */
+/**
+ * A child process with an embedded node that runs several caches, to test that they stay isolated.
+ */
 import { openNode } from '../../node/open-node.js'
 import { endWithSuite } from '../end-with-suite.js'
 import type { NatsAccess } from '../network/logins.js'
 
-export interface NeighbourOrders {
+export interface NeighbourConfig {
   readonly name: string
   readonly cluster: string
   readonly caches: readonly string[]
@@ -13,7 +15,7 @@ export interface NeighbourOrders {
 }
 
 async function run (
-  { name, cluster, caches, servers, access, data }: NeighbourOrders
+  { name, cluster, caches, servers, access, data }: NeighbourConfig
 ): Promise<void> {
   const node = await openNode(
     {
@@ -22,7 +24,8 @@ async function run (
       dataDir: data,
       expectNodes: 1,
       nats: { servers: [...servers], ...access },
-      // Equal settings: equal keys lie in equal shards, so only the name keeps the caches apart.
+      // With equal settings, equal keys map to equal shards, so only the name keeps the caches
+      // apart.
       caches: Object.fromEntries(caches.map(cache => [cache, { replicas: 1, groups: 8 }]))
     },
     { onEvent: () => {} }
@@ -32,4 +35,4 @@ async function run (
 }
 
 endWithSuite()
-await run(JSON.parse(process.argv[2] ?? '') as NeighbourOrders)
+await run(JSON.parse(process.argv[2] ?? '') as NeighbourConfig)

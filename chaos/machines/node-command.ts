@@ -1,13 +1,13 @@
-/** The command line of a node, as its user would write it, and the modules that afflict it. */
-import type { Whereabouts } from '../../replication/places/nearness.js'
+/** The command line of a node, and the modules that are preloaded to inject faults. */
+import type { Locality } from '../../replication/places/nearness.js'
 import { INDEXES } from '../../sim/workloads/fields/dated.js'
 import { CHAOS, type NatsAccess } from '../network/logins.js'
 import { fileOf } from './millpond.js'
 
-/** A module that makes a node one of a later release. */
+/** A module that makes a node behave like one of a later release. */
 export const OTHER_RELEASE = fileOf('./other-release.js').href
 
-export interface NodeSettings extends Whereabouts {
+export interface NodeSettings extends Locality {
   readonly name: string
   readonly cache: string
   /** Default: that of the suite. */
@@ -19,7 +19,7 @@ export interface NodeSettings extends Whereabouts {
   readonly expectNodes?: number
   readonly shards?: number | undefined
   readonly groups?: number | undefined
-  /** Left out where the node keeps its data in memory. */
+  /** Left out if the node keeps its data in memory. */
   readonly data?: string | undefined
   readonly 'memory-mib'?: number | undefined
   readonly 'repair-peer-rate'?: number | undefined
@@ -45,8 +45,10 @@ export function nodeArgs ({ servers, access, expectNodes, ...settings }: NodeSet
   return settings.data === undefined ? [...args, '--memory'] : args
 }
 
-/** Runs inside the process of a node, and does to it what no signal can (afflictions.ts). */
-export function afflictions (from: { readonly clock: number, readonly slow: number }): string {
+/**
+ * Returns the URL of the module that injects faults from inside a node's process (afflictions.ts).
+ */
+export function faultInjectorUrl (from: { readonly clock: number, readonly slow: number }): string {
   const module = new URL(fileOf('./afflictions.js'))
   for (const [name, value] of Object.entries(from)) module.searchParams.set(name, String(value))
   return module.href

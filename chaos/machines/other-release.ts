@@ -1,7 +1,7 @@
 /**
- * Is loaded into the process of a node before the command, and makes it a node of a later release:
- * its envelopes have the next format version, and it knows no other. The module is its own loader
- * hook, which Node runs on another thread.
+ * Makes a node behave like one of a later release, which sends and accepts only the next envelope
+ * version. The module is preloaded before the command, and registers itself as a loader hook, which
+ * Node runs on another thread.
  */
 import { register, type LoadHook } from 'node:module'
 import { isMainThread } from 'node:worker_threads'
@@ -11,7 +11,7 @@ const VERSION = /(?<=const VERSION ?= ?)\d+/
 
 if (isMainThread) register(import.meta.url)
 
-/** @throws Error where the envelope does not declare its version as expected */
+/** @throws Error if the envelope module does not declare its version as expected */
 export const load: LoadHook = async (url, context, next) => {
   const loaded = await next(url, context)
   if (!ENVELOPE.test(url)) return loaded

@@ -1,17 +1,17 @@
-/** Whether a cluster is whole, and has settled, by the words of its nodes. */
+/** Asks the nodes whether the cluster is healthy and has settled. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../engine/base/thrown.js'
 import type { StatusOptions } from '../../node/caches.js'
 import { groupsThatDiffer, type NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { isLeavingOrStray, type Phase } from '../../replication/membership/phase-names.js'
 
-/** After this time a cluster does not settle any more. */
+/** How long to wait for the cluster to settle. */
 const SETTLED_MS = 90_000
-const LOOK_MS = 50
-/** Nodes count their records as often as for a scrape of their metrics, and not for each look. */
-const ASKED = { maxCountAgeMs: 15_000 }
+const POLL_MS = 50
+/** Nodes recount their records only as often as for a metrics scrape, not for each poll. */
+const STATUS_OPTIONS = { maxCountAgeMs: 15_000 }
 
-export interface OutlookParts {
+export interface ClusterHealthParts {
   readonly cache: string
   /** The nodes that run. */
   readonly nodes: () => readonly string[]
@@ -20,35 +20,37 @@ export interface OutlookParts {
   readonly statusOf: (node: string, options: StatusOptions) => Promise<NodeStatus>
 }
 
-export interface ClusterLook {
-  /** The first thing that a node lacks, in words; empty where none lacks anything. */
+export interface HealthReport {
+  /** Describes the first thing that keeps a node from being ready; empty if there is none. */
   readonly lacks: string
-  /** The first placement group that a node has yet to hand over, in words; or empty. */
+  /**
+   * Describes the first placement group that a node has yet to hand over; empty if there is none.
+   */
   readonly surplus: string
   /**
-   * The first placement group of which the replicas are not the same, in words; or empty. While
-   * writers are at work, replicas always differ by what is on its way.
+   * Describes the first placement group whose replicas differ; empty if there is none. Under write
+   * load, replicas always differ by the writes in flight.
    */
   readonly differing: string
-  /** Batches that nodes have heard of, and not merged. */
+  /** Batches that nodes know of, but have not merged. */
   readonly lag: number
 }
 
 const UNKNOWN = { surplus: '', differing: '', lag: 0 } as const
 
-export class Outlook {
-  readonly #parts: OutlookParts
+export class ClusterHealth {
+  readonly #parts: ClusterHealthParts
 
-  constructor (parts: OutlookParts) {
+  constructor (parts: ClusterHealthParts) {
     this.#parts = parts
   }
 
-  async look (): Promise<ClusterLook> {
+  async look (): Promise<HealthReport> {
     const { cache, nodes, starting, statusOf } = this.#parts
     const [late] = starting
     if (late !== undefined) return { lacks: `${late} is not ready yet`, ...UNKNOWN }
     try {
-      const statuses = await Promise.all(nodes().map(node => statusOf(node, ASKED)))
+      const statuses = await Promise.all(nodes().map(node => statusOf(node, STATUS_OPTIONS)))
       const ofCache = statuses.flatMap(({ caches }) => caches[cache] ?? [])
       const lag = ofCache.reduce((sum, each) => sum + each.lag, 0)
       return {
@@ -62,17 +64,20 @@ export class Outlook {
     }
   }
 
-  /** As with fewer placement groups than nodes. False where the node does not answer. */
+  /**
+   * This happens with fewer placement groups than nodes. Returns false if the node does not answer.
+   */
   async holdsNothing (node: string): Promise<boolean> {
     const { cache, statusOf } = this.#parts
-    const status = await statusOf(node, ASKED).catch(() => undefined)
+    const status = await statusOf(node, STATUS_OPTIONS).catch(() => undefined)
     return status?.caches[cache]?.held.length === 0
   }
 
   /**
-   * Waits until every node sees all others and holds only its share, and all replicas are the same.
+   * Waits until every node sees all others and holds only its share, and all replicas are
+   * identical.
    * @returns how long that took, in milliseconds
-   * @throws Error that says what is lacking after 90 s
+   * @throws Error after 90 s, which says what is missing
    */
   async settled (): Promise<number> {
     const fromMs = performance.now()
@@ -82,12 +87,12 @@ export class Outlook {
       const tookMs = performance.now() - fromMs
       if (why === '') return tookMs
       if (tookMs > SETTLED_MS) throw new Error(`after ${SETTLED_MS} ms ${why}`)
-      await sleep(LOOK_MS)
+      await sleep(POLL_MS)
     }
   }
 }
 
-/** The first node that does not see all others, or may lack something of a placement group. */
+/** Describes the first node that does not see all others, or may lack data of a placement group. */
 function lacking (statuses: readonly NodeStatus[], cache: string): string {
   for (const { node, members, caches } of statuses) {
     if (members.length !== statuses.length) return `${node} sees ${members.join()}`
@@ -107,7 +112,7 @@ function firstDiffering (statuses: readonly NodeStatus[], cache: string): string
   return `the replicas of placement group ${group} differ: ${roots.join(', ')}`
 }
 
-/** The first placement group in such a phase, in words. */
+/** Describes the first placement group whose phase matches. */
 function firstHeld (
   statuses: readonly NodeStatus[],
   cache: string,

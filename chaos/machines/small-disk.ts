@@ -10,14 +10,14 @@ import { copyFile, open, rename, rm, writeFile, type FileHandle } from 'node:fs/
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { runTool } from '../mishap.js'
-import { removeInTheEnd, type Scope } from '../scope.js'
+import { removeOnTeardown, type Scope } from '../scope.js'
 
-/** First in large pieces, and then until no small one has room. */
-const PIECES_BYTES = [1024 * 1024, 4096]
+/** A disk is filled with large chunks first, and then with small ones. */
+const CHUNKS_BYTES = [1024 * 1024, 4096]
 /** Every file of a store is larger. */
 const LEAST_FILE_BYTES = 4096
-const SETTINGS = 'loop,errors=remount-ro'
-/** Ends the name of the image as a power cut leaves it. */
+const MOUNT_OPTIONS = 'loop,errors=remount-ro'
+/** The suffix of the copy of the image that a power cut leaves behind. */
 const LEFT = '.left'
 
 type DiskKind = 'file' | 'memory' | 'none'
@@ -34,8 +34,9 @@ export class SmallDisk {
   }
 
   /**
-   * It is gone when the scope is.
-   * @param mayFail whether it is to turn read-only, or to lose its power: it is slower then
+   * The disk is removed when the scope ends.
+   * @param mayFail whether it must support turning read-only and losing power, which makes it
+   *   slower
    */
   static async make (scope: Scope, megabytes = 96, mayFail = false): Promise<SmallDisk> {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-disk-'))
@@ -45,7 +46,7 @@ export class SmallDisk {
       rmSync(folder, { recursive: true, force: true })
       for (const file of [image, image + LEFT]) rmSync(file, { force: true })
     }
-    removeInTheEnd(scope, remove)
+    removeOnTeardown(scope, remove)
     const inMemory = `-t tmpfs -o size=${megabytes}m tmpfs ${folder}`
     const kind: DiskKind = mayFail && await mountFile(folder, image, megabytes)
       ? 'file'
@@ -62,7 +63,7 @@ export class SmallDisk {
     return join(this.folder, 'filler')
   }
 
-  /** @param pid of the node, which runs */
+  /** @param pid the process id of the running node */
   async fill (pid: number | undefined): Promise<void> {
     if (this.#kind === 'none') {
       await limitFiles(pid, String(LEAST_FILE_BYTES))
@@ -70,13 +71,13 @@ export class SmallDisk {
     }
     const file = await open(this.#filler, 'w')
     try {
-      for (const bytes of PIECES_BYTES) await fillWith(file, Buffer.alloc(bytes))
+      for (const bytes of CHUNKS_BYTES) await fillWith(file, Buffer.alloc(bytes))
     } finally {
       await file.close()
     }
   }
 
-  /** There is room again. */
+  /** Frees the space that `fill` took. */
   async empty (pid: number | undefined): Promise<void> {
     if (this.#kind !== 'none') await rm(this.#filler, { force: true })
     // The limit ends with the process.
@@ -92,38 +93,38 @@ export class SmallDisk {
     return this.#kind === 'file'
   }
 
-  /** The file system finds an error, and takes nothing more, also for files that are open. */
+  /** Triggers a file system error, after which all writes fail, even to open files. */
   async turnReadOnly (): Promise<void> {
     const device = await runTool('losetup', ['--noheadings', '--output', 'NAME', '--associated',
       this.#image])
     await writeFile(`/sys/fs/ext4/${basename(device.trim())}/trigger_fs_error`, '1')
   }
 
-  /** Everything that was not synced is gone. The node must not run. */
+  /** Discards everything that was not synced. The node must not be running. */
   async losePower (): Promise<void> {
     const left = this.#image + LEFT
-    await copyFile(this.#image, left) // before the file system writes down the rest
+    await copyFile(this.#image, left) // before the file system flushes the rest
     await runTool('umount', [this.folder])
     await rename(left, this.#image)
     await this.#mountAgain()
   }
 
-  /** The file system is mended, and takes writes again. The node must not run. */
+  /** Repairs the file system and makes it writable again. The node must not be running. */
   async mend (): Promise<void> {
     await runTool('umount', [this.folder])
     await this.#mountAgain()
   }
 
   async #mountAgain (): Promise<void> {
-    // Status 1 says that errors were mended.
+    // Status 1 says that errors were repaired.
     await runTool('e2fsck', ['-p', this.#image], { goodStatus: 1 })
-    await runTool('mount', ['-o', SETTINGS, this.#image, this.folder])
+    await runTool('mount', ['-o', MOUNT_OPTIONS, this.#image, this.folder])
   }
 }
 
-async function fillWith (file: FileHandle, piece: Buffer): Promise<void> {
+async function fillWith (file: FileHandle, chunk: Buffer): Promise<void> {
   try {
-    for (;;) await file.write(piece)
+    for (;;) await file.write(chunk)
   } catch (error) {
     if ((error as { code?: string }).code !== 'ENOSPC') throw error
   }
@@ -134,14 +135,14 @@ async function mountFile (folder: string, image: string, megabytes: number): Pro
   try {
     await runTool('truncate', ['-s', `${megabytes}M`, image])
     await runTool('mkfs.ext4', ['-q', '-F', '-m', '0', image])
-    await runTool('mount', ['-o', SETTINGS, image, folder])
+    await runTool('mount', ['-o', MOUNT_OPTIONS, image, folder])
     return true
   } catch {
     return false
   }
 }
 
-/** Only the soft limit, which the user of this process may set back. */
+/** Sets only the soft limit, which an unprivileged user may raise again. */
 async function limitFiles (pid: number | undefined, bytes: string): Promise<void> {
   await runTool('prlimit', ['--pid', String(pid), `--fsize=${bytes}:`])
 }

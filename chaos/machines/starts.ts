@@ -1,14 +1,14 @@
 /**
- * The starts of nodes, each in two parts. A machine is healed when its node is in the cluster
- * again; from then on the node converges, and the bound of a recovery holds.
+ * Times the starts of nodes, each in two parts. The fault counts as over once the node has joined,
+ * and the time limit for recovery applies from then on.
  *
  *   spawned --loads its code and its store--> joined --fetches what it lacks--> ready
  *
- * A node may have to wait for others that start (SPEC R22). So the second part counts from the last
- * join, or from the end of a slowness that the suite has ordered.
+ * A node may have to wait for other starting nodes (SPEC R22). So the second part counts from the
+ * last join, or from the end of an injected slowdown.
  *
- * All processes of a run share one machine, and the load fills it. So for the second part the event
- * loop of the node goes first for a processor, where the system permits that.
+ * All processes share one machine, which the load saturates. So during the second part the node's
+ * event loop gets a higher scheduling priority, if the system permits it.
  */
 import { constants, getPriority, setPriority } from 'node:os'
 
@@ -18,14 +18,14 @@ export interface TimedStart {
   readonly tookMs: number
   /** From the last join of a starting node until this one was ready. */
   readonly catchUpMs: number
-  /** Whether it went first for a processor from its join on. */
+  /** Whether its priority was raised when it joined. */
   readonly wentFirst: boolean
 }
 
 interface OpenStart {
   pid?: number | undefined
   isHeard: boolean
-  /** Set where the node goes first; it ends that. */
+  /** Restores the normal priority. Set only if the priority was raised. */
   stepBack?: (() => void) | undefined
 }
 
@@ -35,17 +35,17 @@ export class NodeStarts {
   readonly done: TimedStart[] = []
   readonly #starts = new Map<string, OpenStart>()
   readonly #nowMs: () => number
-  readonly #letGoFirst: typeof letGoFirst
+  readonly #raisePriority: typeof raisePriority
   #healedMs = 0
 
-  constructor (nowMs = (): number => performance.now(), goFirst = letGoFirst) {
+  constructor (nowMs = (): number => performance.now(), goFirst = raisePriority) {
     this.#nowMs = nowMs
-    this.#letGoFirst = goFirst
+    this.#raisePriority = goFirst
   }
 
   /**
-   * @param start tells the id of its process, and resolves when the node is ready
-   * @throws what it throws
+   * @param start reports its process id, and resolves when the node is ready
+   * @throws whatever `start` throws
    */
   async timed<T> (
     node: string,
@@ -73,21 +73,24 @@ export class NodeStarts {
     }
   }
 
-  /** Only the first join of a start counts: a node that is taken for gone again gains no time. */
+  /**
+   * Only the first join of a start counts, so a node that is declared dead and rejoins gains no
+   * time.
+   */
   joined (node: string): void {
     const open = this.#starts.get(node)
     if (open === undefined || open.isHeard) return
     open.isHeard = true
     this.#healedMs = this.#nowMs()
-    if (open.pid !== undefined) open.stepBack = this.#letGoFirst(open.pid)
+    if (open.pid !== undefined) open.stepBack = this.#raisePriority(open.pid)
   }
 }
 
 /**
- * On Linux it is the main thread alone that goes first.
- * @returns a function that ends it; undefined where this user may not raise a priority
+ * On Linux this affects only the main thread.
+ * @returns a function that restores the priority, or undefined if this user may not raise it
  */
-function letGoFirst (pid: number): (() => void) | undefined {
+function raisePriority (pid: number): (() => void) | undefined {
   const trySet = (priority: number): boolean => {
     try {
       setPriority(pid, priority)

@@ -19,12 +19,12 @@ export class SuiteProcess<Message = unknown> {
   readonly #name: string
   readonly #child: ChildProcess
 
-  constructor (file: URL, orders: { readonly name: string }, v8Flags: readonly string[] = []) {
-    this.#name = orders.name
-    const child = this.#child = fork(fileURLToPath(file), [JSON.stringify(orders)], {
+  constructor (file: URL, config: { readonly name: string }, v8Flags: readonly string[] = []) {
+    this.#name = config.name
+    const child = this.#child = fork(fileURLToPath(file), [JSON.stringify(config)], {
       execArgv: [...process.execArgv, ...v8Flags]
     })
-    child.on('error', () => {}) // it is gone, which `ended` says
+    child.on('error', () => {}) // the process is gone, which `ended` reports
     this.ended = new Promise(resolve => {
       child.once('close', (status, signal) => {
         resolve({ how: status ?? signal, wasKilled: child.killed && signal === 'SIGKILL' })
@@ -32,12 +32,12 @@ export class SuiteProcess<Message = unknown> {
     })
   }
 
-  /** Does nothing where the process has ended. */
+  /** Does nothing if the process has ended. */
   tell (message: Serializable): void {
     if (this.#child.connected) this.#child.send(message)
   }
 
-  /** @returns a function that ends the listening */
+  /** @returns a function that removes the listener */
   onMessage (listener: (message: Message) => void): () => void {
     const listen = (message: unknown): void => listener(message as Message)
     this.#child.on('message', listen)
@@ -45,8 +45,8 @@ export class SuiteProcess<Message = unknown> {
   }
 
   /**
-   * @param isWanted default: any message is
-   * @throws Error when the process ends before it has sent such a message
+   * @param isWanted default: any message
+   * @throws Error if the process ends before it sends such a message
    */
   next (isWanted: (message: Message) => boolean = () => true): Promise<Message> {
     return new Promise((resolve, reject) => {

@@ -1,4 +1,4 @@
-/** The memory and descriptors of a node that runs, as Linux tells them, its timers and files. */
+/** The resource use of a running node: memory and descriptors from /proc, timers, and files. */
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { answerOf, type MillpondProcess } from './millpond.js'
@@ -8,7 +8,7 @@ export interface Usage {
   /** The objects and buffers that are in use. */
   readonly liveMebibytes: number
   readonly descriptors: number
-  /** And other handles that keep the process alive. */
+  /** Includes other handles that keep the process alive. */
   readonly timers: number
   readonly diskMebibytes: number
 }
@@ -20,7 +20,7 @@ export function peakMebibytes (): number {
   return Math.round(process.resourceUsage().maxRSS / 1024)
 }
 
-/** @param folder where the process keeps its files; one that is not there counts as empty */
+/** @param folder the data directory. A missing one counts as empty */
 export async function usageOf (node: MillpondProcess, folder: string): Promise<Usage> {
   const { pid } = node.child
   const status = await readFile(`/proc/${pid}/status`, 'utf8')

@@ -1,17 +1,16 @@
 /**
- * Certificates for nats-servers: one that is good and one that has expired, both signed by an
- * authority that the nodes of the suite trust. So a node that refuses the second one does so
- * because of its date.
+ * Two certificates for nats-servers, one valid and one expired. Both are signed by an authority
+ * that the nodes trust, so a node can refuse the second one only because of its date.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runTool } from '../mishap.js'
-import { removeInTheEnd, type Scope } from '../scope.js'
+import { removeOnTeardown, type Scope } from '../scope.js'
 
 const KEY = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
-/** The authority writes down what it has signed, and where. */
+/** The openssl configuration of the authority. */
 const AUTHORITY = `[ca]
 default_ca = authority
 [authority]
@@ -40,13 +39,13 @@ export class Certificates {
   }
 
   /**
-   * They are gone when the scope is.
-   * @param address at which servers are reached, beside the loopback
-   * @returns undefined where there is no openssl
+   * The files are removed when the scope ends.
+   * @param address an address of the servers besides the loopback
+   * @returns undefined if openssl is missing
    */
   static async make (scope: Scope, address = '127.0.0.1'): Promise<Certificates | undefined> {
     const cwd = mkdtempSync(join(tmpdir(), 'millpond-certificates-'))
-    removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true }))
+    removeOnTeardown(scope, () => rmSync(cwd, { recursive: true, force: true }))
     const openssl = (args: string): Promise<unknown> => runTool('openssl', args.split(' '), { cwd })
     try {
       await writeFile(join(cwd, 'authority.conf'), `${AUTHORITY},IP:${address}\n`)
@@ -68,12 +67,15 @@ export class Certificates {
     }
   }
 
-  /** `authority.pem`, `good.pem`, `expired.pem`, or `server.key` of the last two. */
+  /**
+   * @param name `authority.pem`, `good.pem`, `expired.pem`, or `server.key`, the key of the last
+   *   two
+   */
   fileOf (name: string): string {
     return join(this.#folder, name)
   }
 
-  /** A command that runs the one behind it as a process that trusts the authority. */
+  /** A wrapper command that makes a process trust the authority. */
   get trusting (): readonly string[] {
     return ['env', `NODE_EXTRA_CA_CERTS=${this.fileOf('authority.pem')}`]
   }

@@ -1,6 +1,6 @@
 /**
- * Ports for servers that come back at the same one. They lie below those that the system hands out
- * by itself: it gave such a port to another listener while its server was not running.
+ * Ports for servers that must restart on the same port. They lie below the ephemeral range, because
+ * the system may give an ephemeral port to another listener while the server is down.
  */
 import { randomInt } from 'node:crypto'
 import { createServer } from 'node:net'
@@ -8,20 +8,26 @@ import { createServer } from 'node:net'
 /** Linux hands out ports from 32,768 on, and other systems from 49,152 on. */
 const FROM = 12_000
 const BELOW = 32_000
-const ATTEMPTS = 100
+const PORT_ATTEMPTS = 100
 
-/** Their servers may not have started yet, or be between two lives. */
-const given = new Set<number>()
+/**
+ * Ports already handed out. They may look free, because their servers have not started or are
+ * restarting.
+ */
+const usedPorts = new Set<number>()
 
-/** A port on the loopback address that is free now. @throws Error where none is found */
+/**
+ * Finds a port that is free on the loopback address.
+ * @throws Error if none is found
+ */
 export async function freePort (): Promise<number> {
-  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+  for (let attempt = 0; attempt < PORT_ATTEMPTS; attempt++) {
     const port = randomInt(FROM, BELOW)
-    if (given.has(port)) continue
-    given.add(port)
+    if (usedPorts.has(port)) continue
+    usedPorts.add(port)
     if (await isFree(port)) return port
   }
-  throw new Error(`none of ${ATTEMPTS} ports between ${FROM} and ${BELOW} is free on 127.0.0.1`)
+  throw new Error(`none of ${PORT_ATTEMPTS} ports between ${FROM} and ${BELOW} is free on 127.0.0.1`)
 }
 
 function isFree (port: number): Promise<boolean> {

@@ -7,10 +7,13 @@ import { Link } from './link.js'
 import { startNatsServer, type NatsServer } from './nats-server.js'
 
 const USER = 'leaf'
-/** Servers pass on their addresses, which lead around a link. Nothing listens at this one. */
+/**
+ * Servers advertise their addresses, which would let peers bypass a link. Nothing listens at this
+ * one.
+ */
 export const NOWHERE = '127.0.0.1:1'
 
-/** For the configuration of the server that takes the leaf node. */
+/** The configuration of the server that accepts the leaf node. */
 export function hubConfig (port: number): string {
   return `leafnodes { listen: "127.0.0.1:${port}", advertise: "${NOWHERE}",
     authorization { user: ${USER}, password: ${USER} } }\n`
@@ -21,7 +24,10 @@ export interface LeafNode {
   readonly link: Link
 }
 
-/** Both end with the scope. @param port as in hubConfig */
+/**
+ * The server and the link end with the scope.
+ * @param port the port that was given to hubConfig
+ */
 export async function startLeafNode (
   scope: Pick<Scope, 'teardown'>,
   port: number

@@ -10,13 +10,13 @@ type Direction = 'there' | 'back'
 
 export interface LinkPace {
   readonly latencyMs: number
-  /** Of each connection, in each direction. */
+  /** Applies to each connection, in each direction. */
   readonly bytesPerSecond: number
 }
 
-/** By this a fault shows that it had an effect. */
+/** A fault uses this to verify that it had an effect. */
 export interface LinkTraffic {
-  /** Those that the link has taken. */
+  /** The bytes that the link has accepted. */
   readonly bytes: Record<Direction, number>
   longestDelayMs: number
 }
@@ -24,12 +24,12 @@ export interface LinkTraffic {
 const noTraffic = (): LinkTraffic => ({ bytes: { there: 0, back: 0 }, longestDelayMs: 0 })
 
 const AT_ONCE: LinkPace = { latencyMs: 0, bytesPerSecond: Infinity }
-/** So many bytes wait in a slow connection before its sender is made to wait. */
+/** A slow connection buffers this many bytes before it pauses its sender. */
 const MAX_WAITING_BYTES = 256 * 1024
 
 export class Link {
   readonly url: string
-  /** Is told of each connection that begins, is turned away, or ends. */
+  /** Called when a connection opens, is refused, or closes. */
   onEvent: (what: string) => void = () => {}
   readonly #server: Server
   readonly #flows = new Set<Flow>()
@@ -45,7 +45,10 @@ export class Link {
     server.on('connection', near => this.#join(near, toPort))
   }
 
-  /** It ends with the scope. @param address of this machine, under which it is reached */
+  /**
+   * The link is closed when the scope ends.
+   * @param address the local address to listen on
+   */
   static async to (
     scope: Pick<Scope, 'teardown'>,
     port: number,
@@ -63,13 +66,13 @@ export class Link {
     return link
   }
 
-  /** No byte gets through any more, in one direction or in both. The close of an end may. */
+  /** Blocks all bytes in one or both directions. A close may still get through. */
   silence (directions: readonly Direction[] = ['there', 'back']): void {
     for (const direction of directions) this.#silent.add(direction)
-    this.#look()
+    this.#updateFlowControl()
   }
 
-  /** The traffic from now until the next call. */
+  /** Returns counters for the traffic from now until the next call. */
   watch (): Readonly<LinkTraffic> {
     return this.#traffic = noTraffic()
   }
@@ -78,19 +81,19 @@ export class Link {
     return this.#flows.size > 0
   }
 
-  /** How long its oldest connection is open, in milliseconds; 0 where there is none. */
+  /** The age of its oldest connection in milliseconds, or 0 if there is none. */
   get usedForMs (): number {
     const beganMs = [...this.#flows].map(flow => flow.beganMs)
     return beganMs.length === 0 ? 0 : performance.now() - Math.min(...beganMs)
   }
 
-  /** Every connection ends, and new ones do so at once. */
+  /** Closes all connections, and closes new ones at once. */
   cut (): void {
     this.#isCut = true
     for (const { from } of this.#flows) from.destroy()
   }
 
-  /** Every connection ends with a reset of TCP, and new ones are taken. */
+  /** Ends all connections with a TCP reset. New ones are accepted. */
   reset (): void {
     for (const { from } of this.#flows) {
       if (from.readyState === 'open') from.resetAndDestroy()
@@ -102,15 +105,15 @@ export class Link {
     this.#pace = pace
   }
 
-  /** New connections are taken again; in those that fell silent everything comes late. */
+  /** Undoes all faults. Silenced connections now deliver their pending bytes. */
   mend (): void {
     this.#isCut = false
     this.#pace = AT_ONCE
     this.#silent.clear()
-    this.#look()
+    this.#updateFlowControl()
   }
 
-  #look (): void {
+  #updateFlowControl (): void {
     for (const flow of this.#flows) flow.hold(this.#silent.has(flow.direction))
   }
 
@@ -147,7 +150,7 @@ class Flow {
   readonly #traffic: () => LinkTraffic
   readonly #waiting: Array<{ readonly bytes: Buffer, readonly dueMs: number }> = []
   #waitingBytes = 0
-  /** When the last byte has left that was taken so far. */
+  /** When the last byte accepted so far will have been transmitted. */
   #freeAtMs = 0
   #timer: NodeJS.Timeout | undefined
   #isHeld = false
@@ -164,16 +167,16 @@ class Flow {
     this.#to = to
     this.#pace = pace
     this.#traffic = traffic
-    to.setNoDelay() // as both ends have it: Nagle's algorithm would keep messages for 40 ms
+    to.setNoDelay() // like both ends, because Nagle's algorithm would delay messages by 40 ms
     from.on('data', (bytes: Buffer) => this.#take(bytes))
-    to.on('drain', () => this.#look())
+    to.on('drain', () => this.#updateFlowControl())
     from.on('error', () => {}) // its close follows
     from.once('close', () => clearTimeout(this.#timer))
   }
 
   hold (isHeld: boolean): void {
     this.#isHeld = isHeld
-    this.#look()
+    this.#updateFlowControl()
   }
 
   #take (bytes: Buffer): void {
@@ -183,13 +186,13 @@ class Flow {
     const traffic = this.#traffic()
     if (!this.from.destroyed) traffic.bytes[this.direction] += bytes.length
     if (this.#waiting.length === 0 && latencyMs === 0 && bytesPerSecond === Infinity) {
-      if (!this.#to.write(bytes)) this.#look()
+      if (!this.#to.write(bytes)) this.#updateFlowControl()
       return
     }
     this.#waiting.push({ bytes, dueMs: this.#freeAtMs + latencyMs })
     traffic.longestDelayMs = Math.max(traffic.longestDelayMs, this.#freeAtMs - nowMs + latencyMs)
     this.#waitingBytes += bytes.length
-    this.#look()
+    this.#updateFlowControl()
     this.#plan()
   }
 
@@ -210,12 +213,12 @@ class Flow {
       this.#to.write(next.bytes)
       next = this.#waiting[0]
     }
-    this.#look()
+    this.#updateFlowControl()
     this.#plan()
   }
 
-  #look (): void {
-    // A receiver that stands still holds its sender up, as it does without a link between them.
+  #updateFlowControl (): void {
+    // A stalled receiver applies backpressure to its sender, as it would without the link.
     const isFull = this.#waitingBytes > MAX_WAITING_BYTES || this.#to.writableNeedDrain
     if (this.#isHeld || isFull) this.from.pause()
     else this.from.resume()

@@ -3,7 +3,7 @@ import { permissionsOf, type Role } from '../../replication/messages/permissions
 
 /** The name of the cluster. */
 export const CHAOS = 'chaos'
-/** Of the cluster behind the leaf node, where a scenario has one. */
+/** The name of the cluster behind the leaf node, if a scenario has one. */
 export const FAR_REGION = 'far'
 
 export interface Login {
@@ -11,21 +11,26 @@ export interface Login {
   readonly pass: string
 }
 
-/** All of `nats` in a configuration, but for the servers. */
+/** The `nats` settings of a configuration, except the servers. */
 export type NatsAccess = Partial<Login> & { readonly tls?: { readonly caFile: string } }
 
-/** By user, its roles. Its process has the same name, unless the user is among the shared ones. */
+/**
+ * The roles of each user. A process is named after its user, unless it uses one of SHARED_USERS.
+ */
 export type Users = ReadonlyMap<string, readonly Role[]>
 
 /** For processes whose names are not known at the start. */
 export const SHARED_USERS: Users = new Map([['nodes', ['node']], ['crew', ['writer', 'reader']]])
 export const READER = 'reader'
-/** It forges messages. On a server that is not secured, it is everybody without a login. */
+/**
+ * The user that forges messages. On an unsecured server, it is also the user of connections without
+ * a login.
+ */
 export const ANYONE = 'anyone'
 
 /**
- * @param users undefined where the servers are not secured
- * @param denied nobody may publish on these
+ * @param users undefined if the servers are not secured
+ * @param denied subjects on which no user may publish
  */
 export function authorizationOf (users: Users | undefined, denied: readonly string[]): string {
   const roles: Users = new Map([[READER, ['reader']], ...users ? [...SHARED_USERS, ...users] : []])

@@ -3,7 +3,7 @@
  * link that can be cut; none tells the others a way around it.
  */
 import { messageOf } from '../../engine/base/thrown.js'
-import { Mishap } from '../mishap.js'
+import { HarnessError } from '../mishap.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
 import { hubConfig, NOWHERE } from './leaf-node.js'
@@ -12,13 +12,15 @@ import { authorizationOf, type NatsAccess, type Users } from './logins.js'
 import { freePort } from './free-port.js'
 import { startNatsServer, type NatsServer } from './nats-server.js'
 
-/** Clients that a stopping server has not lost after a second are sent away one by one. */
+/**
+ * One second into lame duck mode, a server starts to disconnect its remaining clients one by one.
+ */
 const LAME_DUCK = 'lame_duck_grace_period: "1s"\nlame_duck_duration: "30s"\n'
 
 export class NatsCluster {
   /** The ports for clients, which stay when a server is started again. */
   readonly ports: readonly number[]
-  /** On which its first server takes a leaf node; 0 where it takes none. */
+  /** The port on which the first server accepts a leaf node, or 0 for none. */
   leafPort = 0
   readonly #configs: readonly string[]
   readonly #servers: NatsServer[] = []
@@ -27,7 +29,7 @@ export class NatsCluster {
   /** The certificates of servers that have one. */
   readonly #certified = new Map<number, CertificateKind>()
   #denied: readonly string[] = []
-  #mishap: string | undefined
+  #failure: string | undefined
 
   private constructor (
     ports: readonly number[],
@@ -42,7 +44,10 @@ export class NatsCluster {
     this.#certificates = certificates
   }
 
-  /** They end with the scope. @param users with them, each server demands TLS and a login */
+  /**
+   * The servers end with the scope.
+   * @param users if given, each server requires TLS and a login
+   */
   static async start (
     scope: Scope,
     count: number,
@@ -69,7 +74,7 @@ export class NatsCluster {
       )
     }
     const certificates = count === 1 && !users ? undefined : await Certificates.make(scope, address)
-    if (users && !certificates) throw new Mishap('TLS needs certificates: install openssl')
+    if (users && !certificates) throw new HarnessError('TLS needs certificates: install openssl')
     const cluster = new NatsCluster(ports, configs, routes, certificates, users)
     if (takesLeaf) cluster.leafPort = await freePort()
     for (let n = 0; n < count; n++) {
@@ -92,27 +97,28 @@ export class NatsCluster {
       const port = this.ports[n] as number
       this.#servers[n] = await startNatsServer({ port, config: this.#configOf(n) })
     } catch (error) {
-      this.#mishap ??= messageOf(error)
+      this.#failure ??= messageOf(error)
       throw error
     }
   }
 
   /**
-   * The servers belong to the suite: where one fails by itself, a run is not what its report says.
-   * @throws Error where one has ended unasked, or could not start
+   * The servers are part of the harness. If one fails by itself, the report would misdescribe the
+   * run.
+   * @throws HarnessError if a server exited unexpectedly, or could not start
    */
-  assertAsOrdered (): void {
+  assertNoServerFailed (): void {
     this.#noteCrash()
-    if (this.#mishap !== undefined) throw new Mishap(`${this.#mishap}; run it again`)
+    if (this.#failure !== undefined) throw new HarnessError(`${this.#failure}; run it again`)
   }
 
   #noteCrash (): void {
     const n = this.#servers.findIndex(({ hasCrashed }) => hasCrashed)
-    if (n !== -1) this.#mishap ??= `nats-server ${n} exited, although no fault stopped it`
+    if (n !== -1) this.#failure ??= `nats-server ${n} exited, although no fault stopped it`
   }
 
   /**
-   * Empty where the servers are not secured.
+   * Returns the login of a process, which is empty if the servers are not secured.
    * @param shared the user for a name that has none of its own
    */
   accessOf (name: string, shared = name): NatsAccess {
@@ -121,14 +127,14 @@ export class NatsCluster {
     return { user, pass: user, tls: { caFile: this.#certificates.fileOf('authority.pem') } }
   }
 
-  /** The words before the command of a process that is to trust the certificates. */
+  /** A wrapper command that makes a process trust the certificates. */
   get trusting (): readonly string[] {
     return this.#certificates?.trusting ?? []
   }
 
   /**
-   * Starts a server again with a certificate, or without one.
-   * @returns false where no certificates can be made
+   * Restarts a server with a certificate, or without one.
+   * @returns false if no certificates can be made
    */
   async certify (n: number, kind?: CertificateKind): Promise<boolean> {
     if (this.#certificates === undefined) return false
@@ -145,7 +151,7 @@ export class NatsCluster {
       .map(([, link]) => link)
   }
 
-  /** From now on nobody may publish on these subjects, at any server that runs. */
+  /** Forbids all users to publish on these subjects, on all running servers. */
   async deny (subjects: readonly string[]): Promise<void> {
     this.#denied = subjects
     await Promise.all(
@@ -153,7 +159,10 @@ export class NatsCluster {
     )
   }
 
-  /** Every server runs, without a certificate, and everybody may publish. */
+  /**
+   * Undoes all faults: restarts stopped servers, removes the certificates of `certify`, and lifts
+   * denials.
+   */
   async restore (): Promise<void> {
     await this.deny([])
     for (const n of [...this.#certified.keys()]) await this.certify(n)

@@ -1,10 +1,9 @@
 /**
- * A real nats-server: its own process on 127.0.0.1, on a port of its own, gone when this process
- * is.
+ * A real nats-server, in its own process on 127.0.0.1. It is killed when this process exits.
  *
- * A free port is found by binding it, which leaves a moment in which another process can take it.
- * The server itself says whether it got the port, so its log decides, not a connection attempt,
- * which would take any server for ours.
+ * A free port is found by binding it, so another process can take it before the server does. The
+ * server's log therefore decides whether it got the port. A connection attempt could mistake
+ * another server for ours.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { accessSync, constants, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -26,7 +25,7 @@ export interface NatsServer {
   readonly port: number
   readonly pid: number
   readonly isRunning: boolean
-  /** Whether it has ended although it was not told to. */
+  /** Whether it exited without being asked to. */
   readonly hasCrashed: boolean
   /** Asks it to end, and waits until it has. */
   stop(): Promise<void>
@@ -37,16 +36,16 @@ export interface NatsServer {
    * duck mode.
    */
   signal(name: NodeJS.Signals): void
-  /** Has it read another configuration; one without a configuration at its start cannot. */
+  /** Reloads the server with another configuration. It must have been started with one. */
   configure(config: string): Promise<void>
 }
 
-const ATTEMPTS = 10
+const START_ATTEMPTS = 10
 const START_DEADLINE_MS = 20_000
 const PORT_TAKEN = 'address already in use'
 const READY = 'Server is ready'
 
-/** Each with the removal of its files. */
+/** Maps each running server to the function that removes its files. */
 const running = new Map<ChildProcess, () => void>()
 
 function killAll (): void {
@@ -57,7 +56,7 @@ function killAll (): void {
 }
 process.on('exit', killAll)
 
-/** @throws Error in one clear line when there is no nats-server on this machine */
+/** @throws Error with a one-line message if nats-server is not installed */
 export function natsServerPath (): string {
   const folders = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/usr/local/bin',
     '/usr/local/sbin'].filter(folder => folder !== '')
@@ -79,9 +78,9 @@ export function natsServerPath (): string {
 export async function startNatsServer (options: NatsServerOptions = {}): Promise<NatsServer> {
   const path = natsServerPath()
   let log = ''
-  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+  for (let attempt = 0; attempt < START_ATTEMPTS; attempt++) {
     const port = options.port ?? await freePort()
-    const started = await start(path, port, options.config)
+    const started = await spawnServer(path, port, options.config)
     if (typeof started !== 'string') return started
     log = started
     if (!log.includes(PORT_TAKEN)) break
@@ -93,7 +92,7 @@ export async function startNatsServer (options: NatsServerOptions = {}): Promise
 }
 
 /** @returns the server, or its log when it ended instead of starting */
-async function start (
+async function spawnServer (
   path: string,
   port: number,
   config: string | undefined
@@ -154,8 +153,8 @@ async function start (
 }
 
 /**
- * Reads the log up to the line that says the server takes connections. Afterwards it is read on,
- * and thrown away.
+ * Reads the log until the server reports that it accepts connections. Later output is read and
+ * discarded.
  */
 async function startLog (
   child: ChildProcess,

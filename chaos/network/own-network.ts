@@ -1,21 +1,21 @@
 /**
- * A network of its own for one node, where this process may make one: a cable to the rest of the
- * machine that can be pulled. Packets are lost then, and neither end of a connection is told, which
- * no proxy can do: that one still acknowledges what it takes.
+ * A network namespace for one node, if this process may create one, with a virtual cable that can
+ * be pulled. Packets are then lost without either end being notified. A proxy cannot simulate that,
+ * because it still acknowledges what it receives.
  *
  *   node, in a network namespace --[veth pair]-- links on this machine -- nats-servers
  */
 import { spawnSync } from 'node:child_process'
 import { runTool } from '../mishap.js'
-import { removeInTheEnd, type Scope } from '../scope.js'
+import { removeOnTeardown, type Scope } from '../scope.js'
 
-/** Of four addresses each, in 10.213.0.0/16. */
+/** The number of subnets of four addresses in 10.213.0.0/16. */
 const NETWORKS = 16_384
 
-export class OwnNetwork {
-  /** Under which the node reaches this machine. */
+export class NetworkNamespace {
+  /** The address under which the node reaches this machine. */
   readonly host: string
-  /** The words before the command of a process that is to live in this network. */
+  /** A wrapper command that runs a process in this namespace. */
   readonly command: readonly string[]
   readonly #cable: string
 
@@ -26,12 +26,15 @@ export class OwnNetwork {
     this.#cable = cable
   }
 
-  /** It is gone when the scope is. @returns undefined where this process may make none */
-  static async make (scope: Scope): Promise<OwnNetwork | undefined> {
+  /**
+   * The namespace is removed when the scope ends.
+   * @returns undefined if this process may not create one
+   */
+  static async make (scope: Scope): Promise<NetworkNamespace | undefined> {
     const number = process.pid % NETWORKS
     const name = `millpond-${number}`
     const [cable, inside] = [`mp${number}`, `mp${number}n`]
-    const [host, guest] = [1, 2].map(last => `10.213.${number >> 6}.${(number & 63) * 4 + last}`)
+    const [host, nodeAddress] = [1, 2].map(last => `10.213.${number >> 6}.${(number & 63) * 4 + last}`)
     const remove = (): void => {
       spawnSync('ip', ['netns', 'del', name])
       spawnSync('ip', ['link', 'del', cable])
@@ -41,12 +44,12 @@ export class OwnNetwork {
       `link add ${cable} type veth peer name ${inside} netns ${name}`,
       `addr add ${host}/30 dev ${cable}`,
       `link set ${cable} up`,
-      `-n ${name} addr add ${guest}/30 dev ${inside}`,
+      `-n ${name} addr add ${nodeAddress}/30 dev ${inside}`,
       `-n ${name} link set ${inside} up`,
       `-n ${name} link set lo up`
     ]
-    removeInTheEnd(scope, remove)
-    remove() // of a run that was killed
+    removeOnTeardown(scope, remove)
+    remove() // a killed run may have left one behind
     try {
       for (const step of steps) await runTool('ip', step.split(' '))
     } catch {
@@ -54,7 +57,7 @@ export class OwnNetwork {
       scope.log('cannot create a network namespace, so no cable is pulled')
       return undefined
     }
-    return new OwnNetwork(name, host as string, cable)
+    return new NetworkNamespace(name, host as string, cable)
   }
 
   /** Every packet is lost from now on. */

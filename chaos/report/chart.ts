@@ -1,6 +1,6 @@
 /**
- * A run over time, as a picture that asks for nothing else: a row for each kind of fault, and below
- * them panels that share their time.
+ * A self-contained SVG chart of a run: a row for each kind of fault, and below them panels on the
+ * same time axis.
  *
  *   node-killed   |   ▆▆▆▆        ▆▆▆   |
  *   disk-full     |          ▆▆▆        |
@@ -14,8 +14,8 @@ const WIDTH = 1000
 const ROW = 14
 const PANEL = 70
 const GAP = 16
-/** A picture of half an hour is drawn in so many columns. */
-const MOST_COLUMNS = 500
+/** The samples of a long run are merged into at most this many columns. */
+const MAX_COLUMNS = 500
 
 /** The picture has its own colours, so that it can stand in a file of its own. */
 const STYLE = `<style>
@@ -84,7 +84,7 @@ export function chartOf ({ scenario, samples, spans, writtenMs }: Verdict): stri
 }
 
 function columnsOf (samples: readonly LoadSample[]): LoadSample[][] {
-  const size = Math.ceil(samples.length / MOST_COLUMNS)
+  const size = Math.ceil(samples.length / MAX_COLUMNS)
   const columns: LoadSample[][] = []
   for (let i = 0; i < samples.length; i += size) columns.push(samples.slice(i, i + size))
   return columns

@@ -11,12 +11,12 @@ const LOG = 'events.log'
 const CALLS = 'calls.log'
 const EVIDENCE = 'evidence'
 /** Only a folder that has this file is ever removed. */
-const MARK = '.millpond-chaos'
-/** And only a log that begins so. */
+const MARKER_FILE = '.millpond-chaos'
+/** Only a log that begins like this is ever removed. */
 const OWN_LOG = /^\d+ run: begins at /
 const CALLS_PER_WRITE = 1000
-/** Nodes log the ends of troubles as warnings too (node/observe/logger.ts). */
-const GOOD_NEWS = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
+/** Nodes also log recoveries as warnings (node/observe/logger.ts). */
+const RECOVERY_EVENT = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
 
 export class Evidence {
   readonly #folder: string
@@ -35,7 +35,7 @@ export class Evidence {
     this.#append(LOG, lines)
   }
 
-  /** Writes down a line of the log of calls (call-log.ts). */
+  /** Appends a line of the call log (call-log.ts). */
   noteCall (line: string): void {
     if (this.#calls.push(`${line}\n`) === CALLS_PER_WRITE) {
       this.#append(CALLS, this.#calls.splice(0))
@@ -46,13 +46,13 @@ export class Evidence {
     try {
       appendFileSync(join(this.#folder, file), lines.join(''))
     } catch {
-      // Connections still end when the folder is gone.
+      // Connections may still close after the folder has been removed.
     }
   }
 
   /**
    * Copies the log into a folder.
-   * @param isBroken then the history and the stores go there too
+   * @param isBroken if true, the history and the stores are copied too
    * @param disks by node, the folders of stores that lie elsewhere
    */
   async keep (
@@ -60,12 +60,12 @@ export class Evidence {
     isBroken: boolean,
     disks: ReadonlyMap<string, string> = new Map()
   ): Promise<void> {
-    await makeRoomIn(folder)
+    await prepareReportFolder(folder)
     await cp(join(this.#folder, LOG), join(folder, LOG))
     const evidence = join(folder, EVIDENCE)
     if (!isBroken) return
     await mkdir(evidence)
-    await writeFile(join(evidence, MARK), '')
+    await writeFile(join(evidence, MARKER_FILE), '')
     this.#append(CALLS, this.#calls.splice(0))
     await cp(this.#folder, evidence, { recursive: true })
     for (const [node, disk] of disks) await cp(disk, join(evidence, node), { recursive: true })
@@ -73,22 +73,25 @@ export class Evidence {
 }
 
 /**
- * Makes the folder of a report, without the log and the evidence of an earlier run.
- * @throws Error where it cannot, or has another's `evidence` or log
+ * Creates the folder of a report, and removes the log and the evidence of an earlier run.
+ * @throws Error if that fails, or if the folder has an `evidence` or a log that no run wrote
  */
-export async function makeRoomIn (folder: string): Promise<void> {
+export async function prepareReportFolder (folder: string): Promise<void> {
   makeFolder(folder)
   const [evidence, log] = [join(folder, EVIDENCE), join(folder, LOG)]
   const foreign = (path: string): Error =>
     new Error(`${path} is not from an earlier run, and would be overwritten`)
-  if (existsSync(evidence) && !existsSync(join(evidence, MARK))) throw foreign(evidence)
+  if (existsSync(evidence) && !existsSync(join(evidence, MARKER_FILE))) throw foreign(evidence)
   if (existsSync(log) && !OWN_LOG.test(await readFile(log, 'latin1'))) throw foreign(log)
   await rm(evidence, { recursive: true, force: true })
   await rm(log, { force: true })
 }
 
-/** The events that tell of troubles. @param text lines of the log of a node */
-export function troublesIn (text: string): string[] {
-  return text.split('\n').filter(line => !GOOD_NEWS.test(line))
+/**
+ * Extracts the events that report problems.
+ * @param text lines of a node's log
+ */
+export function alertsIn (text: string): string[] {
+  return text.split('\n').filter(line => !RECOVERY_EVENT.test(line))
     .flatMap(line => /"msg":"([^"]*)"/.exec(line)?.[1] ?? [])
 }

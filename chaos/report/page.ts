@@ -1,4 +1,4 @@
-/** A report as one page that asks for nothing else: its picture, and the text of the terminal. */
+/** A self-contained HTML page with the chart and the text report. */
 import type { Verdict } from '../scenario.js'
 import { chartOf, escaped } from './chart.js'
 import { summaryOf } from './summary.js'

@@ -1,21 +1,23 @@
 /** The outcome of a run: per kind of fault what it did to callers, and how long it was felt. */
-import { LATE, type Verdict } from '../scenario.js'
+import { LATE_CODES, type Verdict } from '../scenario.js'
 
 export interface FaultSummary {
   readonly kind: string
   readonly times: number
-  /** From its beginning until the first trouble in the log of a node; null where there is none. */
+  /**
+   * The longest time from its start to the first alert in a node's log, or null if there was none.
+   */
   readonly slowestToldMs: number | null
-  /** The events that were the first, each with its node. */
+  /** Those first alerts, each with its node. */
   readonly toldAs: readonly string[]
   /**
-   * From the moment from which nothing stood in the way until no node lacked anything, or until the
-   * next fault began ...
+   * The longest time from the repair of the fault until all nodes were ready, or until the next
+   * fault began.
    */
   readonly slowestRecoveryMs: number
-  /** ... in which case the recovery took longer than that. */
+  /** Whether the next fault began first, in which case the recovery took longer than stated. */
   readonly isOvertaken: boolean
-  /** Calls that failed from its beginning until then, by code. */
+  /** Calls that failed between its start and the recovery, by code. */
   readonly failed: Readonly<Record<string, number>>
 }
 
@@ -24,14 +26,14 @@ export interface Summary extends Omit<Verdict, 'samples'> {
   /** Calls that failed outside all faults and recoveries, by code. */
   readonly failedBetween: Readonly<Record<string, number>>
   /**
-   * Writes that were acknowledged, per second, over all the time and over that without faults in
-   * which calls were refused. A fault that only holds calls up counts.
+   * Acknowledged writes per second, over the whole run and over its quiet time. The quiet time
+   * excludes faults during which calls were refused, but includes faults that only delayed calls.
    */
   readonly writtenPerSecond: number
   readonly writtenPerQuietSecond: number
-  /** How long the latter time was. */
+  /** The length of the quiet time. */
   readonly quietMs: number
-  /** How long 99 of 100 writes of a crew took then: the median of the samples. */
+  /** The median of the sampled p99 write latencies of the load generator during the quiet time. */
   readonly p99QuietMs: number
   /** The highest of the samples. */
   readonly peakLoadPerProcessor: number
@@ -40,10 +42,10 @@ export interface Summary extends Omit<Verdict, 'samples'> {
 type Samples = Verdict['samples']
 
 export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
-  const lived = verdict.spans.map((span, i) => {
-    const { kind, fromMs, toMs = verdict.writtenMs, mendMs = toMs, toldMs } = span
+  const episodes = verdict.spans.map((span, i) => {
+    const { kind, fromMs, toMs = verdict.writtenMs, repairMs = toMs, toldMs } = span
     const nextMs = verdict.spans[i + 1]?.fromMs ?? samples.at(-1)?.atMs ?? toMs
-    const whole = samples.find(({ askedMs, isWhole }) => askedMs >= mendMs && isWhole)
+    const whole = samples.find(({ askedMs, isWhole }) => askedMs >= repairMs && isWhole)
     const isOvertaken = whole === undefined || whole.atMs > nextMs
     const until = isOvertaken ? nextMs : whole.atMs
     const during = samples.filter(({ atMs }) => atMs >= fromMs && atMs <= until)
@@ -53,24 +55,24 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
       until,
       toldAs: span.toldAs,
       toldMs: toldMs === undefined ? null : toldMs - fromMs,
-      recoveryMs: Math.round((isOvertaken ? nextMs : whole.askedMs) - mendMs),
+      recoveryMs: Math.round((isOvertaken ? nextMs : whole.askedMs) - repairMs),
       isOvertaken,
       failed: failedIn(during)
     }
   })
-  const kinds = [...new Set(lived.map(({ kind }) => kind))]
+  const kinds = [...new Set(episodes.map(({ kind }) => kind))]
   // A call that was late on a busy machine was not refused.
-  const refusing = lived.filter(({ failed }) =>
-    Object.keys(failed).some(code => !LATE.includes(code))
+  const refusing = episodes.filter(({ failed }) =>
+    Object.keys(failed).some(code => !LATE_CODES.includes(code))
   )
-  const isOutside = (faults: typeof lived) => ({ atMs }: Samples[number]): boolean =>
+  const isOutside = (faults: typeof episodes) => ({ atMs }: Samples[number]): boolean =>
     !faults.some(({ fromMs, until }) => atMs >= fromMs && atMs <= until)
   const written = samples.filter(({ atMs }) => atMs <= verdict.writtenMs)
   const quiet = written.filter(isOutside(refusing))
   return {
     ...verdict,
     faultKinds: kinds.map((kind): FaultSummary => {
-      const ofKind = lived.filter(each => each.kind === kind)
+      const ofKind = episodes.filter(each => each.kind === kind)
       const worst = ofKind.reduce((one, other) => other.recoveryMs > one.recoveryMs ? other : one)
       return {
         kind,
@@ -82,7 +84,7 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
         failed: added(ofKind.map(({ failed }) => failed))
       }
     }),
-    failedBetween: failedIn(samples.filter(isOutside(lived))),
+    failedBetween: failedIn(samples.filter(isOutside(episodes))),
     peakLoadPerProcessor: samples.reduce((most, it) => Math.max(most, it.loadPerProcessor ?? 0), 0),
     quietMs: msOf(quiet),
     writtenPerSecond: rateOf(written),

@@ -4,12 +4,15 @@ import type { Verdict } from '../scenario.js'
 import type { Problem } from '../work/problem.js'
 import type { Summary } from './summary.js'
 
-/** Of each class of checks: wrong reads come first, and would hide the loss that they are of. */
-const MOST_PROBLEMS = 8
-/** Beyond this load per processor, a process waits longer for its turn than it runs. */
+/**
+ * The limit is per class of check. Otherwise wrong reads, which come first, would hide the loss
+ * that caused them.
+ */
+const MAX_PROBLEMS = 8
+/** Above this load per processor, a process waits longer than it runs. */
 const HIGH_LOAD = 2
 
-/** The gravest first. */
+/** The most severe comes first. */
 const FAILED: ReadonlyArray<readonly [Problem['check'], string]> = [
   ['at the end', 'final records are wrong'],
   ['always', 'a safety guarantee was violated'],
@@ -22,8 +25,8 @@ export function reportText (summary: Summary): string {
   return [
     `${outcomeOf(summary)}: ${failedText(summary) ?? shows} (scenario ${scenario}, seed ${seed})`,
     ...[...groupedBy(problems, ({ check }) => check)].flatMap(([check, found]) => [
-      ...found.slice(0, MOST_PROBLEMS).map(({ what }) => `  ${check}: ${what}`),
-      ...found.length > MOST_PROBLEMS ? [`  and ${found.length - MOST_PROBLEMS} more`] : []
+      ...found.slice(0, MAX_PROBLEMS).map(({ what }) => `  ${check}: ${what}`),
+      ...found.length > MAX_PROBLEMS ? [`  and ${found.length - MAX_PROBLEMS} more`] : []
     ]),
     ...loadText(summary),
     ...problems.length === 0 ? [] : [`  the scenario tests that ${shows}`],
@@ -40,7 +43,7 @@ export function reportText (summary: Summary): string {
       `  ${summary.lateHandOvers} nodes stopped before they had handed over their data ` +
       '(drain-ended)'
     ],
-    `  all replicas were identical ${after(settledMs)} the last call, with ` +
+    `  all replicas were identical ${timeAfter(settledMs)} the last call, with ` +
     `${summary.records} records`,
     `  ${summary.pairs.collected} of ${summary.pairs.all} pairs of replicas were compared ` +
     `byte by byte without tombstones, and ${summary.pairs.asItIs} with them`,
@@ -82,7 +85,7 @@ export function reportText (summary: Summary): string {
   ].join('\n')
 }
 
-/** A run in which this machine could do none of the faults shows nothing. */
+/** A run proves nothing if this machine could inject none of its faults. */
 export function outcomeOf (
   { problems, doubts, impossible, spans }: Verdict | Summary
 ): 'held' | 'BROKEN' | 'NOT TRIED' | 'NO VERDICT' {
@@ -91,7 +94,10 @@ export function outcomeOf (
   return doubts.length > 0 ? 'NO VERDICT' : 'held'
 }
 
-/** The promise of the scenario would read as the thing that failed, also after a mere timeout. */
+/**
+ * Names what failed. Printing the scenario's guarantee instead would suggest that it was violated,
+ * even after a mere timeout.
+ */
 function failedText ({ problems }: Summary): string | undefined {
   if (problems.length === 0) return undefined
   const failed = FAILED.filter(([kind]) => problems.some(({ check }) => check === kind))
@@ -100,7 +106,7 @@ function failedText ({ problems }: Summary): string | undefined {
     (isOnlyLate ? '; no check found a wrong answer or a lost write' : '')
 }
 
-/** Load excuses no wrong record, so it is named only beside something late. */
+/** Machine load cannot excuse a wrong record, so it is mentioned only if something was late. */
 function loadText ({ problems, peakLoadPerProcessor: load }: Summary): string[] {
   if (load <= HIGH_LOAD || !problems.some(({ check }) => check === 'eventually')) return []
   return [
@@ -109,7 +115,7 @@ function loadText ({ problems, peakLoadPerProcessor: load }: Summary): string[] 
   ]
 }
 
-/** A story does not say when its faults begin and end. */
+/** Empty for a scripted scenario, which does not record when its faults begin and end. */
 function quietRate ({ spans, writtenPerQuietSecond, quietMs, p99QuietMs }: Summary): string {
   if (spans.length === 0) return ''
   return `, and ${writtenPerQuietSecond} in the ${Math.round(quietMs / 1000)} s in which no ` +
@@ -131,6 +137,6 @@ function counted (counts: Readonly<Record<string, number>>): string {
   return Object.entries(counts).map(([code, count]) => `${code} ${count}`).join(', ') || 'none'
 }
 
-function after (ms: number | null): string {
+function timeAfter (ms: number | null): string {
   return ms === null ? 'at no time after' : `${Math.round(ms)} ms after`
 }

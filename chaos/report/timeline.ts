@@ -1,10 +1,9 @@
 /**
- * How a run went, once a second: writes that were acknowledged, calls that failed, how far
- * consumers were behind, and whether the cluster was whole.
+ * Samples a run once a second: acknowledged writes, failed calls, consumer lag, and cluster health.
  */
 import { availableParallelism, loadavg } from 'node:os'
-import type { Outlook } from '../machines/outlook.js'
-import type { Truth } from '../work/truth.js'
+import type { ClusterHealth } from '../machines/outlook.js'
+import type { LoadOracle } from '../work/truth.js'
 
 const SAMPLE_MS = 1000
 const ANSWERED_MS = 1000
@@ -17,23 +16,23 @@ export interface LoadSample {
   readonly written: number
   /** Calls that failed since then, by code. */
   readonly failed: Readonly<Record<string, number>>
-  /** How long 99 of 100 writes of a crew took, at most; 0 where none ended. */
+  /** The highest p99 write latency of any load generator process, or 0 if no write ended. */
   readonly p99Ms: number
   /** Whether all nodes that should run see each other, and none lacks anything. */
   readonly isWhole: boolean
-  /** Batches that replicas have heard of, and not merged. */
+  /** Batches that replicas know of, but have not merged. */
   readonly lag: number
-  /** When the nodes were asked whether it is. */
+  /** When the nodes were asked for `isWhole`. */
   readonly askedMs: number
-  /** Shards that may have news for consumer groups. */
+  /** Shards that may have unread changes for consumer groups. */
   readonly behind: number
   /** The load average of the last minute, with the run's own share. Windows has 0. */
   readonly loadPerProcessor?: number
 }
 
 export interface TimelineParts {
-  readonly outlook: Outlook
-  readonly truth: Truth
+  readonly outlook: ClusterHealth
+  readonly truth: LoadOracle
   readonly behind: () => number
 }
 
@@ -41,7 +40,7 @@ export class Timeline {
   readonly samples: LoadSample[] = []
   readonly #parts: TimelineParts
   #timer: NodeJS.Timeout | undefined
-  /** When the question was asked that has no answer yet. */
+  /** When the pending health check began, or Infinity if there is none. */
   #openMs = Infinity
   #last = { isWhole: true, lag: 0, askedMs: 0 }
   #atMs = 0
@@ -73,7 +72,7 @@ export class Timeline {
       written: written - this.#written,
       failed: Object.fromEntries(failed.filter(([, count]) => count > 0)),
       p99Ms: truth.takeP99(),
-      // A node that stands still does not answer.
+      // A paused node does not answer.
       isWhole: this.#last.isWhole && nowMs - this.#openMs < ANSWERED_MS,
       behind: behind(),
       loadPerProcessor: (loadavg()[0] ?? 0) / availableParallelism()

@@ -4,7 +4,7 @@ import type { Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
 
-export const changes: readonly Scenario[] = [
+export const changeScenarios: readonly Scenario[] = [
   {
     name: 'memory-rolled',
     shows: 'nodes in memory are restarted one after the other, and lose nothing',

@@ -2,16 +2,16 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { Arena, Scenario } from '../scenario.js'
-import type { Truth } from '../work/truth.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
+import type { LoadOracle } from '../work/truth.js'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 const TTL_MS = 8000
-/** A heartbeat that was late on its way makes the time that nodes agree on a little slow. */
+/** A delayed heartbeat makes the cluster time run slightly behind. */
 const EARLY_MS = 1000
 
-export const clocks: readonly Scenario[] = [{
+export const clockScenarios: readonly Scenario[] = [{
   name: 'clocks-wrong',
   shows: 'clocks that are ahead, behind or jump make no write fail, and no record expire early',
   nodes: ['ahead', 'slow', 'jumps', 'right', 'right2'],
@@ -20,11 +20,11 @@ export const clocks: readonly Scenario[] = [{
   replicas: 2,
   ack: 'all',
   refusesNothing: true,
-  run: async arena => {
-    const { cluster, chance, sleep, expect } = arena
+  run: async context => {
+    const { cluster, chance, sleep, expect } = context
     const end = new AbortController()
     const written = new Map<string, number>()
-    const watch = watchExpiring(arena, written, end.signal)
+    const watch = watchExpiring(context, written, end.signal)
     try {
       for (const aheadMs of [HOUR_MS, -HOUR_MS, 90_000, -90_000, 24 * HOUR_MS, 0]) {
         await sleep(chance.between(2500, 3500))
@@ -35,7 +35,7 @@ export const clocks: readonly Scenario[] = [{
       end.abort()
       await watch
     }
-    // A record that ends between the digests of two replicas would make them differ.
+    // A record that expires between the digests of two replicas would make them differ.
     await sleep(TTL_MS + EARLY_MS + 3 * intervals.expirySweepMs)
     const keys = [...written.keys()]
     const records = await cluster.cache.getMany(keys)
@@ -51,11 +51,11 @@ export const clocks: readonly Scenario[] = [{
 }]
 
 /**
- * Records with a time to live: each is there for that time.
- * @param written gets their keys, and when each was put
+ * Writes records with a time to live, and checks that none expires early.
+ * @param written receives their keys, and the time of each put
  */
 async function watchExpiring (
-  { cluster: { caches }, truth }: Arena,
+  { cluster: { caches }, truth }: ScenarioContext,
   written: Map<string, number>,
   end: AbortSignal
 ): Promise<void> {
@@ -65,15 +65,15 @@ async function watchExpiring (
     const put = cache.put(`ttl${i}`, { i }, { ttlMs: TTL_MS, ack: 'all' })
     const outcome = await truth.outcomeOf('a put that expires', put)
     if (outcome === 'done') written.set(`ttl${i}`, fromMs)
-    await truth.outcomeOf('a read', look(cache, written, truth))
+    await truth.outcomeOf('a read', checkNotExpired(cache, written, truth))
     await pause(50)
   }
 }
 
-async function look (
+async function checkNotExpired (
   cache: Cache,
   written: ReadonlyMap<string, number>,
-  truth: Truth
+  truth: LoadOracle
 ): Promise<void> {
   const records = await cache.getMany([...written.keys()])
   const answeredMs = truth.nowMs

@@ -1,9 +1,9 @@
-/** All nodes end without warning, and a disk is lost with them (SPEC R22, K6). */
+/** All nodes are killed, and a disk is lost with them (SPEC R22, K6). */
 import type { Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
 
-export const deaths: readonly Scenario[] = [
+export const killScenarios: readonly Scenario[] = [
   {
     name: 'one-back-first',
     shows: 'after all nodes were killed, one that returns long before the others waits for them',

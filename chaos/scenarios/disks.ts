@@ -1,32 +1,33 @@
 /** The disk of one node is full: the others make writes durable (SPEC K4, K6, S4). */
-import type { Arena, Scenario } from '../scenario.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
-const RECORDS = 150
+const DURABLE_RECORDS = 150
 
-export const disks: readonly Scenario[] = [{
+export const diskScenarios: readonly Scenario[] = [{
   name: 'full-and-killed',
   shows: 'a disk fills up, is freed, and is full again when all nodes are killed; no durable ' +
     'write is lost',
   nodes: NAMES,
   smallDisks: ['a'],
   replicas: 2,
-  run: async arena => {
-    const { cluster, truth, sleep, until } = arena
+  run: async context => {
+    const { cluster, truth, sleep, until } = context
     for (const round of ['first', 'second']) {
       await sleep(1000)
-      await fillUp(arena)
-      await writeDurably(arena, round)
+      await fillUp(context)
+      await writeDurably(context, round)
       if (round === 'second') break
       await cluster.disks.empty('a')
-      // Its log does not tell: a small commit may have got through while the disk was full.
+      // The node's log is no proof, because a small commit may have succeeded while the disk was
+      // full.
       await until(
-        async () => await writeToTwoStores(arena, 'room') === RECORDS,
+        async () => await writeToTwoStores(context, 'room') === DURABLE_RECORDS,
         'a to have free space'
       )
       await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to report that')
-      // As before: operations are durable at each holder, where no other one can help.
-      await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
+      // Operations must be durable again on every replica, where no other one can stand in.
+      await Promise.all(Array.from({ length: DURABLE_RECORDS }, async (_, i) => {
         await cluster.cache.increment(`op${i}`, 'n', 1, { ack: 'durable' })
         truth.added(`op${i}`, 1, 'done')
       }))
@@ -44,11 +45,11 @@ export const disks: readonly Scenario[] = [{
   smallDisks: ['a'],
   replicas: 2,
   ack: { durable: 2 },
-  run: async arena => {
-    const { cluster, sleep } = arena
+  run: async context => {
+    const { cluster, sleep } = context
     await sleep(3000)
-    await fillUp(arena)
-    await writeToTwoStores(arena, 'twice')
+    await fillUp(context)
+    await writeToTwoStores(context, 'twice')
     await Promise.all(NAMES.map(name => cluster.kill(name)))
     await cluster.disks.empty('a')
     await cluster.wipe('b')
@@ -57,15 +58,15 @@ export const disks: readonly Scenario[] = [{
   }
 }]
 
-async function fillUp ({ cluster, until }: Arena): Promise<void> {
-  const told = cluster.eventsOf('a', 'store-commit-failed')
+async function fillUp ({ cluster, until }: ScenarioContext): Promise<void> {
+  const loggedBefore = cluster.eventsOf('a', 'store-commit-failed')
   await cluster.disks.fill('a')
-  await until(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to run out of space')
+  await until(() => cluster.eventsOf('a', 'store-commit-failed') > loggedBefore, 'a to run out of space')
 }
 
-/** Each of them has to succeed, whichever node is asked first, and to be there at the end. */
-async function writeDurably ({ cluster, truth }: Arena, round: string): Promise<void> {
-  await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
+/** Each write must succeed, whichever node is asked first, and must be there at the end. */
+async function writeDurably ({ cluster, truth }: ScenarioContext, round: string): Promise<void> {
+  await Promise.all(Array.from({ length: DURABLE_RECORDS }, async (_, i) => {
     const key = `${round}${i}`
     await cluster.cache.put(key, { i }, { ack: 'durable' })
     truth.keeps(key, { i })
@@ -73,8 +74,8 @@ async function writeDurably ({ cluster, truth }: Arena, round: string): Promise<
 }
 
 /** @returns how many of the records were acknowledged as being in two stores */
-async function writeToTwoStores ({ cluster, truth }: Arena, prefix: string): Promise<number> {
-  const stored = await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
+async function writeToTwoStores ({ cluster, truth }: ScenarioContext, prefix: string): Promise<number> {
+  const stored = await Promise.all(Array.from({ length: DURABLE_RECORDS }, async (_, i) => {
     const [key, ack] = [`${prefix}${i}`, { durable: 2 }]
     const put = cluster.cache.put(key, { i }, { ack, timeoutMs: 2000 })
     const isDone = await truth.write(key, 'put', ack, put) === 'done'

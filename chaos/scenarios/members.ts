@@ -4,11 +4,11 @@ import type { Scenario } from '../scenario.js'
 const NAMES = ['a', 'b', 'c']
 const WRITERS = 2
 const SHARDS = 24
-const PATIENCE_MS = 60_000
-/** So many writes are acknowledged between two kills. */
+const TIMEOUT_MS = 60_000
+/** This many writes must be acknowledged between two kills. */
 const WRITES = 100
 
-export const members: readonly Scenario[] = [{
+export const memberScenarios: readonly Scenario[] = [{
   name: 'everything-killed',
   shows: 'the members of a consumer group read everything, while each process is killed in turn',
   nodes: NAMES,
@@ -19,9 +19,9 @@ export const members: readonly Scenario[] = [{
   members: 2 * NAMES.length,
   run: async ({ cluster, crew, members: group, truth, until, tell }) => {
     const goesOn = async (after: string): Promise<void> => {
-      await until(() => group.shareEvenly(SHARDS), `even shares after ${after}`, PATIENCE_MS)
+      await until(() => group.shareEvenly(SHARDS), `even shares after ${after}`, TIMEOUT_MS)
       const due = truth.written + WRITES
-      await until(() => truth.written >= due, `writes after ${after}`, PATIENCE_MS)
+      await until(() => truth.written >= due, `writes after ${after}`, TIMEOUT_MS)
       tell(`recovered after ${after}`)
     }
     await goesOn('the start')
@@ -34,7 +34,8 @@ export const members: readonly Scenario[] = [{
       await goesOn(`the kill of nats-server ${n}`)
       await cluster.startServer(n)
 
-      // Together: nothing makes up for the last writes of a chapter where a member loses them.
+      // Kill them together: if a member loses the last writes of a chapter, no later write masks
+      // that.
       const [writer, two] = [n % WRITERS, [2 * n, 2 * n + 1]]
       const victims = `writer ${writer} and members ${two.join(', ')}`
       cluster.onFault(`kill ${victims}`)

@@ -1,4 +1,7 @@
-/** A node that has missed much is repaired over a narrow link, under limits (SPEC R30, R42). */
+/**
+ * A node that has missed many writes is repaired over a slow link, under a rate limit (SPEC R30,
+ * R42).
+ */
 import { writeBallast } from '../faults/ballast.js'
 import type { Scenario } from '../scenario.js'
 
@@ -8,19 +11,19 @@ const PEER_BYTES_PER_SECOND = 500_000
 const MISSED_RECORDS = 25
 /** The repair is under way by then, and not over. */
 const BREAK_AFTER_BYTES = 2_000_000
-const PATIENCE_MS = 60_000
+const TIMEOUT_MS = 60_000
 
-export const narrow: readonly Scenario[] = [{
+export const slowLinkScenarios: readonly Scenario[] = [{
   name: 'narrow-repair',
   shows: 'a node catches up over a slow link that drops, under a repair rate limit',
   nodes: ['a', 'b', 'c'],
   replicas: 3,
   ack: 'majority',
-  run: async arena => {
-    const { cluster, until, expect } = arena
-    await arena.sleep(1500)
+  run: async context => {
+    const { cluster, until, expect } = context
+    await context.sleep(1500)
     await cluster.kill('c')
-    const deleteBallast = await writeBallast(arena, MISSED_RECORDS, () => false)
+    const deleteBallast = await writeBallast(context, MISSED_RECORDS, () => false)
     const links = cluster.linksOf('c')
     cluster.onFault('1 MB/s to c')
     for (const link of links) link.slow(LINK)
@@ -28,7 +31,7 @@ export const narrow: readonly Scenario[] = [{
     const bytes = (): number => traffic.reduce((sum, each) => sum + each.bytes.back, 0)
     let isReady = false
     const breakOff = async (): Promise<void> => {
-      await until(() => bytes() > BREAK_AFTER_BYTES, 'the repair to be under way', PATIENCE_MS)
+      await until(() => bytes() > BREAK_AFTER_BYTES, 'the repair to be under way', TIMEOUT_MS)
       expect(!isReady, 'the link breaks off before c is ready')
       cluster.onFault('the connections of c drop')
       for (const link of links) link.reset()
@@ -39,6 +42,6 @@ export const narrow: readonly Scenario[] = [{
     for (const link of links) link.mend()
     cluster.onFault('ended: 1 MB/s to c', 'mend')
     await cluster.outlook.settled()
-    await arena.sleep(2000) // reads are judged by their age only outside faults
+    await context.sleep(2000) // reads are checked for staleness only outside faults
   }
 }]

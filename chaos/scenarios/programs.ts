@@ -3,35 +3,37 @@ import { readFile } from 'node:fs/promises'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scenario } from '../scenario.js'
-import type { LoopOrders } from '../work/loop-process.js'
+import type { LoopConfig } from '../work/loop-process.js'
 
-const FILE = fileOf('../work/loop-process.js')
-const NAME = 'program'
-const RECORDS = 500
+const LOOP_PROGRAM = fileOf('../work/loop-process.js')
+const LOOP_NODE = 'program'
+const LOOP_RECORDS = 500
 /** Shorter than the failure timeout: the others have not taken over anything yet. */
 const WRITES_FOR_MS = 2800
-/** A busy machine flushes and stores late; without a free turn a program never does. */
+/**
+ * A busy machine flushes and stores late, but a program that never yields would not do so at all.
+ */
 const LATE_MS = 1000
 
-export const programs: readonly Scenario[] = [{
+export const programScenarios: readonly Scenario[] = [{
   name: 'writes-in-a-loop',
   shows: 'a program that awaits buffered writes one by one loses few of them when it is killed',
   nodes: ['a', 'b'],
   replicas: 3,
   run: async ({ cluster, truth, until, expect }) => {
-    const { folder, ...orders } = {
-      ...cluster.crewOrders(),
+    const { folder, ...config } = {
+      ...cluster.childConfig(),
       access: cluster.nats.accessOf('nodes')
     }
     const file = `${folder}-loop.txt`
-    const program: LoopOrders = {
-      ...orders,
-      name: NAME,
-      data: cluster.dataOf(NAME),
+    const program: LoopConfig = {
+      ...config,
+      name: LOOP_NODE,
+      data: cluster.dataOf(LOOP_NODE),
       file,
-      records: RECORDS
+      records: LOOP_RECORDS
     }
-    const child = new SuiteProcess(FILE, program)
+    const child = new SuiteProcess(LOOP_PROGRAM, program)
     const written = async (): Promise<ReadonlyArray<readonly [n: number, atMs: number]>> => {
       const text = await readFile(file, 'utf8').catch(() => '')
       return text.split('\n').slice(0, -1).map(line => {
@@ -47,11 +49,11 @@ export const programs: readonly Scenario[] = [{
       throw error
     })
     const killedMs = Date.now()
-    cluster.onFault(`kill ${NAME}`)
+    cluster.onFault(`kill ${LOOP_NODE}`)
     await child.kill()
-    await cluster.startNode(NAME)
+    await cluster.startNode(LOOP_NODE)
     const acked = (await written()).findLast(([, atMs]) => atMs < killedMs - LATE_MS)?.[0] ?? 0
-    const keys = Array.from({ length: RECORDS }, (_, i) => `loop${i}`)
+    const keys = Array.from({ length: LOOP_RECORDS }, (_, i) => `loop${i}`)
     const records = await cluster.cache.getMany(keys)
     const lost = lostWrites(records.map(record => (record?.['n'] ?? 0) as number), acked)
     expect(
@@ -59,12 +61,15 @@ export const programs: readonly Scenario[] = [{
       `each record has its last of ${acked} writes that were a second old; ${lost.length} have ` +
         `not: ${lost[0]}`
     )
-    // The loop may have left the load too little of a slow machine.
+    // On a slow machine, the loop may have starved the load.
     await until(() => truth.judgedReads > 0, 'a read of a record that changes')
   }
 }]
 
-/** @param kept by record, the write that it shows; 0 for none. Write n went to record n % length */
+/**
+ * @param kept for each record, the number of the write that it shows, or 0 for none. Write n went
+ *   to record n % length
+ */
 export function lostWrites (kept: readonly number[], acked: number): string[] {
   return kept.flatMap((n, record) => {
     const due = acked - (acked + kept.length - record) % kept.length

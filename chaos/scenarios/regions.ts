@@ -1,32 +1,32 @@
 /**
- * A second region behind a leaf node (SPEC R51, R52, R58). The load writes into the first one, as
- * in every scenario. Beside it both regions add to one counter and one set, and delete the records
- * of each other.
+ * A second region behind a leaf node (SPEC R51, R52, R58). The load writes into the first region,
+ * as in every scenario. In addition, both regions add to one counter and one set, and delete each
+ * other's records.
  */
 import { join } from 'node:path'
 import { MillpondError } from '../../engine/errors.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
-import { CREW } from '../crew/chapter.js'
+import { LOAD_GENERATOR } from '../crew/chapter.js'
 import { connectClient } from '../machines/clients.js'
 import { CHAOS_CACHE } from '../machines/cluster.js'
 import { startNode, type MillpondProcess } from '../machines/millpond.js'
 import { nodeArgs } from '../machines/node-command.js'
 import { startLeafNode } from '../network/leaf-node.js'
 import { CHAOS, FAR_REGION } from '../network/logins.js'
-import type { Arena, Scenario } from '../scenario.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
 import { otherReadings, scanned } from '../work/final-reads.js'
 
 const FAR_NODES = ['far1', 'far2']
 const SHAPE = { shards: 16, groups: 8, replicas: 2 }
-/** Longer than three beats of offers: each side takes the other for silent. */
+/** Longer than three heartbeats between regions, so each side considers the other silent. */
 const CUT_MS = 4000
 const CAUGHT_UP_MS = 90_000
-const MOST_LOOKS = 5
-/** The load passes over the records of a crew. */
-const KEY = `${CREW}-regions`
+const MAX_COMPARISONS = 5
+/** The load ignores keys with the prefix of the load generator. */
+const KEY = `${LOAD_GENERATOR}-regions`
 
-async function startFarRegion ({ cluster, scope }: Arena) {
+async function startFarRegion ({ cluster, scope }: ScenarioContext) {
   const { server, link } = await startLeafNode(scope, cluster.nats.leafPort)
   const nodes = new Map<string, MillpondProcess>()
   const start = async (name: string): Promise<void> => {
@@ -55,37 +55,37 @@ class BothWriters {
   isOver = false
   readonly deleted: string[] = []
 
-  constructor (readonly arena: Arena, readonly caches: readonly [Cache, Cache]) {}
+  constructor (readonly context: ScenarioContext, readonly caches: readonly [Cache, Cache]) {}
 
   async run (): Promise<void> {
     for (let n = 0; !this.isOver; this.rounds = ++n) {
       const [here, there] = n % 2 === 0 ? this.caches : this.caches.toReversed() as [Cache, Cache]
       for (const cache of n % 3 === 0 ? [here, there] : [here]) {
-        await this.#surely(() => cache.increment(KEY, 'sum', 1, { id: `${n}` }))
+        await this.#retry(() => cache.increment(KEY, 'sum', 1, { id: `${n}` }))
       }
-      await this.#surely(() => here.addToSet(KEY, 'rounds', n))
-      await this.#surely(() => here.put(`${KEY}-${n}`, { n }))
+      await this.#retry(() => here.addToSet(KEY, 'rounds', n))
+      await this.#retry(() => here.put(`${KEY}-${n}`, { n }))
       if (n % 4 > 1) {
         const key = `${KEY}-${n - 1}`
-        await this.#surely(() => here.delete(key))
+        await this.#retry(() => here.delete(key))
         this.deleted.push(key)
       }
-      await this.arena.sleep(40)
+      await this.context.sleep(40)
     }
   }
 
-  async #surely (write: () => Promise<void>): Promise<void> {
+  async #retry (write: () => Promise<void>): Promise<void> {
     const isDone = (): Promise<boolean> =>
       write().then(() => true, async (error: unknown) => {
         if (!(error instanceof MillpondError)) throw error
-        await this.arena.sleep(100)
+        await this.context.sleep(100)
         return false
       })
-    await this.arena.until(isDone, 'a write in a region', CAUGHT_UP_MS)
+    await this.context.until(isDone, 'a write in a region', CAUGHT_UP_MS)
   }
 }
 
-async function statusesOf ({ cluster }: Arena, far: FarRegion) {
+async function statusesOf ({ cluster }: ScenarioContext, far: FarRegion) {
   const all = await Promise.all([
     ...[...cluster.nodes.keys()].map(node => cluster.client.statusOf(node)),
     ...FAR_NODES.map(node => far.client.statusOf(node))
@@ -93,11 +93,11 @@ async function statusesOf ({ cluster }: Arena, far: FarRegion) {
   return all.flatMap(({ caches }) => caches[CHAOS_CACHE] ?? [])
 }
 
-async function untilLinks (arena: Arena, far: FarRegion, state: string): Promise<void> {
-  await arena.until(
+async function untilLinks (context: ScenarioContext, far: FarRegion, state: string): Promise<void> {
+  await context.until(
     async () => {
-      await arena.sleep(200)
-      const statuses = await statusesOf(arena, far).catch(() => undefined)
+      await context.sleep(200)
+      const statuses = await statusesOf(context, far).catch(() => undefined)
       return statuses?.every(({ regions }) => regions?.[0]?.state === state) === true
     },
     `all links to be ${state}`,
@@ -105,12 +105,12 @@ async function untilLinks (arena: Arena, far: FarRegion, state: string): Promise
   )
 }
 
-async function compareBoth (arena: Arena, far: FarRegion) {
-  const { cluster, until, sleep } = arena
+async function compareBoth (context: ScenarioContext, far: FarRegion) {
+  const { cluster, until, sleep } = context
   await until(
     async () => {
       await sleep(200)
-      const statuses = await statusesOf(arena, far)
+      const statuses = await statusesOf(context, far)
       return groupsThatDiffer(statuses).length === 0 &&
         statuses.every(({ held }) => held.every(({ phase }) => phase === 'ready'))
     },
@@ -126,13 +126,13 @@ async function compareBoth (arena: Arena, far: FarRegion) {
   return { wrong, there }
 }
 
-async function judgeBoth (arena: Arena, far: FarRegion, writers: BothWriters): Promise<void> {
-  const { expect } = arena
-  let compared = await compareBoth(arena, far)
-  // A call that was on its way when the load began to rest may end between the scans.
-  for (let looks = 1; compared.wrong.length > 0 && looks < MOST_LOOKS; looks++) {
-    await arena.sleep(1000)
-    compared = await compareBoth(arena, far)
+async function checkBothRegions (context: ScenarioContext, far: FarRegion, writers: BothWriters): Promise<void> {
+  const { expect } = context
+  let compared = await compareBoth(context, far)
+  // A call that was in flight when the load paused may complete between the two scans.
+  for (let attempts = 1; compared.wrong.length > 0 && attempts < MAX_COMPARISONS; attempts++) {
+    await context.sleep(1000)
+    compared = await compareBoth(context, far)
   }
   const { wrong, there } = compared
   expect(wrong.length === 0, `the regions have the same records: ${wrong.join()}`, 'at the end')
@@ -157,36 +157,36 @@ export const regions: readonly Scenario[] = [{
   ...SHAPE,
   hasFarRegion: true,
   isSecure: true,
-  run: async arena => {
-    const { cluster, sleep, chance } = arena
-    const far = await startFarRegion(arena)
-    await untilLinks(arena, far, 'linked')
-    const writers = new BothWriters(arena, [cluster.cache, far.cache])
+  run: async context => {
+    const { cluster, sleep, chance } = context
+    const far = await startFarRegion(context)
+    await untilLinks(context, far, 'linked')
+    const writers = new BothWriters(context, [cluster.cache, far.cache])
     const writing = writers.run()
     writing.catch(() => {}) // it is awaited below
     try {
       await sleep(1500)
       cluster.onFault('cut the link between the regions', 'cut')
       far.link.cut()
-      await untilLinks(arena, far, 'silent')
+      await untilLinks(context, far, 'silent')
       const [before, farNode] = [writers.rounds, chance.pick(FAR_NODES)]
       await far.nodes.get(farNode)?.end('SIGKILL')
       await sleep(CUT_MS)
-      await arena.until(() => writers.rounds > before + 2, 'writes during the cut', CAUGHT_UP_MS)
+      await context.until(() => writers.rounds > before + 2, 'writes during the cut', CAUGHT_UP_MS)
       far.link.mend()
       cluster.onFault('the regions are linked again', 'mend')
-      // A forwarder dies about when the regions catch up.
+      // Kill a forwarder at about the time when the regions catch up.
       await sleep(chance.between(500, 2000))
       const node = chance.pick(cluster.options.nodes)
       await cluster.kill(node)
       await Promise.all([far.start(farNode), cluster.startNode(node)])
-      await untilLinks(arena, far, 'linked')
+      await untilLinks(context, far, 'linked')
     } finally {
       writers.isOver = true
     }
     await writing
-    await arena.restFor(sleep(0).then(() => judgeBoth(arena, far, writers)))
-    // The verdict on the first region follows, and is of nodes that nothing else changes.
+    await context.pauseLoadFor(sleep(0).then(() => checkBothRegions(context, far, writers)))
+    // The final check of the first region follows, and nothing else may change its nodes.
     await far.client.close()
     await Promise.all([...far.nodes.values()].map(node => node.end('SIGKILL')))
   }

@@ -1,31 +1,31 @@
-/** All scenarios with a name, but for the storm, which takes as long as it is told to. */
+/** The list of all named scenarios, except the storm, whose duration is a parameter. */
 import { ConfigError } from '../../engine/errors.js'
 import { describe } from '../../engine/checks/plain.js'
 import { knownNames } from '../../engine/checks/known.js'
 import { FAULTS } from '../faults/faults.js'
 import type { Scenario } from '../scenario.js'
-import { changes } from './changes.js'
-import { clocks } from './clocks.js'
-import { cycles } from './cycles.js'
-import { deaths } from './deaths.js'
-import { disks } from './disks.js'
-import { members } from './members.js'
-import { narrow } from './narrow.js'
-import { programs } from './programs.js'
+import { changeScenarios } from './changes.js'
+import { clockScenarios } from './clocks.js'
+import { cycleScenarios } from './cycles.js'
+import { killScenarios } from './deaths.js'
+import { diskScenarios } from './disks.js'
+import { memberScenarios } from './members.js'
+import { slowLinkScenarios } from './narrow.js'
+import { programScenarios } from './programs.js'
 import { regions } from './regions.js'
-import { servers } from './servers.js'
-import { silences } from './silence.js'
-import { silentDamage } from './silent-damage.js'
-import { alone, joinAfterOutage, schedule } from './storm.js'
+import { routeScenarios } from './servers.js'
+import { silenceScenarios } from './silence.js'
+import { corruptionScenarios } from './silent-damage.js'
+import { singleFault, joinAfterOutage, schedule } from './storm.js'
 import { zones } from './zones.js'
 
-/** Several faults in an order that matters: the tests run each of them. */
-export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
-  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles, ...narrow, ...zones,
-  ...silentDamage, ...regions])
+/** Scenarios with several faults in a specific order. The tests run each of them. */
+export const SCRIPTED_SCENARIOS: readonly Scenario[] = Object.freeze([...changeScenarios, ...killScenarios, ...silenceScenarios,
+  ...clockScenarios, ...diskScenarios, ...routeScenarios, ...programScenarios, ...memberScenarios, ...cycleScenarios, ...slowLinkScenarios, ...zones,
+  ...corruptionScenarios, ...regions])
 
-export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
-  ...FAULTS.map(fault => alone(fault))])
+export const SCENARIOS: readonly Scenario[] = Object.freeze([...SCRIPTED_SCENARIOS, schedule, joinAfterOutage,
+  ...FAULTS.map(fault => singleFault(fault))])
 
 /** @throws ConfigError that lists the scenarios */
 export function scenarioOf (name: string): Scenario {

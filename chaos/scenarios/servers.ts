@@ -1,10 +1,10 @@
-/** Nodes and clients at two nats-servers that lose each other (SPEC R18, R19, K2). */
+/** Nodes and clients on two nats-servers whose route is cut (SPEC R18, R19, K2). */
 import type { Scenario } from '../scenario.js'
 
 /** The others are at the second server. */
 const AT_FIRST: readonly string[] = ['a', 'b', 'client-1']
 
-export const servers: readonly Scenario[] = [{
+export const routeScenarios: readonly Scenario[] = [{
   name: 'route-between',
   shows: 'two halves of a cluster, each with its own clients, are partitioned and then rejoined',
   nodes: ['a', 'b', 'c', 'd'],

@@ -1,7 +1,7 @@
-/** Nodes that nobody hears for a while, and that are not gone (SPEC R18 to R20). */
+/** Nodes that are unreachable for a while, but still alive (SPEC R18 to R20). */
 import type { Scenario } from '../scenario.js'
 
-export const silences: readonly Scenario[] = [
+export const silenceScenarios: readonly Scenario[] = [
   ...[1, 2].map((replicas): Scenario => ({
     name: `server-away-${replicas}`,
     shows: `the only NATS server goes down repeatedly, with ${replicas} replicas`,
@@ -42,7 +42,8 @@ export const silences: readonly Scenario[] = [
       for (const [name, stillMs] of [['b', 1500], ['c', 5500]] as const) {
         cluster.signal('a', 'SIGSTOP')
         const ready = cluster.startNode(name)
-        // How long a process needs until it is there says nothing about what it finds then.
+        // Count the pause from the connection, so that the start-up time does not affect what the
+        // node finds.
         await until(() => cluster.linksOf(name).some(link => link.isUsed), `${name} to connect`)
         await sleep(stillMs)
         cluster.signal('a', 'SIGCONT')

@@ -1,6 +1,6 @@
 /**
- * Bits turn in stored values, and every checksum is made right again (SPEC R38). The load rests
- * until the scrub has mended them: it would take a value that nobody has written for a mistake.
+ * Flips bits in stored values, and recomputes every checksum (SPEC R38). The load pauses until the
+ * scrub has repaired them, because it would report a value that was never written as a violation.
  */
 import { join } from 'node:path'
 import { checksum32 } from '../../engine/base/hash.js'
@@ -8,64 +8,67 @@ import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
 import { limits } from '../../engine/limits.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import { CHAOS_CACHE } from '../machines/cluster.js'
-import type { Arena, Scenario } from '../scenario.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
-const RECORDS = 5
+const CORRUPTED_RECORDS = 5
 const VALUE = 'a value that will turn'
 
-export const silentDamage: readonly Scenario[] = [{
+export const corruptionScenarios: readonly Scenario[] = [{
   name: 'values-flipped',
   shows: 'the scrub finds and repairs flipped bits that have valid checksums',
   nodes: NAMES,
   replicas: 3,
   shards: 16,
   scrubPeriodMs: 2000,
-  run: async arena => {
-    const { cluster, truth, chance, sleep, until } = arena
-    for (let i = 0; i < RECORDS; i++) {
+  run: async context => {
+    const { cluster, truth, chance, sleep, until } = context
+    for (let i = 0; i < CORRUPTED_RECORDS; i++) {
       await cluster.cache.put(`turning${i}`, { text: VALUE }, { ack: { durable: 'all' } })
       truth.keeps(`turning${i}`, { text: VALUE })
     }
     await sleep(4000) // the scrub runs beside the load
     const name = chance.pick(NAMES)
-    await arena.restFor((async () => {
-      await untilRound(arena) // copies have one vote until all holders have agreed
-      arena.expect(told(arena, NAMES) === 0, 'the scrub raises no alarm before the damage')
+    await context.pauseLoadFor((async () => {
+      await untilRound(context) // copies have one vote until all replicas have agreed
+      context.expect(scrubAlerts(context, NAMES) === 0, 'the scrub raises no alarm before the damage')
       await cluster.kill(name)
       cluster.onFault(`values are corrupted in the store of ${name}`)
       const shards = await flipValues(join(cluster.dataOf(name), `${CHAOS_CACHE}.sqlite`))
       await cluster.startNode(name)
-      const isMended = (): boolean => cluster.eventsOf(name, 'scrub-repaired') >= shards
-      await until(isMended, `${name} to repair ${shards} shards`)
-      arena.expect(shards > 0 && told(arena, [name]) > 0, `${name} reports the damage`)
+      const isRepaired = (): boolean => cluster.eventsOf(name, 'scrub-repaired') >= shards
+      await until(isRepaired, `${name} to repair ${shards} shards`)
+      context.expect(shards > 0 && scrubAlerts(context, [name]) > 0, `${name} reports the damage`)
       await cluster.kill(name)
       await cluster.startNode(name)
-      await untilRound(arena)
-      arena.expect(told(arena, [name]) === 0, `the store of ${name} is repaired`)
+      await untilRound(context)
+      context.expect(scrubAlerts(context, [name]) === 0, `the store of ${name} is repaired`)
     })())
     await sleep(2000)
   }
 }]
 
-function told ({ cluster }: Arena, names: readonly string[]): number {
+function scrubAlerts ({ cluster }: ScenarioContext, names: readonly string[]): number {
   return names.reduce((sum, name) => sum + cluster.eventsOf(name, 'scrub-differs'), 0)
 }
 
-/** Until each node has made a whole round, in which it has compared all its shards. */
-async function untilRound ({ cluster, until }: Arena): Promise<void> {
+/** Waits until each node has completed a full scrub round that compared all its shards. */
+async function untilRound ({ cluster, until }: ScenarioContext): Promise<void> {
   await cluster.outlook.settled()
   for (const name of NAMES) {
-    const look = async () => (await cluster.client.statusOf(name)).caches[CHAOS_CACHE]?.scrub
-    const end = ((await look())?.rounds ?? 0) + 2
+    const scrubStatus = async () => (await cluster.client.statusOf(name)).caches[CHAOS_CACHE]?.scrub
+    const end = ((await scrubStatus())?.rounds ?? 0) + 2
     await until(async () => {
-      const { rounds = 0, uncomparedShards } = await look() ?? {}
+      const { rounds = 0, uncomparedShards } = await scrubStatus() ?? {}
       return rounds >= end && uncomparedShards === 0
     }, `a round of the scrub of ${name}`)
   }
 }
 
-/** Stores each shard that has the value anew. @returns how many there were */
+/**
+ * Corrupts and rewrites each shard that contains the value.
+ * @returns the number of those shards
+ */
 async function flipValues (path: string): Promise<number> {
   const store = openSqliteStore({ path, limits })
   try {
@@ -92,7 +95,10 @@ async function flipValues (path: string): Promise<number> {
   }
 }
 
-/** Turns a bit of the value wherever the blob has it. @returns whether it has */
+/**
+ * Flips a bit in each occurrence of the value.
+ * @returns whether there was any
+ */
 function flip (blob: Uint8Array): boolean {
   const bytes = Buffer.from(blob.buffer, blob.byteOffset, blob.length)
   const has = bytes.includes(VALUE)

@@ -1,8 +1,11 @@
-/** The size of a storm. The command line names it without loading the suite. */
+/**
+ * The defaults and limits of a storm. They are separate, so that the command line can show them
+ * without loading the suite.
+ */
 
-/** Records that are to last throughout a run live for an hour. */
-export const MOST_MINUTES = 50
-/** Writes per second that a storm offers. They use two processors up. */
-export const USUAL_RATE = 6000
+/** Records that must last for a whole run have a time to live of one hour. */
+export const MAX_STORM_MINUTES = 50
+/** Writes per second that a storm offers. This saturates two processors. */
+export const DEFAULT_STORM_RATE = 6000
 /** One more than there are replicas, so that placement groups move. */
-export const USUAL_NODES = 4
+export const DEFAULT_STORM_NODES = 4

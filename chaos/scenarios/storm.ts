@@ -9,30 +9,36 @@ import { undoFaults } from '../faults/undo.js'
 import type { ClusterOptions } from '../cluster-options.js'
 import { answerOf } from '../machines/millpond.js'
 import type { TimedStart } from '../machines/starts.js'
-import { Mishap } from '../mishap.js'
-import type { Arena, Scenario } from '../scenario.js'
+import { HarnessError } from '../mishap.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
 import type { NodeCursors } from '../work/cursor-watch.js'
-import { USUAL_NODES } from './storm-size.js'
+import { DEFAULT_STORM_NODES } from './storm-size.js'
 
 const TIMES_ALONE = 2
-/** From the end of a fault, and from the join of each node that it starts. */
+/**
+ * The time limit for recovery, from the end of a fault and from the join of each node that it
+ * starts.
+ */
 const RECOVERED_MS = 10_000
-/** Where it takes longer, the next fault waits so long at most. */
-const WHOLE_MS = 60_000
-const LOOK_MS = 500
-/** By then the timeline has seen it too. */
+/** If recovery takes longer, the next fault waits at most this long. */
+const MAX_RECOVERY_WAIT_MS = 60_000
+const POLL_MS = 500
+/** The timeline has sampled the recovery within this time. */
 const NOTED_MS = 2500
-/** Of the faults after which the cluster is waited for, so many are followed by a rest. */
-const RESTS = 0.25
+/** The fraction of awaited recoveries that are followed by a pause of the load. */
+const PAUSE_SHARE = 0.25
 
 /** The cluster and the load, as a user may set them. */
 export interface ChaosSettings
   extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability' | 'memoryMib'>
 {
   readonly nodes: number
-  /** From 2, for faults destroy a disk, to `nodes`. Default: 3, or `nodes` where that is less. */
+  /**
+   * At least 2, because faults destroy disks, and at most `nodes`. Default: the smaller of 3 and
+   * `nodes`.
+   */
   readonly replicas?: number | undefined
-  /** Writes per second of the firehoses, at most. Without it there is no crew. */
+  /** Writes per second of the firehoses, at most. Without it there is no load generator. */
   readonly ratePerSecond?: number | undefined
 }
 
@@ -57,26 +63,27 @@ export function storm (minutes: number, settings: ChaosSettings): Scenario {
     name: 'storm',
     shows: 'a random sequence of all kinds of faults causes no data loss and no wrong answer',
     ...setUp(settings),
-    run: async arena => {
+    run: async context => {
       const endsMs = performance.now() + minutes * 60_000
       let left: Fault[] = []
       let notReached = FAULTS
       for (let n = 0; performance.now() < endsMs; n++) {
         if (left.length === 0) left = [...FAULTS]
-        // Of its own: how much the last fault drew may depend on time.
-        const chance = arena.chance.fork(`fault ${n}`)
+        // Each fault has its own generator, because the number of draws of the last one may depend
+        // on timing.
+        const chance = context.chance.fork(`fault ${n}`)
         const fault = chance.pick(left)
         left = left.filter(other => other !== fault)
         notReached = notReached.filter(other => other !== fault)
-        await begin({ ...arena, chance }, fault)
-        // Some faults come while the cluster still suffers from the last one.
-        await arena.sleep(chance.between(500, 3000))
+        await inject({ ...context, chance }, fault)
+        // Some faults begin before the cluster has recovered from the last one.
+        await context.sleep(chance.between(500, 3000))
         if (!chance.chance(0.7)) continue
-        await whole(arena)
-        if (chance.chance(RESTS)) await same(arena)
+        await awaitRecovery(context)
+        if (chance.chance(PAUSE_SHARE)) await awaitIdenticalReplicas(context)
       }
-      arena.truth.notReached = notReached.map(({ name }) => name)
-      await whole(arena)
+      context.truth.notReached = notReached.map(({ name }) => name)
+      await awaitRecovery(context)
     }
   }
 }
@@ -90,30 +97,33 @@ export const schedule: Scenario = {
   shows: 'a minute of faults in a fixed order causes no data loss and no wrong answer',
   ...clusterOf(3),
   crew: 1,
-  run: async arena => {
+  run: async context => {
     for (const name of SCHEDULE) {
-      await arena.sleep(1500)
-      await begin(arena, faultOf(name) as Fault)
-      await whole(arena, 0)
+      await context.sleep(1500)
+      await inject(context, faultOf(name) as Fault)
+      await awaitRecovery(context, 0)
     }
-    await arena.sleep(1500)
+    await context.sleep(1500)
   }
 }
 
-/** A storm once drew these two in a row, and waited for minutes for a node that it had killed. */
+/**
+ * A regression test: after these two faults in a row, the storm must not wait for a node that it
+ * has killed.
+ */
 export const joinAfterOutage: Scenario = {
   name: 'join-after-outage',
   shows: 'nodes recover from a NATS outage, and then accept a new node while another is down',
-  ...clusterOf(USUAL_NODES),
-  run: async arena => {
+  ...clusterOf(DEFAULT_STORM_NODES),
+  run: async context => {
     for (const name of ['certificate-expired', 'join-in-outage']) {
-      await begin(arena, faultOf(name) as Fault)
+      await inject(context, faultOf(name) as Fault)
     }
-    await whole(arena)
+    await awaitRecovery(context)
   }
 }
 
-export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NODES }): Scenario {
+export function singleFault (fault: Fault, settings: ChaosSettings = { nodes: DEFAULT_STORM_NODES }): Scenario {
   const options = setUp(settings)
   const withClocks = fault.setsClocks === true ? options.nodes : []
   return {
@@ -122,30 +132,30 @@ export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NO
     ...options,
     clocks: Object.fromEntries(withClocks.map(node => [node, 0])),
     refusesNothing: fault.refusesNothing === true,
-    run: async arena => {
+    run: async context => {
       for (let times = 0; times < TIMES_ALONE; times++) {
-        await arena.sleep(1500)
-        await begin(arena, fault)
-        await whole(arena)
-        await same(arena)
+        await context.sleep(1500)
+        await inject(context, fault)
+        await awaitRecovery(context)
+        await awaitIdenticalReplicas(context)
       }
     }
   }
 }
 
-/** Waits until no node lacks anything, and judges how long after the last fault that was. */
-async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
-  const { cluster, truth, sleep, tell, expect } = arena
+/** Waits until all nodes are ready, and checks how long after the last fault that was. */
+async function awaitRecovery (context: ScenarioContext, notedMs = NOTED_MS): Promise<void> {
+  const { cluster, truth, sleep, tell, expect } = context
   const { kind = 'the start', toMs: endedMs, joinedMs } = truth.spans.at(-1) ?? {}
   // A fault that had no effect has no span, but may have taken steps.
   const toMs = Math.max(joinedMs ?? endedMs ?? truth.nowMs, truth.skippedStepMs)
-  const untilMs = truth.nowMs + WHOLE_MS
+  const untilMs = truth.nowMs + MAX_RECOVERY_WAIT_MS
   let last = { lacks: '', atMs: toMs }
   while (truth.nowMs < untilMs) {
     const { lacks } = await cluster.outlook.look()
     if (lacks === '') break
     last = { lacks, atMs: truth.nowMs }
-    await sleep(LOOK_MS)
+    await sleep(POLL_MS)
   }
   expect(
     last.atMs - toMs <= RECOVERED_MS,
@@ -160,17 +170,17 @@ async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
         last.lacks === '' ? '' : `; the last node was ready after about ${last.atMs - toMs} ms`
       }`
     )
-    await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
+    await checkCursors(context, `after ${kind}, at ${truth.nowMs}`)
   } else tell(`the cluster has not recovered: ${last.lacks}`)
   await sleep(notedMs)
 }
 
-async function judgeCursors ({ cluster, truth, expect }: Arena, when: string): Promise<void> {
+async function checkCursors ({ cluster, truth, expect }: ScenarioContext, when: string): Promise<void> {
   try {
-    const told = await Promise.all(
+    const reported = await Promise.all(
       [...cluster.nodes.values()].map(node => answerOf(node, 'cursors'))
     )
-    const back = truth.cursors.look(told as NodeCursors[])
+    const back = truth.cursors.look(reported as NodeCursors[])
     expect(
       back.length === 0,
       `no committed cursor goes back ${when}; ${back.length} did: ${back[0]}`
@@ -181,13 +191,14 @@ async function judgeCursors ({ cluster, truth, expect }: Arena, when: string): P
 }
 
 /**
- * Under a load replicas always differ by what is on its way. So the load rests until they are the
- * same: a later fault that has a node fetch everything would hide that they are not.
+ * Under load, replicas always differ by the writes in flight. So this pauses the load until they
+ * are identical. Otherwise a later fault that makes a node fetch everything could hide a
+ * difference.
  */
-async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> {
+async function awaitIdenticalReplicas ({ cluster, truth, pauseLoadFor, expect }: ScenarioContext): Promise<void> {
   const after = `after ${truth.spans.at(-1)?.kind ?? 'the start'}, at ${truth.nowMs}`
   try {
-    const tookMs = Math.round(await restFor(cluster.outlook.settled()))
+    const tookMs = Math.round(await pauseLoadFor(cluster.outlook.settled()))
     truth.rests.push(tookMs)
     const what = `replicas are identical within ${RECOVERED_MS} ms ${after}; it took ${tookMs} ms`
     expect(tookMs <= RECOVERED_MS, what, 'eventually')
@@ -196,26 +207,29 @@ async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> 
   }
 }
 
-/** A fault that breaks off is a mistake, and the next ones find the cluster as it should be. */
-async function begin (
-  arena: Arena,
+/**
+ * Injects one fault. If it throws, that counts as a violation, and the cluster is restored for the
+ * next one.
+ */
+async function inject (
+  context: ScenarioContext,
   { name, run, needsWholeCluster = false, destroysDisk = false }: Fault
 ): Promise<void> {
-  const { truth, cluster, tell, expect } = arena
+  const { truth, cluster, tell, expect } = context
   if ((needsWholeCluster || destroysDisk) && truth.spans.length > 0) {
-    await whole(arena, 0)
-    if (destroysDisk) await same(arena)
+    await awaitRecovery(context, 0)
+    if (destroysDisk) await awaitIdenticalReplicas(context)
   }
   truth.begins(name)
   tell(name)
   const [startsBefore, stepsBefore] = [cluster.starts.done.length, truth.faults.length]
   const goesOn = (what: string) => (error: unknown): void => {
-    if (error instanceof Mishap || (error as { name?: unknown }).name === 'AbortError') throw error
+    if (error instanceof HarnessError || (error as { name?: unknown }).name === 'AbortError') throw error
     expect(false, `${what}: ${messageOf(error)}`)
   }
   try {
-    await cluster.startMissing() // one that has crashed
-    if (await run(arena) === false) {
+    await cluster.startMissing() // restarts any node that has crashed
+    if (await run(context) === false) {
       truth.cannotDo(name)
       if (truth.faults.length > stepsBefore) truth.skippedStepMs = truth.nowMs
       tell('skipped: this machine or this cluster cannot do it, or it had no effect')
@@ -225,15 +239,15 @@ async function begin (
     await undoFaults(cluster).catch(goesOn(`the cluster recovers from ${name}`))
     truth.ends(name)
   }
-  for (const start of cluster.starts.done.slice(startsBefore)) judgeStart(arena, start, name)
+  for (const start of cluster.starts.done.slice(startsBefore)) checkStart(context, start, name)
   const [span, step, start] = [truth.spans.at(-1), truth.faults.at(-1), truth.starts.at(-1)]
-  // One recovery has the 10 s once, however it is split by the word "ready".
+  // The time before and after the node reports ready shares one recovery limit of 10 s.
   if (span?.kind === name && start !== undefined && step?.what.startsWith('start ') === true) {
     span.joinedMs = truth.nowMs - start.catchUpMs
   }
 }
 
-function judgeStart ({ truth, tell, expect }: Arena, start: TimedStart, fault: string): void {
+function checkStart ({ truth, tell, expect }: ScenarioContext, start: TimedStart, fault: string): void {
   const { node, tookMs, catchUpMs, wentFirst } = start
   const took = `${catchUpMs} ms${wentFirst ? '' : ', and its priority could not be raised'}`
   truth.starts.push(start)

@@ -1,14 +1,14 @@
 /** A whole zone is lost, and comes back (SPEC R40, R41). */
-import type { Arena, Scenario } from '../scenario.js'
+import type { ScenarioContext, Scenario } from '../scenario.js'
 
 /** Zones a and b have a node each. Zone c has two, on two hosts, and a server of its own. */
 const LOST = ['c1', 'c2']
-/** Longer than the failure timeout: the others take the zone for gone, and so does the zone. */
+/** Longer than the failure timeout, so each side declares the other dead. */
 const AWAY_MS = 5000
 
 /** Each placement group has a copy in each zone, and no zone has two. */
-async function expectSpread ({ cluster, expect, restFor }: Arena, when: string): Promise<void> {
-  await restFor(cluster.outlook.settled())
+async function expectSpread ({ cluster, expect, pauseLoadFor }: ScenarioContext, when: string): Promise<void> {
+  await pauseLoadFor(cluster.outlook.settled())
   const zones = new Map<number, string[]>()
   for (const node of cluster.nodes.keys()) {
     const { zone = 'none', caches } = await cluster.client.statusOf(node)
@@ -28,19 +28,19 @@ export const zones: readonly Scenario[] = [{
   servers: 2,
   serverOf: name => LOST.includes(name) ? 1 : 0,
   replicas: 3,
-  run: async arena => {
-    const { cluster, sleep } = arena
+  run: async context => {
+    const { cluster, sleep } = context
     await sleep(1500)
     await Promise.all(LOST.map(name => cluster.kill(name)))
     await sleep(AWAY_MS)
     await Promise.all(LOST.map(name => cluster.startNode(name)))
-    await expectSpread(arena, 'after the restart')
+    await expectSpread(context, 'after the restart')
     const [route] = cluster.nats.routesOf(0)
     cluster.onFault('cut zone c off', 'cut')
     route?.cut()
     await sleep(AWAY_MS)
     route?.mend()
     cluster.onFault('zone c is reachable again', 'mend')
-    await expectSpread(arena, 'after the cut')
+    await expectSpread(context, 'after the cut')
   }
 }]

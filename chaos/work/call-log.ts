@@ -1,11 +1,12 @@
 /**
- * The calls of a load (load.ts) and their answers, a line each. All lines are handed on, to be
- * written down. The last ones of each record stay: a judge names those that show its mistake.
- * They are found by their wording, which load.ts and truth.ts have to keep.
+ * The calls of the load (load.ts) and their answers, one line each. All lines are passed on to be
+ * saved. The latest lines of each record also stay in memory, so that a violation can quote the
+ * calls that prove it. They are found by their wording, which the callers of `note` must therefore
+ * keep.
  */
 import { withExcerpt } from './problem.js'
 
-/** Older lines are only on disk, and no excerpt has them. */
+/** Older lines are only on disk, and appear in no excerpt. */
 const LINES_PER_RECORD = 2000
 
 export class CallLog {
@@ -25,23 +26,26 @@ export class CallLog {
     this.onLine(line)
   }
 
-  /** A mistake about a register, and below it the writes of these states. */
+  /** Appends the writes of these states to a violation about a register. */
   withStates (key: string, mistake: string, states: readonly unknown[]): string {
     const numbers = states.filter(Number.isInteger).join('|')
-    return this.#told(key, mistake, new RegExp(` (?:put|delete) (?:${numbers}) `))
+    return this.#withMatchingLines(key, mistake, new RegExp(` (?:put|delete) (?:${numbers}) `))
   }
 
-  /** A mistake that follows from all writes of its record: of a sum, or of one that stays. */
+  /**
+   * Appends all writes of the record that may have taken effect, as for a counter or a permanent
+   * record.
+   */
   withWrites (key: string, mistake: string): string {
-    return this.#told(key, mistake, /\(ack .*: (?:done|maybe)$/)
+    return this.#withMatchingLines(key, mistake, /\(ack .*: (?:done|maybe)$/)
   }
 
-  /** A mistake of a consumer, and below it so many of the last deliveries of the record. */
+  /** Appends the last `count` deliveries of the record to a violation about a consumer. */
   withDeliveries (key: string, mistake: string, count: number): string {
-    return this.#told(key, mistake, / shown /, count)
+    return this.#withMatchingLines(key, mistake, / shown /, count)
   }
 
-  #told (key: string, mistake: string, wanted: RegExp, count = Infinity): string {
+  #withMatchingLines (key: string, mistake: string, wanted: RegExp, count = Infinity): string {
     const lines = this.#last.get(key) ?? []
     return withExcerpt(mistake, lines.filter(line => wanted.test(line)).slice(-count))
   }

@@ -1,7 +1,7 @@
 /**
- * The records of the load as its consumer was shown them. The copy does what a user's has to do:
- * it forgets a shard that is named in `resets`. A record whose only write was lost with all of its
- * holders is told of in no other way (SPEC C2, C12).
+ * The consumer's copy of the records of the load. Like a user's copy, it must drop a shard that is
+ * named in `resets`. That is the only notice of a record whose only write was lost with all its
+ * replicas (SPEC C2, C12).
  */
 import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
@@ -16,9 +16,12 @@ interface CopiedBatch {
 
 interface CopiedRecord {
   readonly shard: number
-  /** Undefined where the record is deleted. */
+  /** Undefined if the record is deleted. */
   readonly fields: Fields | undefined
-  /** Of a register, the last state that this consumer was shown; of deletes the first that fits. */
+  /**
+   * The last state of a register that this consumer received. For a delete, it is the first state
+   * that fits.
+   */
   reached: number
 }
 
@@ -30,14 +33,16 @@ export class ConsumerCopy {
     this.#log = log
   }
 
-  /** Another consumer goes on from the last commit, and may be shown older states. */
-  beginsAnew (): void {
+  /**
+   * Call this when a new consumer resumes from the last commit, and so may receive older states.
+   */
+  restart (): void {
     for (const record of this.#records.values()) record.reached = -1
   }
 
   /**
-   * @param shardOf tells where a key is that was shown before a split
-   * @returns the records that went back or never were so, in words
+   * @param shardOf gives the current shard of a key that was delivered before a split
+   * @returns a message for each record that went back, or had a state that was never written
    */
   take ({ resets, changes }: CopiedBatch, shardOf?: (key: string) => number): string[] {
     for (const [key, { shard }] of resets.length > 0 ? this.#records : []) {
@@ -49,22 +54,22 @@ export class ConsumerCopy {
       const copied = { shard, fields: deleted ? undefined : fields, reached: before }
       this.#records.set(key, copied)
       if (!/^r[\d.]/.test(key)) continue
-      const tell = (what: string, deliveries: number) =>
+      const report = (what: string, deliveries: number) =>
         mistakes.push(this.#log.withDeliveries(key, `${key} ${what}`, deliveries))
       const state = deleted ? undefined : fields['state'] as number | undefined
       const reached = state ?? deleteFrom(before)
       if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
-        tell(`was delivered as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
+        report(`was delivered as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
       } else if (reached < before) {
         // The state of a delete follows from the put before it.
-        tell(`went back from ${before} to ${reached}`, isDelete(key, before) ? 3 : 2)
+        report(`went back from ${before} to ${reached}`, isDelete(key, before) ? 3 : 2)
       }
       copied.reached = reached
     }
     return mistakes
   }
 
-  /** Those of the keys that the copy has in another way than the records, with both states. */
+  /** Describes the keys whose copy differs from the records, with both states. */
   wrong (keys: Iterable<string>, records: ReadonlyMap<string, Fields>): string[] {
     return [...keys].flatMap(key => {
       const [shown, is] = [this.#records.get(key)?.fields, records.get(key)]

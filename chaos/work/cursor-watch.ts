@@ -1,14 +1,17 @@
 /**
- * Committed cursors never go back (SPEC C8). The nodes are asked for them after a recovery.
- * Commits may be on their way then: so the holder that is furthest on has to have what the holder
- * that was furthest behind had the time before.
+ * Checks that committed cursors never go back (SPEC C8). The nodes are asked after each recovery,
+ * while commits may be in flight. So the most advanced replica must have reached the position that
+ * the least advanced one had at the previous check.
  */
 import { compareHeights } from '../../engine/base/state-vector.js'
 
-/** A later generation or era lies further on, however little of it was read (engine/cursor.ts). */
+/**
+ * A later generation or writer summary counts as further ahead, however little of it was read
+ * (engine/cursor.ts).
+ */
 export type CursorPlace = readonly [generation: number, entries: number, ...eraHeights: number[]]
 
-/** The committed cursors of one node, by consumer group and shard in words. */
+/** The committed cursors of one node, keyed by a description of the consumer group and shard. */
 export type NodeCursors = Readonly<Record<string, CursorPlace>>
 
 const compare = (a: CursorPlace, b: CursorPlace): number =>
@@ -17,11 +20,11 @@ const compare = (a: CursorPlace, b: CursorPlace): number =>
 export class CursorWatch {
   /** Cursors that could have gone back. */
   compared = 0
-  /** Whether the last look found no cursor: then none could go back. */
+  /** Whether the last check found no cursor at all, and so proves nothing. */
   isBlind = false
   #least = new Map<string, CursorPlace>()
 
-  /** @returns the cursors that went back since the last look, in words */
+  /** @returns a message for each cursor that went back since the last check */
   look (nodes: readonly NodeCursors[]): string[] {
     const inOrder = (name: string): CursorPlace[] =>
       nodes.map(cursors => cursors[name]).filter(each => each !== undefined).sort(compare)
@@ -42,7 +45,7 @@ export class CursorWatch {
   }
 }
 
-function inWords ([generation, entries, era]: CursorPlace): string {
-  return `entry ${entries}${era === undefined ? '' : ` after summary ${era}`} of generation ` +
+function inWords ([generation, entries, writerSummary]: CursorPlace): string {
+  return `entry ${entries}${writerSummary === undefined ? '' : ` after summary ${writerSummary}`} of generation ` +
     generation
 }

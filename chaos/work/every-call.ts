@@ -1,18 +1,18 @@
 /**
- * A cluster that refuses a call loses nothing by it, and faults are a reason for refusals. So once
- * it has settled, each kind of write has to be taken, and has to do what it says.
+ * A cluster that refuses every call loses nothing, and faults excuse refusals. So once the cluster
+ * has settled, it must accept each kind of write, and apply it correctly.
  */
 import type { Fields } from '../../engine/base/values.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { stateOf } from './shown.js'
-import type { Truth } from './truth.js'
+import type { LoadOracle } from './truth.js'
 
 /** They fall into several placement groups. */
 const RECORDS = 8
 const ALL = { ack: 'all' } as const
 const HOUR_MS = 3_600_000
 
-/** With the fields that the call changes; undefined for one that it ends. */
+/** `changes` has the fields that the call sets, with undefined for those that it removes. */
 type FinalCall = readonly [
   name: string,
   call: (cache: Cache, key: string) => Promise<unknown>,
@@ -43,8 +43,8 @@ const CALLS: readonly FinalCall[] = [
   ['update', (c, key) => c.update(key, was => ({ c: Number(was?.['c']) + 1 }), ALL), { c: 2 }]
 ]
 
-/** @param caches as each client has it: they take turns */
-export async function makeEveryCall (caches: readonly Cache[], truth: Truth): Promise<void> {
+/** @param caches the cache handle of each client; they are used in turn */
+export async function makeEveryCall (caches: readonly Cache[], truth: LoadOracle): Promise<void> {
   await Promise.all(Array.from({ length: RECORDS }, async (_, record) => {
     const key = `last${record}`
     const mistake = await firstMistake(caches[record % caches.length] as Cache, key, truth)
@@ -52,7 +52,7 @@ export async function makeEveryCall (caches: readonly Cache[], truth: Truth): Pr
   }))
 }
 
-async function firstMistake (cache: Cache, key: string, truth: Truth): Promise<string | undefined> {
+async function firstMistake (cache: Cache, key: string, truth: LoadOracle): Promise<string | undefined> {
   let due: Fields = {}
   for (const [name, call, changes] of CALLS) {
     if (await truth.write(key, name, ALL.ack, call(cache, key)) !== 'done') {

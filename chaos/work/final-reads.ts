@@ -7,39 +7,46 @@ import type { Fields } from '../../engine/base/values.js'
 import type { Where } from '../../engine/query/query.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { compareEncodings, type ShardEncodings } from '../../sim/judges/encodings.js'
-import { strangersTo } from '../../sim/judges/matching.js'
+import { unmetCondition } from '../../sim/judges/matching.js'
 import { COUNTRIES } from '../../sim/workloads/fields/dated.js'
 import type { Cluster } from '../machines/cluster.js'
 import { withExcerpt } from './problem.js'
 import { stateOf } from './shown.js'
-import type { Truth } from './truth.js'
+import type { LoadOracle } from './truth.js'
 
-/** A node may write by itself between the looks at two replicas, as where a record expires. */
-const ENCODING_LOOKS = 5
-const LOOK_MS = 1000
-/** A record may have megabytes: so much is quoted before and behind the first difference. */
+/**
+ * A node may write by itself between the reads of two replicas, for example when a record expires.
+ */
+const ENCODING_ATTEMPTS = 5
+const RETRY_MS = 1000
+/**
+ * A record may have megabytes, so only this much is quoted on each side of the first difference.
+ */
 const AROUND_CHARS = 80
 
 /** They use both indexes of the nodes. */
-const QUESTIONS: readonly Where[] = [...COUNTRIES.map(country => ({ country })), {
+const QUERIES: readonly Where[] = [...COUNTRIES.map(country => ({ country })), {
   price: { gte: 10, lt: 40 }
 }]
 
-/** Fields that the queries ask for, so that they find something without a crew as well. */
+/** Fields that the queries ask for, so that they have results even without a load generator. */
 export function offerOf (i: number): Fields {
   return { country: COUNTRIES[i % COUNTRIES.length] as string, price: i }
 }
 
-/** @param held the records of the node, by a scan @returns the wrong answers, in words */
+/**
+ * @param held the records of the node, from a scan
+ * @returns a message for each wrong answer
+ */
 export async function wrongQueries (
   cache: Pick<Cache, 'query'>,
   node: string,
   held: ReadonlyMap<string, Fields>
 ): Promise<string[]> {
   const problems: string[] = []
-  for (const where of QUESTIONS) {
+  for (const where of QUERIES) {
     const asked = `the query ${JSON.stringify(where)} at ${node}`
-    const due = new Map([...held].filter(([, fields]) => strangersTo(fields, where) === null))
+    const due = new Map([...held].filter(([, fields]) => unmetCondition(fields, where) === null))
     for await (const { key, fields } of cache.query(where, { node })) {
       if (!due.delete(key)) problems.push(`${asked} returns ${key} once too often`)
       else if (stateOf(fields) !== stateOf(held.get(key) ?? {})) {
@@ -52,7 +59,7 @@ export async function wrongQueries (
   return problems
 }
 
-/** @param problems is told of records that come twice */
+/** @param problems receives a message for each record that is returned twice */
 export async function scanned (
   cache: Pick<Cache, 'scan'>,
   problems: string[],
@@ -66,34 +73,34 @@ export async function scanned (
   return records
 }
 
-/** Finds replicas that are not the same as the records, or are too few. */
+/** Finds replicas that differ from the records, and records with too few replicas. */
 export async function compareReplicas (
   cluster: Cluster,
-  truth: Truth,
+  truth: LoadOracle,
   records: ReadonlyMap<string, Fields>
 ) {
   const { cache, nodes, options: { replicas = 2 } } = cluster
   const problems: string[] = []
-  const holders = new Map<string, number>()
+  const replicaCounts = new Map<string, number>()
   for (const node of nodes.keys()) {
     const held = await scanned(cache, problems, node)
-    for (const key of held.keys()) holders.set(key, (holders.get(key) ?? 0) + 1)
+    for (const key of held.keys()) replicaCounts.set(key, (replicaCounts.get(key) ?? 0) + 1)
     problems.push(...otherReadings(node, held, records), ...await wrongQueries(cache, node, held))
   }
   const { pairs, problems: ofEncodings } = await finalEncodings(cluster)
   problems.push(...ofEncodings)
   const least = Math.min(replicas, nodes.size)
   if (least > 1 && pairs.collected === 0) problems.push('no encodings could be compared')
-  // Records of others may expire meanwhile.
-  const few = truth.keys().find(key => records.has(key) && (holders.get(key) ?? 0) < least)
+  // Only the load's own records are checked, because others may expire meanwhile.
+  const few = truth.keys().find(key => records.has(key) && (replicaCounts.get(key) ?? 0) < least)
   if (few !== undefined) {
-    const mistake = `${few} is at ${holders.get(few) ?? 0} nodes, not ${least}`
+    const mistake = `${few} is at ${replicaCounts.get(few) ?? 0} nodes, not ${least}`
     problems.push(truth.log.withWrites(few, mistake))
   }
   return { pairs, problems }
 }
 
-/** The first record that the node has in another way, with the two reads that show it. */
+/** Describes the first record that differs on the node, with the two reads that show it. */
 export function otherReadings (
   node: string,
   held: ReadonlyMap<string, Fields>,
@@ -113,17 +120,20 @@ export function otherReadings (
   return []
 }
 
-/** Compares every pair of replicas by their encodings: one that cannot be compared differs. */
+/**
+ * Compares the encodings of every pair of replicas. A pair that cannot be compared counts as
+ * different.
+ */
 export async function finalEncodings (cluster: Pick<Cluster, 'nodes' | 'encodingsOf'>) {
-  for (let look = 1;; look++) {
+  for (let attempt = 1;; attempt++) {
     const encodings = new Map<string, readonly ShardEncodings[]>()
     for (const node of cluster.nodes.keys()) encodings.set(node, await cluster.encodingsOf(node))
     const { pairs, problems } = compareEncodings(encodings)
     const left = pairs.all - pairs.collected
-    if (left > 0 && look === ENCODING_LOOKS) {
+    if (left > 0 && attempt === ENCODING_ATTEMPTS) {
       problems.push(`${left} of ${pairs.all} pairs of replicas have not seen the same writes`)
     }
     if (left === 0 || problems.length > 0) return { pairs, problems }
-    await sleep(LOOK_MS)
+    await sleep(RETRY_MS)
   }
 }

@@ -1,35 +1,39 @@
 /**
- * The oldest state of a record that a read may show (SPEC R27). A read may miss a write only at a
- * holder that has not confirmed it, and only for the lag. So a write is due at every holder
+ * Tracks the oldest state of a record that a read may return (SPEC R27). A read may miss a write
+ * only on a replica that has not confirmed it, and only for the allowed lag. A write is "due" once
+ * every read must show it:
  *
- * - where all holders confirmed it: once the lag has passed, unless nodes are cut off;
- * - else: once the lag has passed in contact. Holders count as in contact while nothing is done to
- *   the cluster, and all of them confirm a write in each heartbeat. A busy machine is excused so.
+ * - If all replicas confirmed it, it is due once the lag has passed, unless nodes are partitioned.
+ * - Otherwise it is due once the replicas have been in contact for the lag. They count as in
+ *   contact while no fault is active, and all of them confirm some write in each heartbeat
+ *   interval. This excuses a busy machine.
  *
- * A write that was due once stays due, whatever comes later.
+ * A write that was due once stays due.
  */
 import type { FaultStep } from '../fault-step.js'
 
-/** Holders that hear each other have everything by then (servers connect again, heartbeats). */
+/**
+ * Connected replicas have everything within this time, which allows for reconnects and heartbeats.
+ */
 export const LAG_MS = 2000
 export const CONFIRMED_EVERY_MS = 500
 
 export interface Acknowledgement {
   readonly state: number
   readonly atMs: number
-  /** Whether every holder has confirmed the write. */
+  /** Whether every replica has confirmed the write. */
   readonly isByAll: boolean
 }
 
-export class Lag {
-  /** Of each record the last write that is due ... */
+export class StalenessBound {
+  /** The last write of each record that is due. */
   readonly #due = new Map<string, Acknowledgement>()
-  /** ... and those after it. */
+  /** The acknowledged writes of each record that are not due yet. */
   readonly #acknowledged = new Map<string, Acknowledgement[]>()
-  /** Since when holders are in contact; Infinity under a fault. */
+  /** Since when replicas are in contact; Infinity under a fault. */
   #contactSinceMs = 0
   #confirmedMs = 0
-  /** Writes that were acknowledged until then have reached every holder. */
+  /** Writes that were acknowledged until then have reached every replica. */
   #spreadUntilMs = -Infinity
 
   step (step: FaultStep, atMs: number): void {
@@ -44,13 +48,13 @@ export class Lag {
   }
 
   /**
-   * @param isApart whether nodes are cut off from each other, or were a moment ago
-   * @returns the last write that a read which begins now may not miss
+   * @param isPartitioned whether nodes are partitioned, or were a moment ago
+   * @returns the last write that a read starting now must not miss
    */
-  due (key: string, nowMs: number, isApart: boolean): Acknowledgement | undefined {
+  due (key: string, nowMs: number, isPartitioned: boolean): Acknowledgement | undefined {
     const ofKey = this.#acknowledged.get(key) ?? []
     const last = ofKey.findLastIndex(({ atMs, isByAll }) =>
-      atMs <= this.#spreadUntilMs || (isByAll && !isApart && atMs <= nowMs - LAG_MS)
+      atMs <= this.#spreadUntilMs || (isByAll && !isPartitioned && atMs <= nowMs - LAG_MS)
     )
     const due = ofKey[last]
     if (due !== undefined) this.#due.set(key, due)

@@ -1,37 +1,38 @@
 /**
- * A record that expires has to be there until then. The final records cannot show that: it is gone
- * in the end either way. So it is read again and again, once every holder has it.
+ * Checks that a record does not expire early. The final records cannot show that, because it is
+ * gone by then either way. So it is read repeatedly, once every replica has it.
  */
 import type { Cache } from '../../node/cache/cache.js'
 import { LAG_MS } from './lag.js'
-import type { Truth } from './truth.js'
+import type { LoadOracle } from './truth.js'
 
 /** Under load the put alone may take half of it. */
-export const LASTING_MS = 8000
-const OPTIONS = { ack: 'all', ttlMs: LASTING_MS } as const
-const LOOK_MS = 1000
+export const EXPIRY_TTL_MS = 8000
+const OPTIONS = { ack: 'all', ttlMs: EXPIRY_TTL_MS } as const
+const POLL_MS = 1000
 /** The time of the nodes and that of the suite are read from different clocks. */
 const MARGIN_MS = 500
 
-/** @param pause waits for so many milliseconds at least, and says whether the load goes on */
-export async function putAndLook (
+/** @param pause waits at least this many milliseconds, and returns whether the load continues */
+export async function putAndCheckExpiry (
   cache: Pick<Cache, 'put' | 'get'>,
   key: string,
-  truth: Truth,
+  truth: LoadOracle,
   pause: (ms: number) => Promise<boolean>
 ): Promise<void> {
-  const { nowMs: calledMs, isApart: wasApart } = truth
-  const endMs = calledMs + LASTING_MS - MARGIN_MS
+  const { nowMs: calledMs, isPartitioned: wasPartitioned } = truth
+  const endMs = calledMs + EXPIRY_TTL_MS - MARGIN_MS
   const put = cache.put(key, { lasts: true }, OPTIONS)
-  const outcome = await truth.write(key, `put for ${LASTING_MS} ms`, OPTIONS.ack, put)
+  const outcome = await truth.write(key, `put for ${EXPIRY_TTL_MS} ms`, OPTIONS.ack, put)
   const ackedMs = truth.nowMs
-  while (await pause(LOOK_MS) && outcome === 'done' && !wasApart && truth.nowMs < endMs) {
-    if (calledMs < truth.slowTimeUntilMs) return // its end may have been reckoned from that time
+  while (await pause(POLL_MS) && outcome === 'done' && !wasPartitioned && truth.nowMs < endMs) {
+    // its expiry may have been computed from the slow clock
+    if (calledMs < truth.slowTimeUntilMs) return
     const readMs = truth.nowMs
-    if (truth.isApart || truth.inContactMs(ackedMs, readMs) < LAG_MS) continue
+    if (truth.isPartitioned || truth.inContactMs(ackedMs, readMs) < LAG_MS) continue
     const read = cache.get(key)
     const isAnswered = await truth.outcomeOf(`${key} read`, read) === 'done'
-    if (!isAnswered || truth.nowMs >= endMs || truth.isApart) continue
+    if (!isAnswered || truth.nowMs >= endMs || truth.isPartitioned) continue
     truth.judgedExpiries++
     if ((await read)?.['lasts'] === true) continue
     truth.wrong.push(truth.log.withWrites(key, `${key} expired early: read at ${readMs}`))

@@ -9,61 +9,67 @@ import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { waitFor } from '../../testing/wait-for.js'
 import type { SimRandom } from '../../sim/random.js'
 import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
-import { isOfCrew } from '../crew/chapter.js'
+import { isOfLoadGenerator } from '../crew/chapter.js'
 import type { Cluster } from '../machines/cluster.js'
 import { makeEveryCall } from './every-call.js'
 import { LAG_MS } from './lag.js'
-import { LASTING_MS, putAndLook } from './lasting.js'
+import { EXPIRY_TTL_MS, putAndCheckExpiry } from './lasting.js'
 import type { ComparedPairs } from '../../sim/judges/encodings.js'
 import { compareReplicas, offerOf, scanned } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
 import { ConsumerCopy } from './consumer-copy.js'
-import { isDelete, Truth } from './truth.js'
+import { isDelete, LoadOracle } from './truth.js'
 
-/** Every answer to them is judged at once: beside a crew a few are enough. */
+/** Every answer to these writers is checked at once. Beside a load generator, a few are enough. */
 const WRITERS_ALONE = 12
-const WRITERS_BESIDE_CREW = 4
-/** A call without an answer leaves its counter in doubt: each serves for ten seconds at a time. */
+const WRITERS_BESIDE_LOAD_GENERATOR = 4
+/**
+ * A call without an answer leaves its counter uncertain, so each counter is used for only ten
+ * seconds at a time.
+ */
 const COUNTERS = 800
 const COUNTERS_AT_A_TIME = 4
 const COUNTERS_FOR_MS = 10_000
-/** Elements of a set that stay make it larger: each serves for so long. */
+/** A set grows with the elements that stay, so each set is used for only this long. */
 const SET_FOR_MS = 30_000
 const KEPT = 200
-/** One of so many writes that wait for every holder is followed by a new record. */
+/** One in this many writes that wait for every replica is followed by a new record. */
 const NEW_EVERY = 10
-/** Every call has its own bound, which is far below. */
+/** Far above the timeout of any single call. */
 const ENDED_MS = 120_000
-/** The first records are written at once, to nodes that are cold. */
+/** The first records are all written at once, to nodes that have not warmed up. */
 const BEGUN_MS = 60_000
 const PAUSE_MS = 4
-/** Writers that hardly pause would take all the time that a crew leaves to the nodes. */
-const PAUSE_BESIDE_CREW_MS = 400
-/** Between two reads, and between two writes that wait for every holder. */
+/** Without this pause, the writers would use all the capacity that the load generator leaves. */
+const PAUSE_BESIDE_LOAD_GENERATOR_MS = 400
+/** Between two reads, and between two writes that wait for every replica. */
 const LONG_PAUSE_MS = 20
-/** Records that change, and whose writes wait for every holder. */
+/** Records that change, and whose writes wait for every replica. */
 const CONFIRMED = 4
 const BY_ALL: WriteConcern = 'all'
-const UNJUDGED = 'the final records of the load were not checked'
+const UNCHECKED = 'the final records of the load were not checked'
 const MAX_TRACES = 100
 const SEEN_MS = 60_000
-/** By then the last fields that were written for a while have expired, and are unset. */
-const EXPIRED_MS = Math.max(SOON_TTL_MS, LASTING_MS) + 2000
+/** By then the last fields with a time to live have expired, and have been removed. */
+const EXPIRED_MS = Math.max(SOON_TTL_MS, EXPIRY_TTL_MS) + 2000
 
 export interface LoadOptions {
   readonly ack: WriteConcern
   readonly chance: SimRandom
-  /** Whether a crew writes as well, also records that expire. */
-  readonly isBesideCrew: boolean
-  /** Whether each writer looks for its records after each write: `ack` has to name all holders. */
+  /** Whether a load generator writes as well, also records that expire. */
+  readonly isBesideLoadGenerator: boolean
+  /**
+   * Whether each writer reads its record back after each write. This needs an `ack` of all
+   * replicas.
+   */
   readonly readsBack: boolean
 }
 
 export class Load {
-  /** Of its consumer. */
+  /** The group of its consumer. */
   readonly group = 'g'
-  readonly truth = new Truth()
+  readonly truth = new LoadOracle()
   /** How long it took after the last call until all replicas were the same; set by the verdict. */
   settledMs: number | undefined
   /** How many records there are in the end; set by the verdict. */
@@ -76,8 +82,8 @@ export class Load {
   readonly #traces = new Set<Promise<void>>()
   readonly #copy = new ConsumerCopy(this.truth.log)
   readonly #end = new AbortController()
-  /** The loops wait for it between their calls. */
-  #rest: Promise<unknown> = Promise.resolve()
+  /** The loops await this between their calls, which lets the load be paused. */
+  #paused: Promise<unknown> = Promise.resolve()
   #isOver = false
 
   constructor (cluster: Cluster, options: LoadOptions) {
@@ -95,7 +101,7 @@ export class Load {
     return caches[n % caches.length] ?? this.#cache
   }
 
-  /** Makes the records that are there from the beginning, and begins. */
+  /** Writes the initial records, and starts the loops. */
   async begin (): Promise<void> {
     const cache = this.#cache
     const { options: { replicas = 2 }, nodes } = this.#cluster
@@ -111,46 +117,46 @@ export class Load {
       this.truth.log.note(`kept${i}`, `put (ack ${options.ack}): done`)
       this.truth.keeps(`kept${i}`, offerOf(i))
     }))
-    const { isBesideCrew } = this.#options
-    const writers = isBesideCrew ? WRITERS_BESIDE_CREW : WRITERS_ALONE
+    const { isBesideLoadGenerator } = this.#options
+    const writers = isBesideLoadGenerator ? WRITERS_BESIDE_LOAD_GENERATOR : WRITERS_ALONE
     for (let writer = 0; writer < writers; writer++) {
       this.#loops.push(this.#write(writer))
     }
-    if (isBesideCrew) this.#loops.push(this.#expire())
+    if (isBesideLoadGenerator) this.#loops.push(this.#expire())
     this.#loops.push(this.#writeToAll(), this.#recreate(), this.#read(), this.#consume())
   }
 
   async #write (writer: number): Promise<void> {
-    const { chance, isBesideCrew } = this.#options
+    const { chance, isBesideLoadGenerator } = this.#options
     const cache = this.#cacheOf(writer)
     for (let i = 0; !this.#isOver; i++) {
       const kind = Math.floor(chance.fraction() * 3)
       if (kind === 0) await this.#increment(cache, this.#sharedCounter())
       if (kind === 1) await this.#put(cache, `r${writer}.${Math.floor(chance.fraction() * 8)}`)
       if (kind === 2) {
-        this.#trace(cache, `s${writer % 4}.${this.#turn(SET_FOR_MS)}`, `e${writer}.${i}`)
+        this.#trace(cache, `s${writer % 4}.${this.#period(SET_FOR_MS)}`, `e${writer}.${i}`)
       }
-      await this.#pause(chance.fraction() * (isBesideCrew ? PAUSE_BESIDE_CREW_MS : PAUSE_MS))
+      await this.#pause(chance.fraction() * (isBesideLoadGenerator ? PAUSE_BESIDE_LOAD_GENERATOR_MS : PAUSE_MS))
     }
   }
 
   async #pause (ms: number): Promise<void> {
     await sleep(ms)
-    await this.#rest
+    await this.#paused
   }
 
-  /** Writers and readers begin no call until the work has ended. */
-  restFor<T> (work: Promise<T>): Promise<T> {
-    this.#rest = Promise.allSettled([work])
+  /** Pauses writers and readers until `work` has settled. */
+  pauseLoadFor<T> (work: Promise<T>): Promise<T> {
+    this.#paused = Promise.allSettled([work])
     return work
   }
 
-  #turn (ofMs: number): number {
+  #period (ofMs: number): number {
     return Math.floor(this.truth.nowMs / ofMs)
   }
 
   #sharedCounter (): string {
-    const at = this.#turn(COUNTERS_FOR_MS) * COUNTERS_AT_A_TIME
+    const at = this.#period(COUNTERS_FOR_MS) * COUNTERS_AT_A_TIME
     return `c${(at + this.#options.chance.int(0, COUNTERS_AT_A_TIME - 1)) % COUNTERS}`
   }
 
@@ -161,12 +167,15 @@ export class Load {
     this.truth.added(key, by, await this.truth.write(key, `+${by}`, ack, call))
   }
 
-  /** Counters are deleted, and some begin anew once every holder has heard of that (SPEC E18). */
+  /**
+   * Deletes counters, and increments some of them again once every replica has the delete (SPEC
+   * E18).
+   */
   async #recreate (): Promise<void> {
     const { truth } = this
     const ack = BY_ALL
     for (let i = 0; !this.#isOver; i++) {
-      const [key, cache, wasApart] = [`d${i}`, this.#cacheOf(i), truth.isApart]
+      const [key, cache, wasPartitioned] = [`d${i}`, this.#cacheOf(i), truth.isPartitioned]
       const isEnded =
         await truth.write(key, '+7', ack, cache.increment(key, 'n', 7, { ack })) === 'done' &&
         !this.#isOver &&
@@ -175,7 +184,7 @@ export class Load {
       await this.#pause(LAG_MS + LONG_PAUSE_MS)
       if (!isEnded) continue
       truth.counters.set(key, { sure: 0, unsure: 0 })
-      const isSeen = !wasApart && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
+      const isSeen = !wasPartitioned && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
       if (isSeen && i % 3 > 0 && !this.#isOver) await this.#increment(this.#cacheOf(i + 1), key)
     }
   }
@@ -183,11 +192,14 @@ export class Load {
   async #expire (): Promise<void> {
     const pause = (ms: number): Promise<boolean> => this.#pause(ms).then(() => !this.#isOver)
     for (let i = 0; !this.#isOver; i++) {
-      await putAndLook(this.#cacheOf(i), `t${i}`, this.truth, pause)
+      await putAndCheckExpiry(this.#cacheOf(i), `t${i}`, this.truth, pause)
     }
   }
 
-  /** Nodes that stood still or were away have missed some of these, and may not answer without. */
+  /**
+   * Nodes that were paused or down have missed some of these writes, and must not answer without
+   * them.
+   */
   async #writeToAll (): Promise<void> {
     for (let i = 0; !this.#isOver; i++) {
       await this.#put(this.#cacheOf(i), `r.all.${i % CONFIRMED}`, BY_ALL)
@@ -199,7 +211,7 @@ export class Load {
   async #put (cache: Cache, key: string, ack = this.#options.ack): Promise<void> {
     const { readsBack } = this.#options
     const state = (this.truth.series.get(key)?.last ?? -1) + 1
-    this.truth.reached(key, state, 'maybe') // what readers see while it is under way
+    this.truth.reached(key, state, 'maybe') // readers may see it while it is in flight
     const outcome = await (isDelete(key, state)
       ? this.truth.write(key, `delete ${state}`, ack, cache.delete(key, { ack }))
       : this.truth.write(key, `put ${state}`, ack, cache.put(key, { state }, { ack })))
@@ -215,7 +227,7 @@ export class Load {
     this.truth.wrong.push(this.truth.log.withStates(key, mistake, [record?.['state'], sure]))
   }
 
-  /** Elements come and go beside each other: one stays for seconds. */
+  /** Adds and removes an element in the background, because that takes seconds. */
   #trace (cache: Cache, key: string, element: string): void {
     if (this.#traces.size >= MAX_TRACES) return
     const trace = this.#addAndRemove(cache, key, element).finally(() => this.#traces.delete(trace))
@@ -241,8 +253,8 @@ export class Load {
   }
 
   /**
-   * A removal takes back what its holder has seen (SPEC E16): every holder has to have seen it,
-   * also one that is about to fetch or to hand over, which no write waits for.
+   * A removal undoes only the adds that its replica has seen (SPEC E16). So every replica must have
+   * seen the add, including one that is about to fetch or hand over, for which no write waits.
    */
   async #add (cache: Cache, key: string, element: string) {
     const calledMs = this.truth.nowMs
@@ -260,7 +272,9 @@ export class Load {
     }
   }
 
-  /** Two feeds make the record. A put follows an operation, and an operation follows a put. */
+  /**
+   * Builds one record from two clients. A put follows an operation, and an operation follows a put.
+   */
   async #keep (i: number): Promise<void> {
     const [key, one, other] = [`kept${KEPT + i}`, this.#cacheOf(0), this.#cacheOf(1)]
     const options = { ack: BY_ALL }
@@ -281,7 +295,7 @@ export class Load {
     this.truth.keeps(key, { a: i, b: i, n: 1, tags: ['x'] }, true)
   }
 
-  /** One consumer never sees a record go back; where it fails, another one goes on. */
+  /** A single consumer must never see a record go back. If it fails, a new one resumes. */
   async #consume (): Promise<void> {
     while (!this.#end.signal.aborted) await this.truth.outcomeOf('a poll', this.#consumeOnce())
   }
@@ -289,13 +303,13 @@ export class Load {
   async #consumeOnce (): Promise<void> {
     const { truth, group } = this
     truth.log.note(group, 'begins')
-    this.#copy.beginsAnew()
+    this.#copy.restart()
     for await (
       const batch of this.#cache.consume({ group, signal: this.#end.signal })
     ) {
       const { resets } = batch
       for (const shard of resets) truth.log.note(group, `reset ${shard}`)
-      const changes = batch.changes.filter(({ key }) => !isOfCrew(key))
+      const changes = batch.changes.filter(({ key }) => !isOfLoadGenerator(key))
       for (const { key, version, deleted, fields } of changes) {
         const state = 'state' in fields ? `, state ${Number(fields['state'])}` : ''
         truth.log.note(key, `shown ${version}${deleted ? ', deleted' : state}`)
@@ -306,24 +320,24 @@ export class Load {
   }
 
   /**
-   * Ends the writers, waits until the cluster has settled and the consumer has seen what there is.
-   * @returns every mistake but the wrong answers, which `truth.wrong` has
+   * Stops the writers, and waits until the cluster has settled and the consumer has caught up.
+   * @returns every violation except the wrong answers, which are in `truth.wrong`
    */
   async verdict (): Promise<Problem[]> {
     this.#isOver = true
     const ended = Promise.all([...this.#loops.slice(0, -1), ...this.#traces])
     const late = sleep(ENDED_MS, 'late', { ref: false })
     const isLate = await Promise.race([ended, late]) === 'late'
-    if (isLate) return problemsOf('eventually', [`calls do not end; ${UNJUDGED}`])
+    if (isLate) return problemsOf('eventually', [`calls do not end; ${UNCHECKED}`])
     try {
       this.settledMs = await this.#cluster.outlook.settled()
     } catch (error) {
       return problemsOf('eventually', [
-        `the cluster does not settle: ${messageOf(error)}; ${UNJUDGED}`
+        `the cluster does not settle: ${messageOf(error)}; ${UNCHECKED}`
       ])
     }
-    // Fields that end between two looks would read in two ways.
-    if (this.#options.isBesideCrew) await sleep(EXPIRED_MS)
+    // Fields that expire between two reads would make the reads differ.
+    if (this.#options.isBesideLoadGenerator) await sleep(EXPIRED_MS)
     await makeEveryCall(this.#cluster.caches, this.truth)
     const records = await scanned(this.#cache, this.truth.wrong)
     this.records = records.size
@@ -341,7 +355,7 @@ export class Load {
     ]
   }
 
-  /** Nothing is written or read any more, also where a test failed before the verdict. */
+  /** Stops all writing and reading, even if a test failed before the verdict. */
   end (): void {
     this.#isOver = true
     this.#end.abort()

@@ -1,13 +1,13 @@
 /**
- * A program with a node inside that awaits each write before the next, and does nothing else. It
- * writes down how far it came: `<number> <time>` for each thousandth write that was acknowledged.
+ * A child process with an embedded node that awaits one write after another, and does nothing else.
+ * It logs its progress as `<number> <time>` for every thousandth acknowledged write.
  */
 import { appendFileSync } from 'node:fs'
 import { openNode } from '../../node/open-node.js'
 import { endWithSuite } from '../end-with-suite.js'
 import type { NatsAccess } from '../network/logins.js'
 
-export interface LoopOrders {
+export interface LoopConfig {
   readonly name: string
   readonly cluster: string
   readonly cache: string
@@ -16,14 +16,14 @@ export interface LoopOrders {
   readonly replicas: number
   readonly data: string
   readonly file: string
-  /** Write n goes to record `loop<n % this>`, and says n. */
+  /** Write n stores n in the record `loop<n % records>`. */
   readonly records: number
 }
 
 const NOTED_EVERY = 1000
 
-async function run (orders: LoopOrders): Promise<void> {
-  const { name, cluster, cache, servers, access, replicas, data, file, records } = orders
+async function run (config: LoopConfig): Promise<void> {
+  const { name, cluster, cache, servers, access, replicas, data, file, records } = config
   const node = await openNode(
     {
       name,
@@ -44,4 +44,4 @@ async function run (orders: LoopOrders): Promise<void> {
 }
 
 endWithSuite()
-await run(JSON.parse(process.argv[2] ?? '') as LoopOrders)
+await run(JSON.parse(process.argv[2] ?? '') as LoopConfig)

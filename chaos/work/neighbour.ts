@@ -1,13 +1,14 @@
 /**
- * Other caches of the same cluster, on one node. All have records of the same keys and a consumer
- * group of the same name as the first cache: none may show anything of another. They are read
- * before and after their node is killed, so once from its memory and once from its stores.
+ * Checks the isolation of caches, with other caches of the same cluster on one node. They use the
+ * same keys and the same consumer group name as the main cache, and none may show another's data.
+ * They are read before and after their node is killed, so once from memory and once from its
+ * stores.
  */
 import type { Fields } from '../../engine/base/values.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { stateOf } from './shown.js'
 
-const RECORDS = 200
+const ISOLATION_RECORDS = 200
 const IDLE_MS = 2000
 
 export const OTHER_CACHES = ['left', 'right'] as const
@@ -19,7 +20,7 @@ export interface OtherCaches {
   readonly restart: () => Promise<void>
 }
 
-export class Neighbour {
+export class IsolationCheck {
   readonly #others: OtherCaches
   readonly #group: string
 
@@ -29,28 +30,28 @@ export class Neighbour {
   }
 
   /** @param group a consumer group of the first cache */
-  static async start (others: OtherCaches, group: string): Promise<Neighbour> {
+  static async start (others: OtherCaches, group: string): Promise<IsolationCheck> {
     for (const [name, cache] of others.caches) {
       await Promise.all([...recordsOf(name)].map(async ([key, fields]) => {
         await cache.put(key, fields)
       }))
     }
-    return new Neighbour(others, group)
+    return new IsolationCheck(others, group)
   }
 
-  /** @returns every record that should not be as it is, in words */
+  /** @returns a message for each wrong record */
   async verdict (): Promise<string[]> {
-    const before = await this.#judged('has', scanned)
+    const before = await this.#compare('has', scanAll)
     await this.#others.restart()
     return [
       ...before,
-      ...await this.#judged('is back with', scanned),
-      ...await this.#judged('shows', cache => consumed(cache, this.#group))
+      ...await this.#compare('is back with', scanAll),
+      ...await this.#compare('shows', cache => consumed(cache, this.#group))
     ]
   }
 
-  /** One cache after the other: what the group has committed in one must not count in the next. */
-  async #judged (verb: string, read: (cache: Cache) => Promise<Records>): Promise<string[]> {
+  /** Reads one cache after the other, because a commit in one must not affect the next. */
+  async #compare (verb: string, read: (cache: Cache) => Promise<Records>): Promise<string[]> {
     const wrong: string[] = []
     for (const [name, cache] of this.#others.caches) {
       wrong.push(...differences(recordsOf(name), await read(cache), `the cache ${name} ${verb}`))
@@ -61,12 +62,14 @@ export class Neighbour {
 
 type Records = ReadonlyMap<string, Fields>
 
-/** The keys are also those of the load. Each cache has a field of its own: a merge would show. */
+/**
+ * The load uses the same keys. Each cache has its own field, so a merge across caches would show.
+ */
 function recordsOf (cache: string): Records {
-  return new Map(Array.from({ length: RECORDS }, (_, i) => [`kept${i}`, { [cache]: i }]))
+  return new Map(Array.from({ length: ISOLATION_RECORDS }, (_, i) => [`kept${i}`, { [cache]: i }]))
 }
 
-async function scanned (cache: Cache): Promise<Records> {
+async function scanAll (cache: Cache): Promise<Records> {
   const found = new Map<string, Fields>()
   for await (const { key, fields } of cache.scan()) found.set(key, fields)
   return found

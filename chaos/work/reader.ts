@@ -1,48 +1,53 @@
 /**
- * Reads beside the writers, and judges each answer at once: a record that every holder had is never
- * "not found", and none is older than the lag allows (lag.ts).
+ * Reads beside the writers, and checks each answer at once. A record that every replica had must
+ * never be missing, and none may be older than the lag allows (lag.ts).
  */
 import type { Cache } from '../../node/cache/cache.js'
 import type { SimRandom } from '../../sim/random.js'
 import { LAG_MS } from './lag.js'
-import type { Truth } from './truth.js'
+import type { LoadOracle } from './truth.js'
 
 const KEYS_PER_READ = 10
-/** One of so many reads asks for its records one by one, and for fewer. Odd: clients take turns. */
+/**
+ * One in this many reads uses single gets, for fewer records. It is odd, because clients alternate.
+ */
 const SINGLY_EVERY = 3
 
 export class Reader {
-  readonly #truth: Truth
+  readonly #truth: LoadOracle
   readonly #chance: SimRandom
   #reads = 0
 
-  constructor (truth: Truth, chance: SimRandom) {
+  constructor (truth: LoadOracle, chance: SimRandom) {
     this.#truth = truth
     this.#chance = chance
   }
 
-  /** Reads some records that stay, and some that change. @throws what the read throws */
+  /**
+   * Reads some permanent records, and some that change.
+   * @throws what the read throws
+   */
   async read (cache: Cache): Promise<void> {
     const truth = this.#truth
-    const { nowMs, isApart: wasApart } = truth
+    const { nowMs, isPartitioned: wasPartitioned } = truth
     const isSingly = ++this.#reads % SINGLY_EVERY === 0
     const count = isSingly ? 1 : KEYS_PER_READ
     const kept = this.#some(truth.keptBefore(nowMs - LAG_MS), count)
     const changing = this.#some([...truth.series.keys()], count)
-    const due = changing.map(key => truth.lag.due(key, nowMs, wasApart))
+    const due = changing.map(key => truth.lag.due(key, nowMs, wasPartitioned))
     const keys = [...kept, ...changing]
     const records =
       await (isSingly ? Promise.all(keys.map(key => cache.get(key))) : cache.getMany(keys))
     const states = changing.map((key, i) => [key, records[kept.length + i]?.['state'] ?? null])
     truth.log.note('read', `(called at ${nowMs}): ${JSON.stringify(Object.fromEntries(states))}`)
     const missed = kept.find((_, i) => records[i] === undefined)
-    const isApart = wasApart || truth.isApart
-    if (missed !== undefined && !isApart) {
+    const isPartitioned = wasPartitioned || truth.isPartitioned
+    if (missed !== undefined && !isPartitioned) {
       truth.wrong.push(truth.log.withWrites(missed, `not found: ${missed}, read at ${nowMs}`))
     }
     kept.forEach((key, i) => {
       const record = records[i]
-      if (record === undefined || truth.isAsKept(key, record, isApart)) return
+      if (record === undefined || truth.isAsKept(key, record, isPartitioned)) return
       const as = JSON.stringify(record).slice(0, 100)
       truth.wrong.push(truth.log.withWrites(key, `read ${key} as ${as} at ${nowMs}`))
     })

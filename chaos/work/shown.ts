@@ -1,17 +1,18 @@
 /**
- * The changes that a consumer group was shown, in a file that outlives its consumers: a line each,
- * written before the batch is committed. A copy that is kept by them has every record as it is.
+ * The delivery log of a consumer group, in a file that outlives its consumers. Each change is
+ * logged before its batch is committed. Replaying the log must yield a copy with the final state of
+ * every record.
  *
- *   begin <consumer>                           it takes over
- *   reset <shard>                              the copy of this shard is to begin anew
- *   show <shard> <version> <digest> <key>      a record, as it is from now on; `-` where it is gone
- *   committing                                 a commit of all that was shown so far has begun
- *   commit                                     ... and has ended
+ *   begin <consumer>                        a new consumer takes over
+ *   reset <shard>                           the copy of this shard starts over
+ *   show <shard> <version> <digest> <key>   a record was delivered; the digest is `-` if deleted
+ *   committing                              a commit of all deliveries so far has begun
+ *   commit                                  that commit has succeeded
  *
- * The next consumer goes on from the last commit. The copy goes back to it as well: everything that
- * came later has to be shown again.
+ * A new consumer resumes from the last commit. The copy is rolled back to that commit too, so
+ * everything after it must be delivered again.
  *
- * Each line ends with a full stop: a consumer may be killed within one.
+ * Each line ends with a full stop, because a consumer may be killed in the middle of one.
  */
 import { createReadStream } from 'node:fs'
 import { digest64 } from '../../engine/base/hash.js'
@@ -23,12 +24,13 @@ const GONE = '-'
 const DELETED = ' (deleted)'
 const END = ' .'
 /**
- * So often a group may commit one state of a record: it is given out ahead of its turn, two holders
- * took its write, or a node is back without the last commits. More shows cursors that go back.
+ * How often a group may commit the same state of a record. It can be delivered ahead of its
+ * position, two replicas can have accepted its write, or a node can return without the last
+ * commits. More repeats mean that cursors go back.
  */
-const MOST_COMMITS = 6
+const MAX_COMMITS = 6
 
-export interface ShownChange {
+export interface DeliveredChange {
   readonly key: string
   readonly shard: number
   readonly version: number
@@ -36,17 +38,17 @@ export interface ShownChange {
   readonly fields: Fields
 }
 
-/** The state of a record: equal where all fields are. */
+/** A digest of a record, which is equal if all fields are. */
 export function stateOf (fields: Fields): string {
   const inOrder = Object.entries(fields).sort(([a], [b]) => a < b ? -1 : 1)
   return digest64(Buffer.from(JSON.stringify(inOrder)))
 }
 
-export function lineOf ({ key, shard, version, deleted, fields }: ShownChange): string {
+export function lineOf ({ key, shard, version, deleted, fields }: DeliveredChange): string {
   return line(`show ${shard} ${version} ${deleted ? GONE : stateOf(fields)} ${key}`)
 }
 
-/** @param what a line as the heading lists them, without its full stop */
+/** @param what one of the lines listed above, without its full stop */
 export function line (what: string): string {
   return `${what}${END}\n`
 }
@@ -56,7 +58,7 @@ interface Copied {
   readonly shownAt: number
   readonly version: number
   readonly state: string
-  /** The state before, where it is not known whether this one was committed. */
+  /** The previous state, if it is unknown whether this one was committed. */
   other?: string
 }
 
@@ -68,22 +70,25 @@ interface CommittedState extends Copied {
   readonly earlier: CommittedState | undefined
 }
 
-/** Something that was shown, or began anew, since the last commit that has ended. */
+/** A delivery or reset since the last successful commit. */
 interface Uncommitted {
   readonly shard: number
-  /** Takes it back. @param isUnsure whether it may have been committed */
+  /**
+   * Rolls it back.
+   * @param isUnsure whether it may have been committed
+   */
   readonly undo: (isUnsure: boolean) => void
-  /** Of the record that was shown: its versions count once they are committed. */
+  /** The delivered record. Its version counts only once it is committed. */
   readonly shown: readonly [key: string, copied: Copied] | undefined
   isUnsure: boolean
 }
 
-export class ShownRecords {
-  /** Mistakes in the order of changes, in words. */
+export class DeliveryLog {
+  /** A message for each violation of the delivery order. */
   readonly problems: string[] = []
-  /** The last consumer that took over ... */
+  /** The last consumer that took over. */
   consumer = ''
-  /** ... and how many changes it was shown. */
+  /** How many changes that consumer received. */
   shownLast = 0
   /** Changes and resets, over all consumers. */
   shownInAll = 0
@@ -91,7 +96,7 @@ export class ShownRecords {
   readonly #file: string
   /** By shard and key: a copy of the cache. */
   readonly #copy = new Map<number, Map<string, Copied>>()
-  /** The versions that the group had committed; of a shard that began anew there are none. */
+  /** The versions that the group has committed. A reset clears those of its shard. */
   readonly #committed = new Map<number, Map<string, CommittedState>>()
   #uncommitted: Uncommitted[] = []
   #offset = 0
@@ -101,7 +106,7 @@ export class ShownRecords {
     this.#file = file
   }
 
-  /** Reads what was added to the file: half an hour of it has millions of lines. */
+  /** Reads only what was appended since the last call, because a long run has millions of lines. */
   async read (): Promise<void> {
     let rest = Buffer.alloc(0)
     for await (const chunk of createReadStream(this.#file, { start: this.#offset })) {
@@ -150,11 +155,12 @@ export class ShownRecords {
     const ofShard = within(this.#committed, shard)
     const before = ofShard.get(key)
     const times = before?.version === version && before.state === state ? before.times + 1 : 1
-    const earlier = times > 1 && times <= MOST_COMMITS + 1 ? before : undefined
+    const earlier = times > 1 && times <= MAX_COMMITS + 1 ? before : undefined
     const now = { version, state, shownAt, committedAt: this.#line, times, earlier }
     ofShard.set(key, now)
-    // Other records are shown again for each write that loses, or that leaves their fields alone.
-    if (times === MOST_COMMITS + 1 && isWrittenOnce(key)) {
+    // Other records are delivered again for each write that loses, or that leaves their fields
+    // unchanged.
+    if (times === MAX_COMMITS + 1 && isWrittenOnce(key)) {
       const mistake = `${key} ${times} times, and committed it each time: cursors go back`
       this.problems.push(withExcerpt(mistake, commitsOf(now)))
     }
@@ -165,7 +171,7 @@ export class ShownRecords {
     const before = this.#copy.get(shard) ?? new Map<string, Copied>()
     this.#copy.delete(shard)
     this.#committed.delete(shard)
-    // A commit behind a reset covers nothing that was shown before it.
+    // A commit after a reset covers nothing that was delivered before the reset.
     this.#uncommitted = this.#uncommitted.map(step =>
       step.shard === shard ? { ...step, shown: undefined } : step
     )
@@ -182,7 +188,7 @@ export class ShownRecords {
 
   #show (shard: number, key: string, now: Copied): void {
     const before = this.#committed.get(shard)?.get(key)
-    // Versions tell nothing of other fields (sim/judges/going-back.ts).
+    // Versions say nothing about the other kinds of fields (sim/judges/going-back.ts).
     if (before !== undefined && now.version < before.version && kindOfKey(key) === undefined) {
       const mistake = `${key} in version ${now.version}, after ${before.version} was committed`
       this.problems.push(withExcerpt(mistake, [...commitsOf(before).slice(-1), deliveryOf(now)]))
@@ -199,19 +205,22 @@ export class ShownRecords {
     this.shownInAll++
   }
 
-  /** @param mistake one of `wrong` @returns it with the delivery that the copy goes by */
+  /**
+   * @param mistake an entry of `wrong`
+   * @returns that entry, with the last delivery of its record appended
+   */
   withLastDelivery (mistake: string): string {
     const key = mistake.replace(DELETED, '')
     const last = [...this.#copy.values()].find(ofShard => ofShard.has(key))?.get(key)
     return withExcerpt(mistake, [last === undefined ? 'the copy lacks it' : deliveryOf(last)])
   }
 
-  /** How many records the group was ever shown, deleted ones included. */
+  /** How many records the group has ever received, including deleted ones. */
   get size (): number {
     return [...this.#copy.values()].reduce((sum, { size }) => sum + size, 0)
   }
 
-  /** The records that the copy has in another way than they are, or lacks, or has too much. */
+  /** The keys that are different, missing or extra in the copy. */
   wrong (records: ReadonlyMap<string, string>): string[] {
     const right = new Set<string>()
     const wrong: string[] = []

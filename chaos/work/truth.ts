@@ -7,14 +7,14 @@
  */
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
-import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { describeConcern, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { FailedCalls } from '../failed-calls.js'
 import type { FaultSpan, FaultStep, NotedFault } from '../fault-step.js'
 import type { TimedStart } from '../machines/starts.js'
-import type { CrewTally } from '../crew/crew-process.js'
+import type { LoadGeneratorTally } from '../crew/crew-process.js'
 import { CallLog } from './call-log.js'
 import { CursorWatch } from './cursor-watch.js'
-import { Lag } from './lag.js'
+import { StalenessBound } from './lag.js'
 import { stateOf } from './shown.js'
 
 type Outcome = 'done' | 'maybe' | 'not'
@@ -22,14 +22,16 @@ type Outcome = 'done' | 'maybe' | 'not'
 export const DELETE_EVERY = 5
 
 /**
- * State n of a record: every fifth is a delete, the others are a put of n. Records with an odd
- * number are never deleted: a delete within the lag would excuse each "not found".
+ * Every fifth state of a record is a delete, and any other state n is a put of n. Odd-numbered
+ * records are never deleted, because a delete within the lag would excuse every "not found".
  */
 export function isDelete (key: string, state: number): boolean {
   return (state + 1) % DELETE_EVERY === 0 && !/[13579]$/.test(key)
 }
 
-/** After a cut, servers connect again, and nodes exchange what they have before they answer. */
+/**
+ * After a partition, servers need this long to reconnect, and nodes to resync before they answer.
+ */
 const HEALED_MS = 2000
 
 interface Counter {
@@ -37,83 +39,83 @@ interface Counter {
   unsure: number
 }
 
-interface Series {
+interface RegisterHistory {
   /** The last state that was acknowledged. */
   sure: number
   /** The last that was tried. */
   last: number
-  /** Those of which the writer was told that nothing changed. */
+  /** The states whose write failed with "nothing changed". */
   readonly refused: Set<number>
-  /** The newest that a reader was shown. */
+  /** The newest state that a reader received. */
   read?: number
 }
 
 interface ElementState {
   readonly added: Outcome
   readonly removed: Outcome | undefined
-  /** The answers about it, and when they came. */
-  readonly story: string
+  /** The outcomes of the calls for this element, with their times. */
+  readonly scenario: string
 }
 
-/** A record that every reader has to find, and since when. */
-interface Kept {
+/** A permanent record that every reader must find, and since when. */
+interface PermanentRecord {
   readonly fields: Fields
   readonly isInParts: boolean
   readonly sinceMs: number
 }
 
-export class Truth {
+export class LoadOracle {
   readonly counters = new Map<string, Counter>()
-  readonly series = new Map<string, Series>()
+  readonly series = new Map<string, RegisterHistory>()
   readonly sets = new Map<string, Map<string, ElementState>>()
-  readonly #kept = new Map<string, Kept>()
-  readonly lag = new Lag()
+  readonly #kept = new Map<string, PermanentRecord>()
+  readonly lag = new StalenessBound()
   readonly cursors = new CursorWatch()
   readonly log = new CallLog(() => this.nowMs)
   /** Nodes that ended before others had all of their placement groups (SPEC R23). */
   lateHandOvers = 0
-  /** Answers to readers and consumers that cannot be. */
+  /** Answers to readers and consumers that violate a guarantee. */
   readonly wrong: string[] = []
   readonly faults: NotedFault[] = []
   readonly spans: FaultSpan[] = []
-  /** Kinds of faults that this machine or this cluster cannot do ... */
+  /** Kinds of faults that this machine or cluster does not support. */
   readonly impossible = new Set<string>()
-  /** ... and those for which there was no time. */
+  /** Kinds of faults for which there was no time. */
   notReached: readonly string[] = []
-  /** For each rest of the load, the milliseconds until all replicas were the same. */
+  /** For each pause of the load, the milliseconds until all replicas were identical. */
   readonly rests: number[] = []
   readonly starts: TimedStart[] = []
   readonly failed = new FailedCalls()
   calls = 0
   /** The writes that were acknowledged. */
   written = 0
-  /** Records that were read, and could have been too old. */
+  /** Reads that were checked for staleness. */
   judgedReads = 0
-  /** Reads of records that had to be there still, although they expire. */
+  /** Reads that checked that a record had not expired early. */
   judgedExpiries = 0
-  /** Until then the time that the nodes agree on may be behind that of the suite. */
+  /** Until this time, the cluster time may be behind the clock of the suite. */
   slowTimeUntilMs = 0
   /** The last step of a fault that was skipped after all. */
   skippedStepMs = 0
-  /** When the last fault began that met a cluster which had recovered. */
+  /** When the last fault began that hit a fully recovered cluster. */
   troubledSinceMs = 0
   hasRecovered = true
   #p99Ms = 0
   readonly #beganMs = performance.now()
 
-  /** Notes what is done to the cluster. */
+  /** Records one step of a fault. */
   note (what: string, step: FaultStep = 'harm'): void {
     const { nowMs } = this
     this.faults.push({ what, atMs: nowMs, step })
     this.lag.step(step, nowMs)
     const span = this.spans.at(-1)
-    // Harm that follows a mend is to be mended as well.
+    // Harm that follows a repair needs another repair.
     if (span !== undefined && span.toMs === undefined) {
-      span.mendMs = step === 'mend' ? nowMs : undefined
+      span.repairMs = step === 'mend' ? nowMs : undefined
     }
   }
 
-  /** A node has told of a trouble in its log. */
+  /** Records an alert from a node's log. */
   told (node: string, event: string): void {
     if (event === 'drain-ended') this.lateHandOvers++
     if (event === 'handler-failed') this.wrong.push(`${node} logged ${event} at ${this.nowMs}`)
@@ -123,36 +125,39 @@ export class Truth {
     span.toldAs ??= `${event} at ${node}`
   }
 
-  /** A kind of fault begins, which may do several things. */
+  /** Opens the span of a fault, which may have several steps. */
   begins (kind: string): void {
     const fromMs = this.nowMs
     if (this.hasRecovered) this.troubledSinceMs = fromMs
     this.hasRecovered = false
-    this.spans.push({ kind, fromMs, toMs: undefined, toldMs: undefined, mendMs: undefined })
+    this.spans.push({ kind, fromMs, toMs: undefined, toldMs: undefined, repairMs: undefined })
   }
 
   ends (kind: string): void {
     const span = this.spans.findLast(each => each.kind === kind)
     if (span === undefined) return
     span.toMs = this.nowMs
-    if (span.mendMs === undefined) this.lag.step('mend', span.toMs)
-    span.mendMs ??= span.toMs
+    if (span.repairMs === undefined) this.lag.step('mend', span.toMs)
+    span.repairMs ??= span.toMs
   }
 
-  /** A fault that had begun cannot be done here. */
+  /** Discards the span of a fault that turned out to be impossible here. */
   cannotDo (kind: string): void {
     const begun = this.spans.findLastIndex(each => each.kind === kind)
     if (begun !== -1) this.spans.splice(begun, 1)
     this.impossible.add(kind)
   }
 
-  /** Whether nodes are cut off from each other, or were a moment ago: each side goes on then. */
-  get isApart (): boolean {
+  /** Whether nodes are partitioned, or were a moment ago. Each side then continues by itself. */
+  get isPartitioned (): boolean {
     const cut = this.faults.findLastIndex(({ step }) => step === 'cut')
     return cut !== -1 && (this.faults[cut + 1]?.atMs ?? Infinity) > this.nowMs - HEALED_MS
   }
 
-  /** @param what the call in words @returns what became of it */
+  /**
+   * Awaits a call, and classifies its outcome.
+   * @param what a description of the call
+   */
   async outcomeOf (what: string, call: Promise<unknown>): Promise<Outcome> {
     this.calls++
     try {
@@ -167,21 +172,24 @@ export class Truth {
     }
   }
 
-  /** As outcomeOf, for a write that has just been called: it goes into the log with its promise. */
+  /**
+   * Like outcomeOf, for a write that was just called. It also logs the write with its write
+   * concern.
+   */
   async write (
     key: string,
     what: string,
     ack: WriteConcern,
     call: Promise<unknown>
   ): Promise<Outcome> {
-    const words = `${what} (ack ${textOf(ack)}, called at ${this.nowMs})`
+    const words = `${what} (ack ${describeConcern(ack)}, called at ${this.nowMs})`
     const outcome = await this.outcomeOf(`${key} ${words}`, call)
     this.log.note(key, `${words}: ${outcome}`)
     return outcome
   }
 
-  /** Counts what a crew was told since it last said so. */
-  take ({ done, failed, p99Ms, wrong }: CrewTally): void {
+  /** Adds the latest tally of a load generator process. */
+  take ({ done, failed, p99Ms, wrong }: LoadGeneratorTally): void {
     this.wrong.push(...wrong)
     this.calls += done
     this.written += done
@@ -192,9 +200,7 @@ export class Truth {
     }
   }
 
-  /**
-   * How long 99 of 100 writes took at most, in any process of the crew, since it was last taken.
-   */
+  /** Returns the highest p99 write latency of any load generator process since the last call. */
   takeP99 (): number {
     const taken = this.#p99Ms
     this.#p99Ms = 0
@@ -211,9 +217,9 @@ export class Truth {
     if (outcome === 'maybe') counter.unsure += by
   }
 
-  /** @param isByAll whether the write waited for every holder */
+  /** @param isByAll whether the write waited for every replica */
   reached (key: string, state: number, outcome: Outcome, isByAll = false): void {
-    const series: Series = this.series.get(key) ?? { sure: -1, last: -1, refused: new Set() }
+    const series: RegisterHistory = this.series.get(key) ?? { sure: -1, last: -1, refused: new Set() }
     this.series.set(key, series)
     if (outcome === 'not' && series.read === state) {
       this.wrong.push(this.log.withStates(key, `${key} was read as a refused put`, [state]))
@@ -227,30 +233,34 @@ export class Truth {
     }
   }
 
-  /** A put that is under way may be read. It must not be refused after that (SPEC K3). */
+  /** A put in flight may be read, but must not be refused after that (SPEC K3). */
   wasRead (key: string, fields: Fields | undefined): void {
     const series = this.series.get(key)
     if (series !== undefined && fields?.['state'] === series.last) series.read = series.last
   }
 
-  /** The record has been acknowledged, and is not written any more. */
+  /** Records that a record is acknowledged, and will not be written again. */
   keeps (key: string, fields: Fields, isInParts = false): void {
     this.#kept.set(key, { fields, isInParts, sinceMs: this.nowMs })
   }
 
-  /** @param isApart then a record of several writes may show those of one side only */
-  isAsKept (key: string, fields: Fields, isApart = false): boolean {
+  /**
+   * @param isPartitioned if true, a record made of several writes may show only those of one side
+   */
+  isAsKept (key: string, fields: Fields, isPartitioned = false): boolean {
     const kept = this.#kept.get(key)
-    const excused = isApart && kept?.isInParts === true ? kept.fields : {}
+    const excused = isPartitioned && kept?.isInParts === true ? kept.fields : {}
     return kept !== undefined && stateOf({ ...excused, ...fields }) === stateOf(kept.fields)
   }
 
-  /** The records that are kept since then at least: a holder may still lack the newest. */
+  /**
+   * The permanent records that were acknowledged by `untilMs`. A replica may still lack newer ones.
+   */
   keptBefore (untilMs: number): string[] {
     return [...this.#kept].filter(([, { sinceMs }]) => sinceMs <= untilMs).map(([key]) => key)
   }
 
-  /** @param calledMs when the call was made, as `nowMs` says it */
+  /** @param calledMs when the call was made, on the clock of `nowMs` */
   element (
     key: string,
     element: string,
@@ -261,15 +271,15 @@ export class Truth {
     if (outcome === 'done') this.written++
     const elements = this.sets.get(key) ?? new Map<string, ElementState>()
     this.sets.set(key, elements)
-    const state = elements.get(element) ?? { added: 'not', removed: undefined, story: '' }
-    const story = `${state.story} ${what} (${outcome}) from ${calledMs} to ${this.nowMs}`
+    const state = elements.get(element) ?? { added: 'not', removed: undefined, scenario: '' }
+    const scenario = `${state.scenario} ${what} (${outcome}) from ${calledMs} to ${this.nowMs}`
     const now = what === 'added' ? { added: outcome, removed: undefined } : { removed: outcome }
-    elements.set(element, { ...state, ...now, story })
+    elements.set(element, { ...state, ...now, scenario })
   }
 
   /**
-   * How long nothing was done to the cluster after the first of these moments, at most. Where that
-   * lies in a cut, the time begins when the cut ends.
+   * The time from `fromMs` until the next fault step, or until `toMs` if that comes first. If
+   * `fromMs` lies in a partition, the time starts when the partition ends.
    */
   inContactMs (fromMs: number, toMs: number): number {
     const last = this.faults.findLastIndex(({ atMs }) => atMs <= fromMs)
@@ -285,8 +295,9 @@ export class Truth {
   }
 
   /**
-   * Whether a record may be this one now.
-   * @param least its oldest state, -1 for none. Default: the last one that was acknowledged.
+   * Whether a read may return these fields now.
+   * @param least the oldest allowed state, or -1 for none. Default: the last one that was
+   *   acknowledged
    */
   isPossible (key: string, fields: Fields | undefined, least?: number): boolean {
     const { last, refused, ...series } = this.series.get(key) ?? { sure: -1, last: -1 }
@@ -307,7 +318,7 @@ export class Truth {
       ...this.#kept.keys()]
   }
 
-  /** Every mistake in the final records, in words. */
+  /** Returns a message for each violation in the final records. */
   judge (records: ReadonlyMap<string, Fields>): string[] {
     const problems: string[] = []
     for (const [key, { sure, unsure }] of this.counters) {
@@ -328,15 +339,15 @@ export class Truth {
       const tags = (records.get(key)?.['tags'] ?? []) as string[]
       const there = new Set(tags)
       if (there.size < tags.length) problems.push(`${key} has an element twice`)
-      const stranger = tags.find(element => !elements.has(element))
-      if (stranger !== undefined) problems.push(`${key} has ${stranger}, which nobody added`)
-      for (const [element, { added, removed, story }] of elements) {
-        if (added === 'not' && there.has(element)) problems.push(`${key} has ${element}:${story}`)
+      const unknownElement = tags.find(element => !elements.has(element))
+      if (unknownElement !== undefined) problems.push(`${key} has ${unknownElement}, which nobody added`)
+      for (const [element, { added, removed, scenario }] of elements) {
+        if (added === 'not' && there.has(element)) problems.push(`${key} has ${element}:${scenario}`)
         if (added !== 'done') continue
         if (removed === undefined || removed === 'not') {
-          if (!there.has(element)) problems.push(`${key} lacks ${element}:${story}`)
+          if (!there.has(element)) problems.push(`${key} lacks ${element}:${scenario}`)
         } else if (removed === 'done' && there.has(element)) {
-          problems.push(`${element} is back in ${key}:${story}`)
+          problems.push(`${element} is back in ${key}:${scenario}`)
         }
       }
     }

@@ -1,6 +1,7 @@
 /**
- * Where `millpond consume` sends a batch, and whether that allows its commit. A commit says that
- * the changes have arrived. A pipe cannot say so: it takes lines that its reader may never read.
+ * Where a batch is sent, and whether it may then be committed. A commit asserts that the changes
+ * were processed. A pipe cannot confirm that, because it accepts lines that its reader may never
+ * read.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -19,14 +20,17 @@ import { printChanges } from './records/lines.js'
 export interface OutputFlags {
   /** A shell command that gets each batch on its standard input. */
   readonly exec?: string
-  /** Whether to commit what standard output has taken. Undefined: unless that is a pipe. */
+  /**
+   * Whether to commit batches once standard output has accepted them. Default: yes, unless it is a
+   * pipe.
+   */
   readonly commit?: boolean
 }
 
 export interface ConsumeOutput {
   /** Whether a batch that was delivered is to be committed. */
   readonly commits: boolean
-  /** @returns false if the reader has left */
+  /** @returns false if the reader has exited */
   deliver: (batch: WatchedBatch) => Promise<boolean>
 }
 
@@ -34,7 +38,8 @@ export function consumeOutput (
   { exec, commit }: OutputFlags,
   { lines: stdout, signal }: Printing
 ): ConsumeOutput {
-  // An unset variable of a script would succeed, and commit every batch unread.
+  // An unset shell variable gives an empty command, which would succeed and commit every batch
+  // unread.
   if (exec?.trim() === '') throw new ConfigError('--exec is empty: give a command')
   if (exec !== undefined) {
     return {
@@ -69,8 +74,8 @@ async function syncStdout (): Promise<void> {
 }
 
 /**
- * @returns false if the command was ended, because it still ran some time after `stop`
- * @throws CommandError if it fails by itself
+ * @returns false if the command was killed because it kept running after `stop`
+ * @throws CommandError if the command fails by itself
  */
 async function execute (command: string, batch: WatchedBatch, stop: AbortSignal): Promise<boolean> {
   if (batch.changes.length + batch.resets.length === 0) return true

@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MillpondError } from '../../engine/errors.js'
-import { commitPatienceMs, intervals } from '../../engine/timing.js'
-import { commitKept } from '../../pubsub/consumer/commit-batch.js'
+import { commitTimeoutMs, intervals } from '../../engine/timing.js'
+import { attemptCommit } from '../../pubsub/consumer/commit-batch.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
@@ -16,7 +16,7 @@ import { observe, type ObservationFlags } from '../observation.js'
 import { atRate } from '../rate.js'
 import { beginPrinting } from '../terminal/printing.js'
 import { consumeOutput, type ConsumeOutput, type OutputFlags } from './consume-output.js'
-import { EndOfConsumer, Outage } from './outage.js'
+import { IdleEndCheck, OutageWatch } from './outage.js'
 
 export interface ConsumeFlags extends CacheFlags, ObservationFlags, OutputFlags {
   readonly group: string
@@ -31,7 +31,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   const printing = beginPrinting()
   let isEnding = false
   const { onEvent, measured, serve } = observe(flags, { cluster: flags.cluster }, () => isEnding)
-  const ending = new EndOfConsumer()
+  const endCheck = new IdleEndCheck()
   let server: MetricsServer | undefined
   try {
     server = await serve()
@@ -40,14 +40,14 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
       const [output, { signal }] = [consumeOutput(flags, printing), printing]
       try {
         do await notInFuture('--from', flags.from, () => deliverAll(client, flags, output, signal))
-        while (await ending.needsAnother(client.cache(flags.cache), signal))
+        while (await endCheck.needsAnother(client.cache(flags.cache), signal))
       } finally {
         isEnding = true
       }
     }, {
       ...measured,
       onEvent: event => {
-        ending.hear(event)
+        endCheck.onEvent(event)
         onEvent(event)
       }
     })
@@ -55,10 +55,10 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     printing.end()
     await server?.close()
   }
-  if (ending.unread !== undefined) {
-    throw new CommandError(EXIT.no, `changes may be unread: ${ending.unread}`)
+  if (endCheck.unread !== undefined) {
+    throw new CommandError(EXIT.no, `changes may be unread: ${endCheck.unread}`)
   }
-  if (ending.isInDoubt) {
+  if (endCheck.isInDoubt) {
     process.stderr.write(
       'millpond: the connection to NATS was slow in both final checks, so the last changes ' +
         'may be left for the next run\n'
@@ -73,9 +73,9 @@ async function deliverAll (
   output: ConsumeOutput,
   signal: AbortSignal
 ): Promise<void> {
-  const outage = untilIdle === undefined ? undefined : new Outage(client, untilIdle)
+  const outage = untilIdle === undefined ? undefined : new OutageWatch(client, untilIdle)
   // A job has to end, but a service waits through an outage.
-  const patienceMs = untilIdle === undefined ? Infinity : commitPatienceMs(client.timing)
+  const timeoutMs = untilIdle === undefined ? Infinity : commitTimeoutMs(client.timing)
   const batches = client.cache(cache).consume({
     group,
     from,
@@ -90,33 +90,33 @@ async function deliverAll (
     for await (const batch of batches) {
       outage?.end()
       if (!await output.deliver(batch)) return
-      if (output.commits) await commitWithin(batch, patienceMs, signal)
+      if (output.commits) await commitWithin(batch, timeoutMs, signal)
       outage?.begin()
     }
   } finally {
     outage?.end()
   }
-  outage?.assertOutlasted()
+  outage?.assertNotGivenUp()
 }
 
 /**
- * Commits a batch, and tries again for about `patienceMs`: while nodes come and go, a shard may
- * have no holder that answers. Once the signal is aborted, a commit that failed is left.
+ * Commits a batch, and retries for about `timeoutMs`, because a shard may have no responsive
+ * replica while nodes come and go. Once the signal is aborted, a failed commit is not retried.
  * @throws what the last attempt threw
  */
 export async function commitWithin (
   batch: Pick<ConsumedBatch, 'commit'>,
-  patienceMs: number,
+  timeoutMs: number,
   signal: AbortSignal
 ): Promise<void> {
-  const deadlineMs = performance.now() + patienceMs
+  const deadlineMs = performance.now() + timeoutMs
   for (;;) {
     try {
-      return await commitKept(batch)
+      return await attemptCommit(batch)
     } catch (error) {
       const isLate = performance.now() >= deadlineMs
       if (!(error instanceof MillpondError) || !error.retryable || isLate) throw error
-      if (signal.aborted) return // the batch comes again
+      if (signal.aborted) return // the batch will be delivered again
       await sleep(intervals.commitRetryMs)
     }
   }

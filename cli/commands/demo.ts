@@ -32,9 +32,9 @@ export interface DemoFlags extends ReadOptions {
   readonly seed: number
   readonly slowRate: number
   readonly input?: string
-  /** The shards of the other demo (demo/cold/cold-demo.ts). */
+  /** The number of shards for `--cold` (demo/cold/cold-demo.ts). */
   readonly cold?: number
-  /** The port of the demo behind the dashboard (demo/watched/watched-demo.ts). */
+  /** The dashboard port for `--watch` (demo/watched/watched-demo.ts). */
   readonly watch?: number
   readonly json?: boolean
 }
@@ -92,19 +92,19 @@ function onWarning (message: string): void {
   process.stderr.write(`millpond: ${message}\n`)
 }
 
-/** Never resolves: a consumer that ends well is no result. */
+/** Rejects if a consumer fails, and never resolves. */
 async function onlyFailure (consumers: Promise<unknown>): Promise<never> {
   await consumers
   return await new Promise<never>(() => {})
 }
 
-/** Events that happened up to now. */
+/** Generates events whose times end at the present. */
 async function* generated ({ events, items, seed }: DemoFlags): AsyncGenerator<RowEvent> {
   const startMs = Math.floor(systemPorts.clock.wallMs()) - (events + 1) * eventGapMs
   yield* marketplaceEvents({ seed, events, items, startMs })
 }
 
-/** null for a row that cannot be used. */
+/** Yields null for a row that cannot be used. */
 async function* rowsOf (rows: AsyncIterable<LineEvent>): AsyncGenerator<RowEvent | null> {
   for await (const { line, event } of rows) {
     if ('problem' in event) process.stderr.write(`millpond: line ${line}: ${event.problem}\n`)

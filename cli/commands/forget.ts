@@ -1,7 +1,8 @@
 /**
- * `millpond forget STORE`: says that a store will not come back. Placement groups that wait for it
- * begin without it, and what it alone had is lost. If it comes back all the same, it is merged, and
- * counts again. For a node that runs on a damaged store, it accepts the loss of those records.
+ * `millpond forget STORE` declares that a store will not come back. Placement groups that wait for
+ * it start without it, and data that only it had is lost. If the store returns anyway, it is merged
+ * and counts again. For a running node with a damaged store, the command accepts the loss of the
+ * damaged records.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withClient, type ClusterFlags } from '../cluster.js'
@@ -11,13 +12,13 @@ import { writeNdjson } from '../output.js'
 
 export async function runForget (store: string, flags: ClusterFlags): Promise<number> {
   const given = await withClient(flags, async client => {
-    await sleep(client.timing.heartbeatMs) // the client may not have heard every node yet
+    await sleep(client.timing.heartbeatMs) // the client may not have discovered every node yet
     const { nodes, unanswered } = await askMembers(client)
-    const unheard = [...nodes, ...unanswered].find(({ node }) => !client.nodes.includes(node))
-    if (unheard === undefined) return await client.forget(store)
+    const undiscovered = [...nodes, ...unanswered].find(({ node }) => !client.nodes.includes(node))
+    if (undiscovered === undefined) return await client.forget(store)
     throw new CommandError(
       EXIT.no,
-      `other nodes know of ${unheard.node}, but this command has had no heartbeat from it. ` +
+      `other nodes know of ${undiscovered.node}, but this command has had no heartbeat from it. ` +
         'Try again'
     )
   })

@@ -6,8 +6,8 @@
  * Standard output gets one line when the node has all that it should hold, for a script that waits
  * for that before it stops the next one; everything else is logged.
  */
-import { usualSettings } from '../../node/config.js'
-import { everyStepInTurn } from '../../engine/base/every-step.js'
+import { defaultSettings } from '../../node/config.js'
+import { runAllStepsInOrder } from '../../engine/base/every-step.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { AbortedError, ClosedError, TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -15,24 +15,24 @@ import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import { openNode } from '../../node/open-node.js'
 import { CommandError, EXIT, starting } from '../failure.js'
-import { DenialsOfStart } from '../denials.js'
+import { StartupDenials } from '../denials.js'
 import { observe } from '../observation.js'
 import type { NodeFlags } from '../settings/commands.js'
 import { aborted, onInterrupt } from '../signals.js'
 import { keepHeapTight } from '../../node/tight-heap.js'
-import { logWaits } from './node-waits.js'
+import { logReadinessChanges } from './node-waits.js'
 
 export async function runNode (flags: NodeFlags): Promise<number> {
   const interrupt = onInterrupt()
   try {
-    await serve(flags, interrupt.signal)
+    await runUntilStopped(flags, interrupt.signal)
   } finally {
     interrupt.end()
   }
   return EXIT.ok
 }
 
-async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
+async function runUntilStopped (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   const { config, config: { cluster, name }, limits } = flags
   const cache = Object.keys(config.caches).join()
   const { logger, onEvent, measured, serve: serveMetrics } = observe(
@@ -42,7 +42,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   )
   let isHandedOver = true
   const server = await serveMetrics()
-  const denials = new DenialsOfStart(onEvent, limits)
+  const denials = new StartupDenials(onEvent, limits)
   const node = await starting(openNode(config, {
     limits,
     ...measured,
@@ -62,14 +62,14 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   try {
     // A damaged node is ready only once the salvage has accepted the loss.
     const salvaging = flags.salvage === true ? salvage(node, logger) : undefined
-    salvaging?.catch(() => {}) // waited for below, unless the command ends before
-    const hasAll = await isReady(node, logger, signal)
+    salvaging?.catch(() => {}) // awaited below, unless the command ends first
+    const hasAll = await waitUntilReady(node, logger, signal)
     if (hasAll && salvaging !== undefined) {
       await Promise.race([salvaging, aborted(signal)])
       if (signal.aborted) logger.error({}, 'salvage interrupted: start with --salvage again')
     }
     if (hasAll && !signal.aborted) {
-      // A cache may need others to be restarted first (MillpondNode.whenReady).
+      // A cache may need other nodes to be restarted first (see MillpondNode.whenReady).
       const caches = Object.values(node.status().caches)
       logger.info({
         node: node.name,
@@ -78,7 +78,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
         data: config.dataDir ?? null,
         durability: config.dataDir === undefined
           ? null
-          : config.durability ?? usualSettings.durability,
+          : config.durability ?? defaultSettings.durability,
         metricsPort: server?.port ?? null,
         waitsFor: caches.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor ?? null
       }, 'ready')
@@ -87,13 +87,13 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       const facts = { node: node.name, cluster, cache, ...metrics !== undefined && { metrics } }
       const words = Object.entries(facts).map(fact => fact.join('=')).join(' ')
       process.stdout.write(`${flags.json === true ? JSON.stringify(facts) : `ready ${words}`}\n`)
-      const endLooks = logWaits(node, logger)
-      await Promise.race([aborted(signal), node.ended]).finally(endLooks)
+      const stopLogging = logReadinessChanges(node, logger)
+      await Promise.race([aborted(signal), node.ended]).finally(stopLogging)
     }
   } finally {
     logger.info({}, 'stopping')
     // A supervisor that finds the port closed may kill the node while it hands over.
-    await everyStepInTurn([() => close(node), async () => await server?.close()])
+    await runAllStepsInOrder([() => close(node), async () => await server?.close()])
   }
   if (!isHandedOver && config.dataDir === undefined) {
     throw new CommandError(
@@ -106,10 +106,11 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Says now and then what the node waits for: it may be for a node that has to be started again.
- * @returns false when the command was ended, or the node has ended by itself
+ * Waits for readiness, and periodically logs the reason for the wait: an operator may have to
+ * restart another node.
+ * @returns false if the command was interrupted, or the node has ended by itself
  */
-async function isReady (
+async function waitUntilReady (
   node: MillpondNode,
   logger: Logger,
   signal: AbortSignal
@@ -144,12 +145,13 @@ async function salvage (node: MillpondNode, logger: Logger): Promise<void> {
 }
 
 /**
- * @throws CommandError of status 3 where another process has the name, whatever else went wrong: a
- *   supervisor must not start this one again; what the node throws when it closes
+ * @throws CommandError with status 3 if another process has taken the name, whatever else went
+ *   wrong, because a supervisor must not restart this one. Otherwise it throws what closing the
+ *   node throws
  */
 async function close (node: MillpondNode): Promise<void> {
   const closing = node.close()
-  closing.catch(() => {}) // waited for below
+  closing.catch(() => {}) // awaited below
   const why = await node.ended
   if (why === undefined) return await closing
   const failed = why.cause === undefined ? '' : `; ${messageOf(why.cause)}`

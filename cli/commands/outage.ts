@@ -1,34 +1,36 @@
 /**
- * Bounds the wait of `consume --until-idle` for a cluster that cannot answer (SPEC I4). The library
- * waits for ever where no node can say where the group was (SPEC C8), and a script must not.
+ * Bounds how long `consume --until-idle` waits for a cluster that cannot answer (SPEC I4). The
+ * library waits forever if no node can report the group's position (SPEC C8), but a script must
+ * end.
  *
- *   well --a sign--> troubled --a fifth of the patience--> told --the patience--> given up
- *     '-- a batch, or no sign for as long as the patience --'
+ * After symptoms of an outage have lasted for a fifth of the timeout, a warning is printed. After
+ * the whole timeout, the command gives up. A batch resets this, and so does a whole timeout without
+ * symptoms.
  *
- *   invariants   only signs count: a slow rate, a long seek and a slow reader are no outage
- *                the patience is never shorter than --until-idle
+ * - Only symptoms count. A low rate, a long seek or a slow reader is not an outage.
+ * - The command never gives up sooner than --until-idle.
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import { limits } from '../../engine/limits.js'
-import { intervals, outagePatienceMs } from '../../engine/timing.js'
+import { intervals, outageTimeoutMs } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { MillpondEvent } from '../../node/events.js'
 import { health } from '../../node/observe/health.js'
 import { CommandError, EXIT } from '../failure.js'
 
-interface OutageSign {
+interface OutageSymptom {
   readonly words: string
   readonly atMs: number
 }
 
-export class Outage {
+export class OutageWatch {
   readonly #client: MillpondClient
   readonly #idleMs: number
   readonly #givenUp = new AbortController()
   #timer: NodeJS.Timeout | undefined
   #sinceMs: number | undefined
-  #isTold = false
+  #hasWarned = false
   #failure: CommandError | undefined
 
   constructor (client: MillpondClient, idleMs: number) {
@@ -41,42 +43,42 @@ export class Outage {
     return this.#givenUp.signal
   }
 
-  /** The command begins to wait for a batch. */
+  /** Call this when the command begins to wait for a batch. */
   begin (): void {
     const begunMs = performance.now()
     this.#sinceMs = undefined
-    this.#isTold = false
-    this.#timer = setInterval(() => this.#look(begunMs), intervals.outageLookMs)
+    this.#hasWarned = false
+    this.#timer = setInterval(() => this.#check(begunMs), intervals.outageLookMs)
   }
 
-  /** The command has a batch, or ends. */
+  /** Call this when a batch arrives, or the command ends. */
   end (): void {
     clearInterval(this.#timer)
   }
 
-  /** @throws CommandError of status 1 where the wait was given up */
-  assertOutlasted (): void {
+  /** @throws CommandError with status 1 if the wait was given up */
+  assertNotGivenUp (): void {
     if (this.#failure !== undefined) throw this.#failure
   }
 
-  #look (begunMs: number): void {
-    const [sign, patienceMs] = [this.#lastSign(), outagePatienceMs(this.#client.timing)]
-    if (sign === undefined || sign.atMs < Math.max(begunMs, performance.now() - patienceMs)) {
+  #check (begunMs: number): void {
+    const [symptom, timeoutMs] = [this.#lastSymptom(), outageTimeoutMs(this.#client.timing)]
+    if (symptom === undefined || symptom.atMs < Math.max(begunMs, performance.now() - timeoutMs)) {
       this.#sinceMs = undefined
       return
     }
-    const forMs = sign.atMs - (this.#sinceMs ??= sign.atMs)
-    if (forMs >= patienceMs / 5 && !this.#isTold) {
-      this.#isTold = true
-      process.stderr.write(`millpond: waiting for the cluster: ${sign.words}\n`)
+    const forMs = symptom.atMs - (this.#sinceMs ??= symptom.atMs)
+    if (forMs >= timeoutMs / 5 && !this.#hasWarned) {
+      this.#hasWarned = true
+      process.stderr.write(`millpond: waiting for the cluster: ${symptom.words}\n`)
     }
-    if (forMs < Math.max(patienceMs, this.#idleMs)) return
+    if (forMs < Math.max(timeoutMs, this.#idleMs)) return
     const after = `gave up after ${Math.round(forMs / 1000)} s, and changes may be unread`
-    this.#failure = new CommandError(EXIT.no, `${after}: ${sign.words}`)
+    this.#failure = new CommandError(EXIT.no, `${after}: ${symptom.words}`)
     this.#givenUp.abort()
   }
 
-  #lastSign (): OutageSign | undefined {
+  #lastSymptom (): OutageSymptom | undefined {
     const [nowMs, { reason }] = [performance.now(), health(this.#client)]
     if (reason !== undefined) return { words: reason, atMs: nowMs }
     const error = this.#client.consumers[0]?.lastError ?? undefined
@@ -84,11 +86,17 @@ export class Outage {
   }
 }
 
-/** The library ends as idle also where it is cut off, and cannot hear of changes. */
-export class EndOfConsumer {
+/**
+ * Decides whether a consumer that ended as idle has really read everything. The library also ends
+ * as idle if it is cut off and receives no hints.
+ */
+export class IdleEndCheck {
   /** Why a consumer that has ended by itself may not have all changes. */
   unread: string | undefined
-  /** Its last answer was slow, and no round followed: a stall may have hidden changes. */
+  /**
+   * Whether the last answer was slow and no further round followed, so a stall may have hidden
+   * changes.
+   */
   isInDoubt = false
   #rounds = 0
   #isIdle = false
@@ -100,7 +108,7 @@ export class EndOfConsumer {
 
   constructor (private readonly nowMs = (): number => performance.now()) {}
 
-  hear (event: MillpondEvent): void {
+  onEvent (event: MillpondEvent): void {
     if (event.type === 'connection') this.#isConnected = event.connected
     this.#wasCutOff ||= !this.#isConnected
     if (event.type === 'consumer-unheld') this.#isHeld = false
@@ -114,9 +122,10 @@ export class EndOfConsumer {
   }
 
   /**
-   * Call it behind each consumer. A link may be silent without being known for lost, so questions
-   * have to be answered. Hints are lost while a link is away, and come too late over one that has
-   * held the first question up. Both take a new consumer, up to limits.maxUntilIdleRounds.
+   * Call this after each consumer ends. A connection may be dead without having been reported as
+   * lost, so it is probed with requests. Hints are lost while the connection is down, and arrive
+   * too late if it delayed the first probe. In both cases another consumer has to run, up to
+   * limits.maxUntilIdleRounds.
    */
   async needsAnother (cache: Pick<Cache, 'has'>, signal: AbortSignal): Promise<boolean> {
     this.isInDoubt = false
@@ -128,7 +137,8 @@ export class EndOfConsumer {
     }
     try {
       const isHeldUp = await answerMs() - await answerMs() > intervals.heldUpAnswerMs
-      // Not twice in a row: on a narrow link each first question waits behind its consumer.
+      // Never twice in a row: on a slow link the first probe always queues behind the consumer's
+      // traffic.
       this.isInDoubt = isHeldUp && this.#wasHeldUp
       this.#wasHeldUp = isHeldUp && !this.#wasHeldUp
       this.#wasCutOff ||= this.#wasHeldUp

@@ -10,11 +10,11 @@ import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
-import { isProven, type Phase } from '../../replication/membership/phase-names.js'
+import { isInSync, type Phase } from '../../replication/membership/phase-names.js'
 import { mergeDepartures, totalsOf, type CacheTotals } from '../../pubsub/admin/cluster-totals.js'
 import type { DepartedNode } from '../../pubsub/requests/status-protocol.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
-import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import { isRetryable } from '../../pubsub/requests/ask/request-client.js'
 import { withTrend } from './groups/groups.js'
 import { withClient, type ClusterFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
@@ -40,7 +40,7 @@ export interface ClusterStatus extends MembersAnswer {
   readonly totals?: Record<string, CacheTotals>
   /** Nodes that have left the cluster. */
   readonly departed?: readonly DepartedNode[]
-  /** By cache. Only with --lag. */
+  /** By cache. Present only with --lag. */
   readonly consumerGroups?: Record<string, MonitoredGroup[]>
   readonly lagProblems?: readonly string[]
 }
@@ -61,7 +61,7 @@ export async function runStatus (flags: StatusFlags): Promise<number> {
   throw new CommandError(EXIT.no, problems.join('; '))
 }
 
-/** Silent nodes are a part of the view, and end nothing. */
+/** Unresponsive nodes are shown, and do not end the command. */
 async function watchStatus (flags: StatusFlags, everyMs: number): Promise<number> {
   await withClient(flags, client =>
     showLive(async () => {
@@ -87,17 +87,17 @@ export function statusProblems (status: ClusterStatus): string[] {
   return nodes.length === 0 ? ['no node is reachable'] : [...failing, ...lagProblems]
 }
 
-/** A node that is in view and does not answer may hold any data. */
+/** A member that does not answer may hold any of the data. */
 function hasSilentMember ({ nodes, unanswered }: ClusterStatus): boolean {
   return unanswered.some(({ node }) => nodes.some(({ members }) => members.includes(node)))
 }
 
-/** A sentence for each cache that nodes run, and of which some keys cannot be read. */
+/** Returns a message for each running cache in which some keys cannot be read. */
 function unavailableGroups (status: ClusterStatus): string[] {
   if (hasSilentMember(status)) return []
   return cachesRunBy(status.nodes).flatMap(cache => {
     const replicas = status.nodes.flatMap(({ caches }) => caches[cache] ?? [])
-    const inSync = replicas.flatMap(({ held }) => held).filter(it => isProven(it.phase as Phase))
+    const inSync = replicas.flatMap(({ held }) => held).filter(it => isInSync(it.phase as Phase))
     const groups = replicas[0]?.groups ?? 0
     const count = groups - new Set(inSync.map(({ group }) => group)).size
     return count > 0
@@ -107,7 +107,7 @@ function unavailableGroups (status: ClusterStatus): string[] {
   })
 }
 
-/** A sentence for each cache of which all nodes have left. */
+/** Returns a message for each cache whose nodes have all left. */
 function unreachableCaches (status: ClusterStatus): string[] {
   if (hasSilentMember(status)) return []
   const { nodes, departed = [] } = status
@@ -118,7 +118,10 @@ function unreachableCaches (status: ClusterStatus): string[] {
   })
 }
 
-/** @param isLive whether it is asked again and again: the nodes then count their records seldom */
+/**
+ * @param isLive whether the status is polled repeatedly, in which case nodes recount their records
+ *   less often
+ */
 export async function askStatus (
   client: MillpondClient,
   { cluster, cache, lag = false }: StatusFlags,
@@ -136,7 +139,7 @@ export async function askStatus (
     try {
       consumerGroups[name] = await withTrend(client.cache(name))
     } catch (error) {
-      if (!mayBeAnswered(error)) throw error
+      if (!isRetryable(error)) throw error
       lagProblems.push(`the lag in ${name} is unknown: ${error.message}`)
     }
   }
@@ -161,7 +164,7 @@ export async function askStatus (
   }
 }
 
-/** Nodes that have left the view, and that others still miss. */
+/** Finds nodes that have left the membership, but whose replicas have not all been replaced. */
 function awayFrom (
   { nodes, unanswered }: MembersAnswer,
   cache?: string

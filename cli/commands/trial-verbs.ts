@@ -1,8 +1,4 @@
-/**
- * The commands that start a cluster of their own, `demo` and `chaos`, and their flags. Their work
- * is loaded when one runs.
- */
-import { MOST_MINUTES, USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
+import { MAX_STORM_MINUTES, DEFAULT_STORM_RATE } from '../../chaos/scenarios/storm-size.js'
 import { limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
 import { durability, positiveNumber, wholeNumber } from '../flags.js'
@@ -11,7 +7,7 @@ import type { ChaosFlags } from './chaos.js'
 import type { DemoFlags } from './demo.js'
 import { withReadFlags } from './files/read-flags.js'
 
-export function withTrialVerbs (program: Command, end: (status: number) => void): void {
+export function withDemoAndChaosCommands (program: Command, end: (status: number) => void): void {
   const demo = program.command('demo').description(
     'run three nodes in this process with a stream of events, a fast and a slow consumer, ' +
       'and print a report'
@@ -58,12 +54,12 @@ export function withTrialVerbs (program: Command, end: (status: number) => void)
     .option(
       '--minutes <n>',
       'how long to inject random faults (default: 5)',
-      positiveNumber('--minutes', 0.1, MOST_MINUTES)
+      positiveNumber('--minutes', 0.1, MAX_STORM_MINUTES)
     )
     .option('--nodes <n>', 'nodes in the cluster (default: 4)', wholeNumber('--nodes', 2, 9))
     .option(
       '--rate <n>',
-      `the most writes per second, from 1000 (default: ${USUAL_RATE}; a few hundred for a ` +
+      `the most writes per second, from 1000 (default: ${DEFAULT_STORM_RATE}; a few hundred for a ` +
         'single fault)',
       wholeNumber('--rate', 1000, 1_000_000)
     )

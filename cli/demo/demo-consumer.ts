@@ -1,15 +1,15 @@
 /**
- * A consumer group of the demo: reads at its own pace, and counts the changes that it gets and the
- * records that wait for it.
+ * A consumer group of the demo. It reads at its own pace, and tracks its deliveries and its
+ * backlog.
  */
 import type { Cache } from '../../node/cache/cache.js'
 import { atRate } from '../rate.js'
 import { Latencies, type LatencySummary } from './latencies.js'
-import type { Model, WaitingView } from './model.js'
+import type { Model, BacklogTracker } from './model.js'
 import { DeliveryWatch, type Sample } from './samples.js'
 
 export interface DemoConsumerReport {
-  /** Changes per second it takes; null when it takes all it can get. */
+  /** Its limit in changes per second, or null for none. */
   readonly ratePerSecond: number | null
   readonly changes: number
   /** Events per change delivered. */
@@ -25,7 +25,7 @@ export class DemoConsumer {
   readonly #cache: Cache
   readonly #group: string
   readonly #ratePerSecond: number | null
-  readonly #view: WaitingView
+  readonly #view: BacklogTracker
   readonly #latencies = new Latencies()
   readonly #watch = new DeliveryWatch(this.#latencies)
   #changes = 0

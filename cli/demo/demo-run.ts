@@ -1,10 +1,10 @@
 /**
- * One run of the demo: writes the events through all nodes in turn, lets a fast and a slow consumer
- * read, waits until nothing is left to do, and counts.
+ * One run of the demo. It writes the events through all nodes in turn, lets both consumers read,
+ * waits until everything has settled, and reports.
  *
- *   write latency         from the call of put until its promise resolved, every write
- *   replication, delivery see samples.ts; one write in SAMPLE_EVERY
- *   backlog               records whose last change a consumer was not shown yet, see model.ts
+ *   write latency           from the call of put until it resolves, for every write
+ *   replication, delivery   sampled for one write in SAMPLE_EVERY
+ *   backlog                 records whose last change a consumer has not received yet
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import type { RowEvent } from '../../connectors/files/row-events.js'
@@ -20,18 +20,18 @@ import type { DemoReport } from './report.js'
 import { ReplicationWatch, type Sample } from './samples.js'
 
 /**
- * Writes that are started before everything else gets its turn. More of them is faster and starves
- * readers: all share a thread.
+ * Writes that are started before yielding to the event loop. A higher number is faster, but starves
+ * the readers, which share the thread.
  */
-const WRITES_PER_TURN = 128
+const WRITES_PER_SLICE = 128
 /** A write waits for all replicas, so a producer has to keep many in flight. */
 const WRITES_IN_FLIGHT = 4000
 const SAMPLE_EVERY = 97
 
 export interface DemoRunOptions {
-  /** Changes per second the slow consumer takes. */
+  /** The limit of the slow consumer, in changes per second. */
   readonly slowRate: number
-  /** The part of the input that is done after so many events, where that is known. */
+  /** The fraction of the input that is done after this many events, if known. */
   readonly share: (events: number) => number | undefined
 }
 
@@ -60,7 +60,7 @@ export class DemoRun {
     )
   }
 
-  /** Lets both consumers read until the signal. */
+  /** Runs both consumers until the signal is aborted. */
   async consume (signal: AbortSignal): Promise<void> {
     await Promise.all([this.#fast.run(signal), this.#slow.run(signal)])
   }
@@ -76,9 +76,9 @@ export class DemoRun {
     return {
       events: this.#events,
       rejected: this.#rejected,
-      seconds: seconds(writtenMs - startMs),
+      seconds: toSeconds(writtenMs - startMs),
       eventsPerSecond: Math.round(this.#events / (writtenMs - startMs) * 1000),
-      drainSeconds: seconds(settledMs - writtenMs),
+      drainSeconds: toSeconds(settledMs - writtenMs),
       records: countRecords(nodes),
       replicas: {
         nodes: nodes.length,
@@ -99,21 +99,21 @@ export class DemoRun {
       share: () => this.#share(this.#events)
     })
     const caches = this.#cluster.nodes.map(node => node.cache(CACHE))
-    const underWay: Array<Promise<void>> = []
+    const inFlight: Array<Promise<void>> = []
     try {
       for await (const event of events) {
         const at = this.#events % caches.length
         const done = event === null ? undefined : this.#put(at, caches[at], event)
         if (done === undefined) this.#rejected++
-        else underWay.push(done)
-        if (done === undefined || this.#events % WRITES_PER_TURN !== 0) continue
-        await Promise.all(underWay.splice(0, underWay.length - WRITES_IN_FLIGHT))
+        else inFlight.push(done)
+        if (done === undefined || this.#events % WRITES_PER_SLICE !== 0) continue
+        await Promise.all(inFlight.splice(0, inFlight.length - WRITES_IN_FLIGHT))
         await turn()
         for (const watch of this.#watches) await watch.look()
         progress.update(this.#events, `slow consumer's backlog ${this.#slow.backlog}`)
         if (signal.aborted) break
       }
-      await Promise.all(underWay)
+      await Promise.all(inFlight)
     } finally {
       progress.stop()
     }
@@ -150,8 +150,9 @@ export class DemoRun {
   }
 
   /**
-   * Waits until replicas are identical and consumers were shown everything, but not for ever. The
-   * signal ends only the wait for consumers: replicas that are judged too early look damaged.
+   * Waits, up to a deadline, until the replicas are identical and the consumers have received
+   * everything. The signal ends only the wait for consumers, because replicas that are compared too
+   * early look damaged.
    */
   async #settle (signal: AbortSignal): Promise<void> {
     const progress = startProgress({ label: 'settling', stream: process.stderr })
@@ -168,8 +169,8 @@ export class DemoRun {
   }
 
   /**
-   * Records of the first node that are not what the model says, missing and superfluous ones
-   * included.
+   * Counts the records of the first node that differ from the model, including missing and extra
+   * ones.
    */
   async #countWrong (): Promise<number> {
     const [node] = this.#cluster.nodes
@@ -185,6 +186,6 @@ export class DemoRun {
 
 type DemoCacheLike = Pick<ReturnType<DemoCluster['client']['cache']>, 'put'>
 
-function seconds (ms: number): number {
+function toSeconds (ms: number): number {
   return Math.round(ms) / 1000
 }

@@ -26,7 +26,7 @@ export class Latencies {
     numberOfSignificantValueDigits: 3
   })
 
-  /** A negative one counts as 0: two clocks that disagree a little may make one. */
+  /** A negative latency counts as 0. It can result from two clocks that differ slightly. */
   record (ms: number): void {
     if (Number.isNaN(ms)) throw new TypeError('a latency must be a number of milliseconds, got NaN')
     this.#histogram.recordValue(Math.min(Math.max(Math.round(ms * 1000), 0), MAX_US))

@@ -59,7 +59,7 @@ export interface MarketplaceEvent {
   readonly at: number
 }
 
-/** @throws TypeError when an option is not a number that makes sense */
+/** @throws TypeError if an option is out of range */
 export function* marketplaceEvents (
   { seed, events, items, startMs }: MarketplaceOptions
 ): Generator<MarketplaceEvent> {
@@ -68,18 +68,18 @@ export function* marketplaceEvents (
   assertInteger('items', items, 1, 10_000_000)
   assertInteger('startMs', startMs, 0, Number.MAX_SAFE_INTEGER)
   const market = new Market(seed, items)
-  /** Late events by the turn in which they arrive, modulo the size: none is later than that. */
+  /** A ring buffer of late events, indexed by the step in which they arrive. */
   const late: MarketplaceEvent[][] = Array.from({ length: MAX_LATE_BY + 1 }, () => [])
-  for (let turn = 0; turn < events + MAX_LATE_BY; turn++) {
-    const arriving = late[turn % late.length]!
+  for (let step = 0; step < events + MAX_LATE_BY; step++) {
+    const arriving = late[step % late.length]!
     yield* arriving
     arriving.length = 0
-    if (turn >= events) continue
+    if (step >= events) continue
     // Each event has its own span of event time, so two can never have the same.
-    const event = market.event(turn, startMs + turn * eventGapMs + market.below(eventGapMs))
+    const event = market.event(step, startMs + step * eventGapMs + market.below(eventGapMs))
     const lateBy = market.chance(LATE_SHARE) ? 1 + market.below(MAX_LATE_BY) : 0
     if (lateBy === 0) yield event
-    else late[(turn + lateBy) % late.length]!.push(event)
+    else late[(step + lateBy) % late.length]!.push(event)
   }
 }
 
@@ -110,11 +110,11 @@ class Market {
     return this.#random() < share
   }
 
-  event (turn: number, at: number): MarketplaceEvent {
-    if (turn % SALE_EVERY_EVENTS === 0) {
+  event (step: number, at: number): MarketplaceEvent {
+    if (step % SALE_EVERY_EVENTS === 0) {
       this.#onSale = Array.from({ length: SALE_ITEMS }, () => this.below(this.#items))
     }
-    const isSale = turn % SALE_EVERY_EVENTS >= SALE_EVERY_EVENTS - SALE_EVENTS &&
+    const isSale = step % SALE_EVERY_EVENTS >= SALE_EVERY_EVENTS - SALE_EVENTS &&
       this.chance(SALE_SHARE)
     const item = isSale ? this.#pick(this.#onSale) : this.#popularItem()
     return { key: `item-${String(item).padStart(7, '0')}`, fields: this.#fields(item, isSale), at }
@@ -146,7 +146,7 @@ class Market {
     return { price: Math.round(fullCents * (100 - discountPercent) / 100) / 100, discountPercent }
   }
 
-  /** The item of the first rank whose sum of weights lies beyond a random share of them all. */
+  /** Draws an item by popularity, with a binary search in the cumulative weights. */
   #popularItem (): number {
     const weights = this.#weights
     const target = this.#random() * weights[this.#items - 1]!

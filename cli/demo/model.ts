@@ -1,10 +1,9 @@
 /**
- * The records as they must be after the events so far: a plain map with one rule, the later event
- * time wins per field. The demo holds everything it shows against this model, and counts with it
- * the records that wait for a consumer.
+ * The expected records after the events so far: a plain map in which the later event time wins for
+ * each field. The demo checks its results against this model.
  *
- * A record waits for a consumer while a write that changed it is not part of what the consumer was
- * last shown. Only the model can count that honestly, because the consumer does not know yet what
+ * The model also measures backlogs. A record is in a consumer's backlog until the consumer has
+ * received its latest state. The consumer cannot count that itself, because it does not know what
  * it has not read.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -18,22 +17,22 @@ interface ModelRecord {
 
 export class Model {
   readonly #records = new Map<string, ModelRecord>()
-  readonly #views: WaitingView[] = []
+  readonly #views: BacklogTracker[] = []
 
   get size (): number {
     return this.#records.size
   }
 
-  /** A consumer, to which everything is still to be shown at first. */
-  createView (): WaitingView {
-    const view = new WaitingView((key, fields) => this.isCurrent(key, fields))
+  /** Starts to track the backlog of one consumer. */
+  createView (): BacklogTracker {
+    const view = new BacklogTracker((key, fields) => this.isCurrent(key, fields))
     this.#views.push(view)
     return view
   }
 
   /**
-   * Takes an event, in the order of their puts. @returns whether it is later than all others of its
-   * record
+   * Applies an event. Call it in the order of the puts.
+   * @returns whether the event is the latest of its record
    */
   write (key: string, fields: Fields, at: number): boolean {
     let record = this.#records.get(key)
@@ -71,7 +70,7 @@ export class Model {
   }
 }
 
-export class WaitingView {
+export class BacklogTracker {
   readonly #isCurrent: (key: string, fields: Fields) => boolean
   readonly #waiting = new Set<string>()
   #largest = 0
@@ -94,7 +93,7 @@ export class WaitingView {
     if (this.#waiting.size > this.#largest) this.#largest = this.#waiting.size
   }
 
-  /** The consumer was shown this record; a write since then keeps the record waiting. */
+  /** Notes a delivery. The record stays in the backlog if it has been written since. */
   shown (key: string, fields: Fields): void {
     if (this.#waiting.has(key) && this.#isCurrent(key, fields)) this.#waiting.delete(key)
   }

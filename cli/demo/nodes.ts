@@ -1,7 +1,4 @@
-/**
- * The demo's cluster: nodes that share a network inside this process, every one with a copy of
- * everything.
- */
+/** The demo's cluster: nodes on an in-process network, each with a replica of everything. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { intervals } from '../../engine/timing.js'
 import { connect, type MillpondClient } from '../../node/client.js'
@@ -64,7 +61,7 @@ export function differingGroups (nodes: readonly MillpondNode[]): number {
   return groupsThatDiffer(nodes.map(cacheOf)).length
 }
 
-/** Whether nothing published is left to be merged, and all replicas are the same. */
+/** Whether all published batches are merged, and all replicas are identical. */
 export function isConverged (nodes: readonly MillpondNode[]): boolean {
   return nodes.every(node => cacheOf(node).lag === 0) && differingGroups(nodes) === 0
 }

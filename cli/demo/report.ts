@@ -19,7 +19,7 @@ export interface DemoReport {
     readonly nodes: number,
     readonly identical: boolean,
     readonly differingGroups: number,
-    /** Records that are not what the events say, by a plain model of them. */
+    /** Records that differ from the model. */
     readonly wrongRecords: number
   }
   readonly consumers: { readonly fast: DemoConsumerReport, readonly slow: DemoConsumerReport }
@@ -32,9 +32,9 @@ export function describeReport (report: DemoReport): string {
     report
   const { fast, slow } = consumers
   return [
-    `${count(events)} events on ${count(records)} distinct records in ${seconds} s (${
-      count(eventsPerSecond)
-    }/s)${rejected > 0 ? `; ${count(rejected)} rows could not be used` : ''}\n`,
+    `${formatCount(events)} events on ${formatCount(records)} distinct records in ${seconds} s (${
+      formatCount(eventsPerSecond)
+    }/s)${rejected > 0 ? `; ${formatCount(rejected)} rows could not be used` : ''}\n`,
     `${replicas.nodes} replicas ` +
     (replicas.identical
       ? 'are identical'
@@ -42,7 +42,7 @@ export function describeReport (report: DemoReport): string {
     `${
       replicas.wrongRecords === 0
         ? ', and every record matches the events'
-        : `, and ${count(replicas.wrongRecords)} RECORDS ARE WRONG`
+        : `, and ${formatCount(replicas.wrongRecords)} RECORDS ARE WRONG`
     }; ` +
     `settled ${drainSeconds} s after the last event\n\n`,
     table(
@@ -50,9 +50,9 @@ export function describeReport (report: DemoReport): string {
         'still waiting'],
       [consumerRow('fast', fast), consumerRow('slow', slow)]
     ),
-    `\nThe slow consumer's backlog never exceeded ${count(slow.largestBacklog)} of ${
-      count(records)
-    } live records, after ${count(events)} events.\n\n`,
+    `\nThe slow consumer's backlog never exceeded ${formatCount(slow.largestBacklog)} of ${
+      formatCount(records)
+    } live records, after ${formatCount(events)} events.\n\n`,
     table(
       ['latency, ms', 'p50', 'p95', 'p99', 'samples'],
       [latencyRow('write: put called to resolved', report.writeMs),
@@ -67,17 +67,17 @@ function consumerRow (
   name: string,
   { ratePerSecond, changes, coalescingRatio, largestBacklog, backlog }: DemoConsumerReport
 ): string[] {
-  return [name, ratePerSecond === null ? 'no limit' : `${count(ratePerSecond)}/s`, count(changes),
-    coalescingRatio.toFixed(2), count(largestBacklog), count(backlog)]
+  return [name, ratePerSecond === null ? 'no limit' : `${formatCount(ratePerSecond)}/s`, formatCount(changes),
+    coalescingRatio.toFixed(2), formatCount(largestBacklog), formatCount(backlog)]
 }
 
 function latencyRow (
   name: string,
   { p50Ms, p95Ms, p99Ms, count: samples }: LatencySummary
 ): string[] {
-  return [name, ...[p50Ms, p95Ms, p99Ms].map(ms => ms.toFixed(2)), count(samples)]
+  return [name, ...[p50Ms, p95Ms, p99Ms].map(ms => ms.toFixed(2)), formatCount(samples)]
 }
 
-function count (value: number): string {
+function formatCount (value: number): string {
   return value.toLocaleString('en-US')
 }

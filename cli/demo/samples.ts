@@ -1,15 +1,14 @@
 /**
- * How long sampled writes take to be seen elsewhere. Only a write with the latest event time of its
- * record is sampled.
+ * Measures how long sampled writes take to become visible elsewhere. Only a write with the latest
+ * event time of its record is sampled.
  *
- *   replication   from the call of put until another node reads the fields as they were written,
- *                 each other node by itself. A sample that a later event supersedes before it was
- *                 read is dropped: its delay is not known
- *   delivery      from the call of put until a consumer gets a batch with the record at that
- *                 version, or at a later one
+ * - Replication: from the call of put until another node returns the written fields, for each other
+ *   node. A sample is dropped if a later event supersedes it first, because its delay is then
+ *   unknown.
+ * - Delivery: from the call of put until a consumer gets the record at that version or a later one.
  *
- * Another node is looked at whenever the loop that writes lets go, about once per millisecond: no
- * figure is finer than that.
+ * Other nodes are polled whenever the write loop yields, about once per millisecond, which limits
+ * the resolution.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
@@ -28,12 +27,10 @@ export interface Sample {
   readonly startMs: number
 }
 
-/**
- * More samples than this are not waited for at a time: looking for them must not become the load.
- */
+/** The most samples that are polled at a time, so that polling does not become the load. */
 const MAX_PENDING = 32
 
-/** Looks for samples at one node. */
+/** Polls one node for samples. */
 export class ReplicationWatch {
   readonly #cache: Cache
   readonly #model: Model

@@ -10,8 +10,11 @@ import { table } from '../table.js'
 import { isAt, nameOfSetting, shownValue, type GivenSetting } from './layers.js'
 import { Settings } from './sources.js'
 
-/** In a file with `caches`, the timing and the port are those of a node. */
-export function ofClient (settings: Settings): Settings {
+/**
+ * Selects the settings for a client. In a file with `caches`, `timing` and `metrics` belong to the
+ * node, and are dropped.
+ */
+export function clientSettingsOf (settings: Settings): Settings {
   const ofNodes = new Set(settings.all.filter(it => isAt(it, 'caches')).map(it => it.source))
   const isOfNode = (it: GivenSetting): boolean =>
     ofNodes.has(it.source) && (isAt(it, 'timing') || isAt(it, 'metrics'))
@@ -24,7 +27,10 @@ export function clusterFlagsOf (settings: Settings): ClusterFlags {
   return { cluster, client, limits: settings.limits }
 }
 
-/** Only those that are set. @throws ConfigError */
+/**
+ * Returns only the log and metrics settings that are set.
+ * @throws ConfigError
+ */
 export function observationOf (settings: Settings): Partial<ObservationFlags> {
   const read = <T>(path: string[], parse: (name: string) => (text: string) => T): T | undefined => {
     const given = settings.at(...path)
@@ -45,7 +51,10 @@ export function observationOf (settings: Settings): Partial<ObservationFlags> {
   }
 }
 
-/** Without secrets: a table, or one JSON object with `{ value, source }` for each. */
+/**
+ * Formats settings without their secrets, as a table or as one JSON object with `{ value, source }`
+ * for each.
+ */
 export function textOfSettings (settings: readonly GivenSetting[], isJson = false): string {
   const rows = settings.map(it => [it.path.join('.'), shownValue(it), it.source] as const)
   if (isJson) {

@@ -1,6 +1,6 @@
 /** The commands whose subject is settings, with their flags: node, context and permissions. */
 import { limits } from '../../engine/limits.js'
-import { usualSettings } from '../../node/config.js'
+import { defaultSettings } from '../../node/config.js'
 import { ROLES } from '../../replication/messages/permissions.js'
 import { EXIT } from '../failure.js'
 import { durability, indexes, positiveNumber, wholeNumber } from '../flags.js'
@@ -8,11 +8,11 @@ import { writeText } from '../output.js'
 import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption,
   metricsPortOption, typedFlags, withSources, type Command } from '../shared-options.js'
 import { observationOf, textOfSettings } from './command-settings.js'
-import { withContextVerbs } from './context-verbs.js'
+import { withContextCommands } from './context-verbs.js'
 import { dashboardOptionsOf } from './dashboard-settings.js'
 import { unusedVariables } from './environment.js'
 import { nodeSetUpOf, type NodeSetUp } from './node-settings.js'
-import { groups, roles, textOfPermissions, type PermissionFlags } from './permissions.js'
+import { parseGroups, parseRoles, textOfPermissions, type PermissionFlags } from './permissions.js'
 import { Settings } from './sources.js'
 import type { ObservationFlags } from '../observation.js'
 
@@ -22,7 +22,7 @@ export interface NodeFlags extends NodeSetUp, ObservationFlags {
   readonly json?: boolean
 }
 
-/** @param runNode is handed in, so that a node's modules are loaded only when it runs */
+/** @param runNode is passed in, so that a node's modules are loaded only when it runs */
 export function withSettingsCommands (
   program: Command,
   end: (status: number) => void,
@@ -42,18 +42,18 @@ export function withSettingsCommands (
     end(EXIT.ok)
   })
 
-  withContextVerbs(program.command('context'))
+  withContextCommands(program.command('context'))
 
   program.command('permissions')
     .description(
       'print the minimal NATS permissions for a role, as a block of nats-server configuration'
     )
-    .requiredOption('--role <roles>', `${ROLES.join(', ')}; separate several with commas`, roles)
+    .requiredOption('--role <roles>', `${ROLES.join(', ')}; separate several with commas`, parseRoles)
     .option(
       '--name <id>',
       "the name of the user's node or client; without it, the user is for all nodes"
     )
-    .option('--group <group>', 'a consumer group that a reader may run; repeat it for more', groups)
+    .option('--group <group>', 'a consumer group that a reader may run; repeat it for more', parseGroups)
     .option('--all-groups', 'let a reader run, reset and remove any consumer group')
     .option('--cluster <name>', 'name of the cluster (default: as for other commands)')
     .option('--regions <clusters>', 'the other regions of a node, comma-separated')
@@ -76,7 +76,7 @@ function withNodeFlags (node: Command): Command {
     .option(
       '--durability <mode>',
       'async: stored writes survive a crash of the process; sync: also a power cut, at the ' +
-        `cost of one fsync per commit (default: ${usualSettings.durability})`,
+        `cost of one fsync per commit (default: ${defaultSettings.durability})`,
       durability
     )
     .option(
@@ -88,13 +88,13 @@ function withNodeFlags (node: Command): Command {
       '--shards <n>',
       'the initial number of shards of the cache',
       wholeNumber('--shards', 1, limits.maxShards),
-      usualSettings.shards
+      defaultSettings.shards
     )
     .option(
       '--replicas <n>',
       'how many nodes keep a copy of each record',
       wholeNumber('--replicas', 1, limits.maxReplicas),
-      usualSettings.replicas
+      defaultSettings.replicas
     )
     .option(
       '--groups <n>',

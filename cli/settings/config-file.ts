@@ -13,11 +13,14 @@ import { ConfigError } from '../../engine/errors.js'
 import { SETTING_TYPES } from './environment.js'
 import { settingsIn, type GivenSetting } from './layers.js'
 
-const NAMES = ['json', 'js', 'mjs', 'ts'].map(ending => `millpond.config.${ending}`)
+const CONFIG_FILE_NAMES = ['json', 'js', 'mjs', 'ts'].map(ending => `millpond.config.${ending}`)
 
-/** The one in the working directory. @throws ConfigError where there are several */
+/**
+ * Finds the config file in the working directory.
+ * @throws ConfigError if there are several
+ */
 export function findConfigFile (): string | undefined {
-  const [first, second] = NAMES.filter(name => existsSync(name))
+  const [first, second] = CONFIG_FILE_NAMES.filter(name => existsSync(name))
   if (second === undefined) return first
   throw new ConfigError(`both ${first} and ${second} exist. Remove one, or give --config`)
 }
@@ -27,7 +30,7 @@ export async function readConfigFile (file: string, source = file): Promise<Give
   if (!existsSync(file)) throw new ConfigError(`${file} does not exist`)
   let given: unknown
   try {
-    given = await load(resolve(file))
+    given = await loadConfigFile(resolve(file))
   } catch (error) {
     throw new ConfigError(`${file} cannot be read: ${messageOf(error)}`, error)
   }
@@ -54,7 +57,7 @@ export function withAbsolutePaths (
   })
 }
 
-async function load (file: string): Promise<unknown> {
+async function loadConfigFile (file: string): Promise<unknown> {
   if (!/\.[cm]?[jt]s$/.test(file)) {
     return parseJson(new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file)))
   }
@@ -65,7 +68,10 @@ async function load (file: string): Promise<unknown> {
   return await (loaded as { readonly default?: unknown }).default
 }
 
-/** Comments and trailing commas are read. An error quotes no text, which may be a password. */
+/**
+ * Accepts comments and trailing commas. An error never quotes the text, which may contain a
+ * password.
+ */
 function parseJson (text: string): unknown {
   const errors: ParseError[] = []
   const value: unknown = parse(text, errors, { allowTrailingComma: true })
@@ -80,7 +86,10 @@ function parseJson (text: string): unknown {
   )
 }
 
-/** A command takes only some settings, and would pass over the others' misspellings. */
+/**
+ * Checks every name, because a command uses only some settings and would ignore misspellings in the
+ * others.
+ */
 function assertSetting (path: readonly string[], file: string): void {
   let known = [...SETTING_TYPES.keys(), 'nats.authenticator'].map(name => name.split('.'))
   for (const [depth, name] of path.entries()) {

@@ -6,67 +6,67 @@ import { writeNdjson, writeText } from '../output.js'
 import { cacheOption, typedFlags, withConnection, withSources,
   type Command } from '../shared-options.js'
 import { table } from '../table.js'
-import { clusterFlagsOf, ofClient, textOfSettings } from './command-settings.js'
+import { clusterFlagsOf, clientSettingsOf, textOfSettings } from './command-settings.js'
 import { withAbsolutePaths } from './config-file.js'
 import { contextNames, readContext, removeContext, saveContext, selectContext,
   selectedContext } from './contexts.js'
 import { BY_DEFAULT, overlaid, settingsIn, shownValue, treeOf } from './layers.js'
-import { Settings, settingsOfFlags, USUAL } from './sources.js'
+import { Settings, settingsOfFlags, DEFAULT_SETTINGS } from './sources.js'
 
-interface VerbFlags {
+interface ContextFlags {
   readonly json?: boolean
   readonly select?: boolean
   readonly force?: boolean
 }
 
-export function withContextVerbs (context: Command): void {
+export function withContextCommands (context: Command): void {
   context.description('save the servers, login and cache of a cluster under a name')
   const verb = (name: string, description: string, isDefault = false): Command =>
     context.command(name, { isDefault }).description(description).option('--json', 'print JSON')
-  const thenList = (change: (name: string) => void) => async (name: string, flags: VerbFlags) => {
+  const thenList = (change: (name: string) => void) => async (name: string, flags: ContextFlags) => {
     change(name)
-    await list(flags)
+    await listContexts(flags)
   }
-  verb('list', 'list the contexts; * marks the selected one', true).action(list)
+  verb('list', 'list the contexts; * marks the selected one', true).action(listContexts)
   withConnection(
     verb('add', 'save the given flags as a context').argument('<name>', 'the name of the context')
       .option('--select', 'also select it').option(
         '--force',
         'replace an existing context of this name'
       )
-  ).addOption(cacheOption()).action(add)
+  ).addOption(cacheOption()).action(addContext)
   verb('select', 'select a context as the default for all commands except millpond node')
     .argument('<name>', 'the name of the context').action(thenList(selectContext))
-  verb('unselect', 'clear the selection').action(async (flags: VerbFlags) => {
+  verb('unselect', 'clear the selection').action(async (flags: ContextFlags) => {
     selectContext(undefined)
-    await list(flags)
+    await listContexts(flags)
   })
   verb('remove', 'remove a context').argument('<name>', 'the name of the context').action(
     thenList(removeContext)
   )
   withSources(verb('show', 'print the settings that a client would use here, with their sources'))
-    .addOption(cacheOption()).action(async ({ json }: VerbFlags, command: Command) => {
-      const settings = ofClient(await Settings.of(typedFlags(command)))
+    .addOption(cacheOption()).action(async ({ json }: ContextFlags, command: Command) => {
+      const settings = clientSettingsOf(await Settings.of(typedFlags(command)))
       const used = [...Object.keys(clusterFlagsOf(settings).client), 'cache', 'limits']
       const shown = settings.all.filter(({ path: [name = ''] }) => used.includes(name))
       await writeText(textOfSettings(shown, json))
     })
 }
 
-async function add (name: string, flags: VerbFlags, command: Command): Promise<void> {
+async function addContext (name: string, flags: ContextFlags, command: Command): Promise<void> {
   if (flags.force !== true && contextNames().includes(name)) {
     throw new ConfigError(`context ${name} already exists. Give --force to replace it`)
   }
   const given = withAbsolutePaths(settingsOfFlags(typedFlags(command)), '.')
-  const settings = new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given))
+  const settings = new Settings(overlaid(settingsIn(DEFAULT_SETTINGS, BY_DEFAULT), given))
   assertDiallable(clusterFlagsOf(settings).client.nats)
   checkToken('cache name', settings.cache)
   saveContext(name, treeOf(given))
   if (flags.select === true) selectContext(name)
-  await list(flags)
+  await listContexts(flags)
 }
 
-async function list ({ json }: VerbFlags): Promise<void> {
+async function listContexts ({ json }: ContextFlags): Promise<void> {
   const selected = selectedContext()
   const all = await Promise.all(
     contextNames().map(async name => {

@@ -1,6 +1,6 @@
 /**
- * Contexts: the settings of a client under a name, each a file that only its user can read
- * (SPEC N2). They lie where the XDG Base Directory Specification says: it ignores a relative path.
+ * A context is a named set of client settings, in a file that only its user can read (SPEC N2). The
+ * files are located by the XDG Base Directory Specification, which ignores a relative path.
  */
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -15,43 +15,43 @@ import type { GivenSetting, SettingTree } from './layers.js'
 
 const SELECTED = 'selected'
 
-function pathOf (file = ''): string {
+function contextPath (file = ''): string {
   const given = process.env['XDG_CONFIG_HOME'] ?? ''
   const home = isAbsolute(given) ? given : join(homedir(), '.config')
   return join(home, 'millpond', 'contexts', file)
 }
 
 export function contextNames (): string[] {
-  const files = existsSync(pathOf()) ? inFolder(() => readdirSync(pathOf())) : []
+  const files = existsSync(contextPath()) ? inFolder(() => readdirSync(contextPath())) : []
   return files.flatMap(file => /^(.+)\.json$/.exec(file)?.[1] ?? []).sort()
 }
 
 export function selectedContext (): string | undefined {
-  if (!existsSync(pathOf(SELECTED))) return undefined
-  return inFolder(() => readFileSync(pathOf(SELECTED), 'utf8')).trim()
+  if (!existsSync(contextPath(SELECTED))) return undefined
+  return inFolder(() => readFileSync(contextPath(SELECTED), 'utf8')).trim()
 }
 
 /** @throws ConfigError */
 export function readContext (name: string): Promise<GivenSetting[]> {
-  return readConfigFile(pathOf(`${existing(name)}.json`), `context ${name}`)
+  return readConfigFile(contextPath(`${existing(name)}.json`), `context ${name}`)
 }
 
 /** @throws ConfigError */
 export function saveContext (name: string, settings: SettingTree): void {
-  // A URL in the place of the name is refused, and must not be quoted with its login.
-  write(`${checkToken('context name', withoutLogin(name))}.json`, JSON.stringify(settings, null, 2))
+  // A URL given as the name is rejected, and the error must not quote its login.
+  writeContextFile(`${checkToken('context name', withoutLogin(name))}.json`, JSON.stringify(settings, null, 2))
 }
 
 /** @param name undefined for none. @throws ConfigError */
 export function selectContext (name: string | undefined): void {
-  if (name === undefined) inFolder(() => rmSync(pathOf(SELECTED), { force: true }))
-  else write(SELECTED, existing(name))
+  if (name === undefined) inFolder(() => rmSync(contextPath(SELECTED), { force: true }))
+  else writeContextFile(SELECTED, existing(name))
 }
 
 /** @throws ConfigError */
 export function removeContext (name: string): void {
   if (selectedContext() === name) selectContext(undefined)
-  const file = pathOf(`${existing(name)}.json`)
+  const file = contextPath(`${existing(name)}.json`)
   inFolder(() => rmSync(file))
 }
 
@@ -64,13 +64,13 @@ function existing (name: string): string {
   )
 }
 
-/** A command that runs meanwhile reads the old file or the new one. */
-function write (file: string, text: string): void {
+/** Writes atomically, so that a concurrent command reads either the old file or the new one. */
+function writeContextFile (file: string, text: string): void {
   inFolder(() => {
-    makeFolder(pathOf(), { mode: 0o700 })
-    const draft = pathOf(`${file}.${process.pid}`)
+    makeFolder(contextPath(), { mode: 0o700 })
+    const draft = contextPath(`${file}.${process.pid}`)
     writeFileSync(draft, `${text}\n`, { mode: 0o600 })
-    renameSync(draft, pathOf(file))
+    renameSync(draft, contextPath(file))
   })
 }
 

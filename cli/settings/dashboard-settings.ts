@@ -1,4 +1,3 @@
-/** The settings below `dashboard`, as the options of the page of `millpond node` (SPEC W2). */
 import { readFileSync } from 'node:fs'
 import type { DashboardOptions } from '../../dashboard/dashboard.js'
 import { checkAccess } from '../../dashboard/http/access.js'
@@ -8,7 +7,11 @@ import { oneOf } from '../flags.js'
 import { isAt, nameOfSetting, type GivenSetting } from './layers.js'
 import type { Settings } from './sources.js'
 
-/** @returns undefined where the page is off. @throws ConfigError, which never has the token */
+/**
+ * Turns the settings below `dashboard` into the dashboard options of `millpond node` (SPEC W2).
+ * @returns undefined if the dashboard is off
+ * @throws ConfigError, which never contains the token
+ */
 export function dashboardOptionsOf (settings: Settings): DashboardOptions | undefined {
   const given = settings.at('dashboard', 'show')
   const show = given === undefined
@@ -31,7 +34,7 @@ function assertHasPort (settings: Settings): void {
   throw new ConfigError(`${flag.source}: the dashboard needs a port; give --metrics-port too`)
 }
 
-/** Of the token and its file, that of the later source counts. */
+/** If both the token and a token file are set, the later source wins. */
 function tokenOf (settings: Settings): unknown {
   const isFile = (it: GivenSetting): boolean => isAt(it, 'dashboard', 'adminTokenFile')
   const given = settings.all.findLast(it => isFile(it) || isAt(it, 'dashboard', 'adminToken'))

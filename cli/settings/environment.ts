@@ -7,14 +7,14 @@ import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { ClientConfig, nodeConfig } from '../../node/config.js'
-import { bare, type Described } from '../../node/parse-settings.js'
+import { unwrapOptional, type Described } from '../../node/parse-settings.js'
 import { settingsIn, type GivenSetting } from './layers.js'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
-/** By its dotted name, the type of each setting. */
+/** Lists the dotted name and the type of each setting in a schema. */
 function typesIn (schema: Described, name = ''): Array<[name: string, type: string]> {
-  const { entries, type } = bare(schema) as Described
+  const { entries, type } = unwrapOptional(schema) as Described
   if (entries === undefined) return type === 'custom' ? [] : [[name.slice(1), type]]
   return Object.entries(entries).flatMap(([key, part]) => typesIn(part, `${name}.${key}`))
 }
@@ -38,7 +38,10 @@ export function variableOf (setting: string): string {
   return `MILLPOND_${setting.replaceAll(/\.|(?=[A-Z])/g, '_').toUpperCase()}`
 }
 
-/** An empty variable is not set. @throws ConfigError */
+/**
+ * An empty variable counts as unset.
+ * @throws ConfigError
+ */
 export function settingsOfEnvironment (env: Environment): GivenSetting[] {
   assertNoneMistyped(env)
   return [...SETTING_TYPES].flatMap(([name, type]) => {
@@ -48,13 +51,18 @@ export function settingsOfEnvironment (env: Environment): GivenSetting[] {
   })
 }
 
-/** They are not refused: Kubernetes sets such ones for a service that is named millpond. */
+/**
+ * Unknown variables are not rejected, because Kubernetes sets some for a service named millpond.
+ */
 export function unusedVariables (env: Environment): string[] {
   const known = new Set(['config', 'context', ...SETTING_TYPES.keys()].map(variableOf))
   return Object.keys(env).filter(name => name.startsWith('MILLPOND_') && !known.has(name))
 }
 
-/** Without its MILLPOND_NATS_TLS_CA_FILE a command would send its login in the clear. */
+/**
+ * Rejects misplaced underscores. With a mistyped MILLPOND_NATS_TLS_CA_FILE, a command would send
+ * its login in the clear.
+ */
 function assertNoneMistyped (env: Environment): void {
   const letters = (name: string): string => name.replaceAll('_', '')
   for (const name of unusedVariables(env)) {

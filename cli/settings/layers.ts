@@ -1,7 +1,3 @@
-/**
- * Settings come in layers: a file or a context, the environment, flags. Each setting has the value
- * of the last layer that names it, and remembers that source (SPEC N1).
- */
 import { isPlainObject } from '../../engine/checks/plain.js'
 import { canCombine, LOGIN_SECRETS } from '../../replication/transport/nats/credentials.js'
 import { withoutLogin } from '../../replication/transport/nats/nats-options.js'
@@ -11,13 +7,16 @@ export type SettingTree = Record<string, unknown>
 export interface GivenSetting {
   readonly path: readonly string[]
   readonly value: unknown
-  /** In words: a file, a variable or a flag. */
+  /** The name of the file, variable or flag, for messages. */
   readonly source: string
 }
 
 export const BY_DEFAULT = 'default'
 
-/** One for each leaf. An empty object is a leaf: `tls: {}` and a cache without settings count. */
+/**
+ * Flattens a tree into one setting per leaf. An empty object is a leaf, so `tls: {}` and a cache
+ * without settings count.
+ */
 export function settingsIn (
   value: unknown,
   source: string,
@@ -37,7 +36,10 @@ export function isAt (
   return beginning.every((name, i) => path[i] === name)
 }
 
-/** A later way to log in replaces an earlier one, unless the two can be combined. */
+/**
+ * Merges layers, with later ones winning. A later login method replaces an earlier one, unless the
+ * two can be combined.
+ */
 export function overlaid (
   ...layers: ReadonlyArray<readonly GivenSetting[]>
 ): readonly GivenSetting[] {
@@ -56,7 +58,7 @@ export function overlaid (
 
 export function treeOf (settings: readonly GivenSetting[]): SettingTree {
   const tree: SettingTree = {}
-  // Not assigned: a setting may be named __proto__, and is refused by that name later.
+  // Plain assignment would mishandle a setting named __proto__, which is rejected by name later.
   const set = (at: SettingTree, name: string, value: unknown) =>
     Object.defineProperty(at, name, { value, enumerable: true, writable: true })
   const within = (at: SettingTree, name: string): SettingTree => {
@@ -70,12 +72,12 @@ export function treeOf (settings: readonly GivenSetting[]): SettingTree {
   return tree
 }
 
-/** For a message: its flag, or its name with its source. */
+/** Names a setting in a message: by its flag, or by its path and source. */
 export function nameOfSetting ({ path, source }: GivenSetting): string {
   return source.startsWith('--') ? source : `${path.join('.')} of ${source}`
 }
 
-/** As it may be printed. */
+/** Returns the value with secrets hidden. */
 export function shownValue ({ path, value }: GivenSetting): unknown {
   if (typeof value === 'function') return '(a function)'
   if (isAt({ path }, 'dashboard', 'adminToken')) return '(hidden)'

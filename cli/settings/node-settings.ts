@@ -10,11 +10,11 @@ import { Settings, settingsOfFlags, type GivenFlags } from './sources.js'
 export interface NodeSetUp {
   readonly config: NodeConfig
   readonly limits: Limits
-  /** With the defaults, but for those of limits. */
+  /** Includes the defaults, except those of limits. */
   readonly effective: readonly GivenSetting[]
 }
 
-const OF_NODE = {
+const NODE_FLAGS = {
   data: 'dataDir',
   durability: 'durability',
   memoryMib: 'memoryBudgetBytes',
@@ -25,13 +25,13 @@ const OF_NODE = {
   regions: 'regions.with',
   regionCaches: 'regions.caches'
 }
-const OF_CACHE = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
+const CACHE_FLAGS = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
 
 /** @throws ConfigError */
 export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   const { memoryMib } = flags
   const bytes = typeof memoryMib === 'number' ? Math.ceil(memoryMib * 2 ** 20) : undefined
-  const ofNode = settingsOfFlags({ ...flags, memoryMib: bytes }, OF_NODE)
+  const ofNode = settingsOfFlags({ ...flags, memoryMib: bytes }, NODE_FLAGS)
   const ofTiming = settingsOfFlags(flags, { scrubPeriodMs: 'scrubPeriodMs' })
     .map(it => ({ ...it, path: ['timing', ...it.path] }))
   const settings = new Settings(
@@ -52,9 +52,9 @@ export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   return { config, limits: settings.limits, effective: [...effective, ...others] }
 }
 
-/** A node runs `caches`, or else the one `cache`. Flags are of one cache. */
+/** A node runs `caches`, or else the single `cache`. Flags apply to one cache. */
 function settingsOfCache (given: Settings, flags: GivenFlags): GivenSetting[] {
-  const [ofFlags, names] = [settingsOfFlags(flags, OF_CACHE), given.cacheNames]
+  const [ofFlags, names] = [settingsOfFlags(flags, CACHE_FLAGS), given.cacheNames]
   if (names.length > 0 && ofFlags.length === 0 && flags['cache'] === undefined) return []
   const { cache } = given
   if (names.length > 0 && !names.includes(cache)) {
@@ -79,7 +79,7 @@ function assertOnePlace (settings: Settings, flags: GivenFlags): void {
   )
 }
 
-/** @throws ConfigError when a setting would promise what the others do not let it keep */
+/** @throws ConfigError if a setting needs a data directory */
 function assertNeedsNoDisk (settings: Settings, flags: GivenFlags): void {
   const [durability, budget] = [settings.at('durability'), settings.at('memoryBudgetBytes')]
   if (durability?.value === 'sync') {

@@ -15,15 +15,18 @@ export interface PermissionFlags {
   readonly json?: boolean
 }
 
-export function roles (text: string, earlier: readonly Role[] = []): Role[] {
+export function parseRoles (text: string, earlier: readonly Role[] = []): Role[] {
   return [...earlier, ...text.split(',').map(oneOf('--role', ROLES))]
 }
 
-export function groups (text: string, earlier: readonly string[] = []): string[] {
+export function parseGroups (text: string, earlier: readonly string[] = []): string[] {
   return [...earlier, groupArgument(text)]
 }
 
-/** The name is never that of a file or a context: the user is mostly another one. */
+/**
+ * The name is never taken from a file or a context, because the permissions are usually for another
+ * user.
+ */
 export function textOfPermissions (
   { role, name, group, allGroups, regions, json }: PermissionFlags,
   settings: Settings

@@ -11,11 +11,11 @@ import { BY_DEFAULT, isAt, overlaid, settingsIn, treeOf, type GivenSetting,
   type SettingTree } from './layers.js'
 import { withoutForeignLogins } from './logins.js'
 
-export const USUAL = { cluster: 'millpond', nats: { servers: 'nats://127.0.0.1:4222' } } as const
-export const USUAL_CACHE = 'default'
+export const DEFAULT_SETTINGS = { cluster: 'millpond', nats: { servers: 'nats://127.0.0.1:4222' } } as const
+export const DEFAULT_CACHE = 'default'
 
-/** By the name of a flag's value, its setting. */
-const OF_FLAGS = {
+/** Maps commander's option names to the paths of settings. */
+const SETTING_OF_FLAG = {
   cluster: 'cluster',
   cache: 'cache',
   name: 'name',
@@ -42,16 +42,16 @@ const OF_FLAGS = {
   adminTokenFile: 'dashboard.adminTokenFile'
 } as const
 
-/** Only those that were typed. */
+/** The flags that the user typed, without defaults. */
 export type GivenFlags = Readonly<Record<string, unknown>>
 
 export function flagNamed (name: string): string {
   return `--${name.replaceAll(/[A-Z]/g, letter => `-${letter.toLowerCase()}`)}`
 }
 
-/** With the names of flags in the place of those of settings. */
+/** Replaces the names of NATS settings in a message by their flags. */
 export function withFlagNames (message: string): string {
-  return Object.entries(OF_FLAGS).reduce(
+  return Object.entries(SETTING_OF_FLAG).reduce(
     (text, [flag, setting]) =>
       setting.startsWith('nats.')
         ? text.replaceAll(new RegExp(`(?<![\\w/"])${setting}\\b`, 'g'), flagNamed(flag))
@@ -60,10 +60,10 @@ export function withFlagNames (message: string): string {
   )
 }
 
-/** @param table by the name of a flag's value, the path of its setting */
+/** @param table maps commander's option names to the paths of settings */
 export function settingsOfFlags (
   flags: GivenFlags,
-  table: Readonly<Record<string, string>> = OF_FLAGS
+  table: Readonly<Record<string, string>> = SETTING_OF_FLAG
 ): GivenSetting[] {
   return Object.entries(table).flatMap(([flag, setting]) =>
     settingsIn(flags[flag], flagNamed(flag), setting.split('.'))
@@ -72,10 +72,10 @@ export function settingsOfFlags (
 
 /** A context always names servers, so that its login is bound to them. */
 async function layerOfContext (name: string): Promise<GivenSetting[]> {
-  return [...overlaid(settingsIn({ nats: USUAL.nats }, BY_DEFAULT), await readContext(name))]
+  return [...overlaid(settingsIn({ nats: DEFAULT_SETTINGS.nats }, BY_DEFAULT), await readContext(name))]
 }
 
-/** @param isNode a node takes no context that was not named: it would join that cluster unasked */
+/** @param isNode a node ignores the selected context, or it could join that cluster by accident */
 async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promise<GivenSetting[]> {
   const { MILLPOND_CONFIG, MILLPOND_CONTEXT } = process.env
   const isTyped = config !== undefined || context !== undefined
@@ -85,7 +85,8 @@ async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promis
   if (file && name) {
     throw new ConfigError(`the file ${file} and the context ${name} are both given: give one`)
   }
-  // An empty flag is an unset variable of a script, which does not mean the selected context.
+  // An empty flag comes from an unset shell variable, and must not fall back to the selected
+  // context.
   if (name || context !== undefined) return await layerOfContext(name ?? '')
   if (file !== undefined) return file === '' ? [] : await readConfigFile(file)
   const found = findConfigFile()
@@ -94,7 +95,10 @@ async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promis
   return selected === undefined ? [] : await layerOfContext(selected)
 }
 
-/** A later layer may name the same servers without `tls://`, and keep the login. */
+/**
+ * Keeps TLS on even if a later layer names the same servers without `tls://`, and so inherits the
+ * login.
+ */
 function keepingTls (layer: readonly GivenSetting[]): GivenSetting[] {
   const secure = layer.filter(it => isAt(it, 'nats', 'servers') && /\btls:/i.test(String(it.value)))
   return [...secure.map(({ source }) => ({ path: ['nats', 'tls'], value: {}, source })), ...layer]
@@ -108,20 +112,24 @@ export class Settings {
     const [base, env] = [await baseOf(flags, isNode), settingsOfEnvironment(process.env)]
     const layers = [keepingTls(base), keepingTls(env), settingsOfFlags(flags)]
     const own = withoutForeignLogins(layers, text => process.stderr.write(`millpond: ${text}\n`))
-    return new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), ...own))
+    return new Settings(overlaid(settingsIn(DEFAULT_SETTINGS, BY_DEFAULT), ...own))
   }
 
-  /** These settings, unchecked, as the library takes them. @throws ConfigError */
+  /**
+   * Returns the named settings, unchecked, in the form that the library takes.
+   * @throws ConfigError
+   */
   pick (names: readonly string[]): SettingTree {
     const tree = treeOf(this.all.filter(({ path: [name = ''] }) => names.includes(name)))
     const nats = tree['nats'] as SettingTree | undefined
     if (typeof nats?.['servers'] !== 'string') return tree
-    // With a login in it, the text is refused whole: a part of a password would be printed.
+    // Text with a login is not split, so it is rejected whole. Otherwise part of a password could
+    // be printed.
     const parts = nats['servers'].includes('@') ? [nats['servers']] : nats['servers'].split(',')
     const servers = parts.map(it => it.trim()).filter(it => it !== '')
     if (servers.length > 0) return { ...tree, nats: { ...nats, servers } }
     throw new ConfigError(
-      `--nats ${JSON.stringify(nats['servers'])}: give a NATS server, such as ${USUAL.nats.servers}`
+      `--nats ${JSON.stringify(nats['servers'])}: give a NATS server, such as ${DEFAULT_SETTINGS.nats.servers}`
     )
   }
 
@@ -133,11 +141,14 @@ export class Settings {
     return Object.keys(Object(this.pick(['caches'])['caches'] ?? {}) as object)
   }
 
-  /** The cache of a command that uses one. @throws ConfigError where several could be meant */
+  /**
+   * The cache that a command should use.
+   * @throws ConfigError if that is ambiguous
+   */
   get cache (): string {
     const [named, { cacheNames }] = [this.at('cache')?.value, this]
     if (typeof named === 'string') return named
-    if (named === undefined && cacheNames.length <= 1) return cacheNames[0] ?? USUAL_CACHE
+    if (named === undefined && cacheNames.length <= 1) return cacheNames[0] ?? DEFAULT_CACHE
     throw new ConfigError(
       'there are several caches. Give --cache or the setting cache, with one of ' +
         cacheNames.join(', ')

@@ -1,14 +1,14 @@
 /**
- * The model of sizing (SPEC I15), first half: how much of each unit one node has to keep or to do.
- * A figure of the node is the sum of these amounts, each times its cost (unit-costs.ts). The
- * benchmark fits the costs to the same amounts, so no formula has a second home.
+ * The first half of the model: how much of each unit one node has to keep or process. Each resource
+ * estimate is the sum of these amounts times their unit costs. The benchmark fits the costs to the
+ * same amounts, so each formula exists only once.
  *
- * Keys are taken to be written and read evenly, and independently of each other. A write has all
- * fields of its record. Regions are taken to be alike: each has as many nodes and writers, and
- * names all the others.
+ * The model assumes that keys are written and read uniformly and independently, and that a write
+ * sets all fields of its record. It also assumes that all regions have the same number of nodes and
+ * writers, and that each is linked to all others.
  */
 import * as v from '../../engine/checks/schema.js'
-import { changeSpanMs, intervals, regionBeatMs, timingOf,
+import { changeSpanMs, intervals, regionHeartbeatMs, timingOf,
   TimingConfig } from '../../engine/timing.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 
@@ -17,26 +17,26 @@ export interface CacheDemand {
   /** The clusters that share the cache. Each has all records, and applies all writes. */
   readonly regions: number
   readonly records: number
-  /** Of the key and the values, without the names of fields. */
+  /** The size of the key and the values, without field names. */
   readonly recordBytes: number
   readonly indexes: number
   /** The share of the shards that are in memory: above 0, and at most 1. */
   readonly residentShare: number
-  /** Of all regions together. */
+  /** The total over all regions. */
   readonly writesPerSecond: number
   /** In each region. */
   readonly getsPerSecond: number
-  /** In each region. Each of them is given every write. */
+  /** In each region. Each group receives every write. */
   readonly consumerGroups: number
 }
 
 /** One node of a cluster under a demand. */
 export interface NodeSituation extends CacheDemand, CacheShape {
-  /** Of its region. */
+  /** The number of nodes in its region. */
   readonly nodes: number
   /** The placement groups of this node. */
   readonly heldGroups: number
-  /** The writes of so long share a flush, and a poll of each consumer group. */
+  /** Writes within this interval share one flush, and one poll of each consumer group. */
   readonly stepMs: number
 }
 
@@ -53,51 +53,56 @@ const timing = timingOf(v.parse(TimingConfig, {}))
 export const SIZED_STEP_MS = timing.storeIntervalMs
 
 /**
- * A shard that is being asked of one region is asked of the next in a question of its own. Counted
- * in the simulation: up to 1.2 times the questions with three regions, and 1.6 with four.
+ * A shard that is already being fetched from one region is requested from the next in a separate
+ * request. The simulation showed up to 1.2 times the requests with three regions, and 1.6 times
+ * with four.
  */
-const QUESTIONS_PER_THIRD_REGION = 0.25
+const REQUESTS_PER_THIRD_REGION = 0.25
 
 function chanceOfAny (eventsPerSecond: number, withinMs: number): number {
   return -Math.expm1(-eventsPerSecond * withinMs / 1000)
 }
 
-/** In how many intervals of a second at least one event falls: those of one interval share it. */
+/** The number of intervals per second that contain at least one event. */
 function busyIntervals (eventsPerSecond: number, intervalMs: number): number {
   return chanceOfAny(eventsPerSecond, intervalMs) * 1000 / intervalMs
 }
 
 /**
- * The amounts that other regions add for a node which applies and takes so many writes.
- * Each node hears every offer of every node there, so these amounts grow with the nodes.
+ * The amounts that other regions add, for a node that applies `writes` and accepts `taken` writes
+ * per second. Each node receives every offer of every remote node, so these amounts grow with the
+ * number of nodes.
  */
 function ofRegions (situation: NodeSituation, writes: number, taken: number) {
   const { regions, nodes, groups, shards, replicas, heldGroups, writesPerSecond } = situation
   const others = regions - 1
-  // A long step has one question to each source. It has two offers: one of the writes of this
-  // region, and one of those that have arrived.
+  // A long step has one request to each source, and two offers: one for this region's writes, and
+  // one for writes that arrived from others.
   const batchMs = Math.max(intervals.regionBatchMs, situation.stepMs)
   const offerMs = Math.max(intervals.regionBatchMs, situation.stepMs / 2)
-  // An offer goes out at each beat, and a batch's time after the first change since the last one.
-  const offersOfNode = 1000 / regionBeatMs(timing) + writes / (1 + writes * offerMs / 1000)
+  // An offer is sent with each heartbeat, and one batch interval after the first change since the
+  // last offer.
+  const offersOfNode = 1000 / regionHeartbeatMs(timing) + writes / (1 + writes * offerMs / 1000)
   const offers = others * nodes * offersOfNode
-  // The nodes of one other region that forward any of the placement groups which this one forwards.
+  // The nodes of one other region that forward any of the placement groups that this node forwards.
   const sources = nodes * (1 - (1 - 1 / nodes) ** (heldGroups / replicas))
   const askedOfEach = sources * busyIntervals(taken / regions / sources, batchMs)
   const forwardedShards = shards * heldGroups / groups / replicas
   return {
     farNode: others * nodes,
     offer: offers,
-    /** With each offer that it hears, a node goes through its placement groups. */
+    /** A node iterates over its placement groups for each offer that it receives. */
     offerAndGroup: offers * heldGroups,
-    /** An offer took longer in the largest simulation. Its cause is not known. */
+    /** Offers took longer in the largest simulation, for an unknown reason. */
     offerAndNode: offers * others * nodes,
     /** An offer has a bit for each placement group. */
     offerBit: offers * groups,
     offeredShard: others * shards * busyIntervals(writesPerSecond / shards, batchMs),
-    /** It answers as many as it asks. */
-    question: others * askedOfEach * (1 + (others - 1) * QUESTIONS_PER_THIRD_REGION),
-    /** A diff of one shard. A forwarder fetches those of the others, and they fetch its own. */
+    /** Requests between regions. A node answers as many as it sends. */
+    question: others * askedOfEach * (1 + (others - 1) * REQUESTS_PER_THIRD_REGION),
+    /**
+     * Diffs of single shards. A forwarder fetches them from other regions, and those fetch its own.
+     */
     crossing: 2 * others * forwardedShards *
       busyIntervals(writesPerSecond / regions / shards, batchMs)
   }
@@ -117,12 +122,12 @@ export function amountsOf (situation: NodeSituation) {
   const writesPerGroup = situation.writesPerSecond / groups
   // The writes of one flush to one shard are one delta.
   const deltas = shards * busyIntervals(writes / shards || 0, stepMs)
-  // One holder takes a write from its client or from another region. One answers a get, and one
+  // One replica takes a write from its client or from another region. One answers a get, and one
   // gives a change to a consumer.
   const taken = writes / replicas
   const gets = situation.getsPerSecond * share / replicas
   const deliveries = taken * consumerGroups
-  // That holder publishes the write for the others, and the server sends it back as well.
+  // That replica publishes the write for the others, and the server also echoes it back.
   const isShared = replicas > 1
   const far = ofRegions(situation, writes, taken)
   // The writes that come from other regions are among `writes` already.
@@ -132,12 +137,12 @@ export function amountsOf (situation: NodeSituation) {
     ...far,
     node: 1,
     peer: nodes - 1,
-    /** With each heartbeat that it hears, a node goes through all its peers. */
+    /** A node iterates over all its peers for each heartbeat that it receives. */
     peerPair: (nodes - 1) ** 2,
-    /** Each node knows every copy of every placement group, and which have changed lately. */
+    /** Each node tracks every replica of every placement group, and which ones changed recently. */
     groupCopy: groups * replicas,
     changedCopy: groups * replicas * chanceOfAny(writesPerGroup, changeSpanMs(timing)),
-    /** Placement has a draw for each pair of them. */
+    /** Placement computes a score for each pair of node and placement group. */
     nodeAndGroup: nodes * groups,
     shard: shards * situation.residentShare,
     record: resident,
@@ -150,7 +155,7 @@ export function amountsOf (situation: NodeSituation) {
     storedByte: stored * recordBytes,
     /** Each answer of another region is flushed and stored apart from the writes of clients. */
     flush: flushes + busyIntervals(far.question, timing.storeIntervalMs),
-    /** A flush that other holders get and confirm; a batch is its part for one placement group. */
+    /** A flush that other replicas get and confirm; a batch is its part for one placement group. */
     sharedFlush: isShared ? flushes : 0,
     batch: isShared ? heldGroups * busyIntervals(writesPerGroup, stepMs) : 0,
     delta: deltas,

@@ -1,18 +1,18 @@
-/** Where a plan lies beyond a limit of the product, or beyond what was measured (SPEC I15). */
+/** Warnings for a plan that exceeds a limit of the product, or the measured range. */
 import type { Limits } from '../../engine/limits.js'
 import type { NodeSituation } from './amounts.js'
 import { USABLE_SHARE, type ClusterPlan } from './cluster-plan.js'
 import { MEASURED_UP_TO } from './unit-costs.js'
 
-/** The storm has failed with so many (docs/failures.md). */
+/** The storm has failed with this many shards (docs/failures.md). */
 const FAILED_SHARDS = 30_000
 
 /** A node looks up one or two thousand cold keys a second (docs/operations.md). */
 const COLD_GETS_PER_SECOND = 1000
 
-export const inFigures = (value: number): string => Math.round(value).toLocaleString('en-US')
+export const formatNumber = (value: number): string => Math.round(value).toLocaleString('en-US')
 
-/** How far a node goes in each direction in which the model could stop being true. */
+/** A node's size in each dimension in which the model could stop being valid. */
 export function extentOf (node: NodeSituation) {
   const share = node.heldGroups / node.groups
   return {
@@ -36,7 +36,7 @@ export function beyondMeasured ({ fullest, nodes }: ClusterPlan): string[] {
   const beyond = (Object.keys(extent) as Array<keyof NodeExtent>)
     .filter(name => extent[name] > MEASURED_UP_TO[name])
     .map(name =>
-      `${inFigures(extent[name])} ${name}; measured up to ${inFigures(MEASURED_UP_TO[name])}`
+      `${formatNumber(extent[name])} ${name}; measured up to ${formatNumber(MEASURED_UP_TO[name])}`
     )
   if (fullest.residentShare < 1) {
     beyond.push('some shards are only on disk, which makes their reads and writes cost more')
@@ -45,23 +45,23 @@ export function beyondMeasured ({ fullest, nodes }: ClusterPlan): string[] {
   return beyond
 }
 
-export function beyondLimits (plan: ClusterPlan, limits: Limits): string[] {
+export function beyondLimits (plan: ClusterPlan, productLimits: Limits): string[] {
   const { fits, shards, fullest } = plan
   const perShard = fullest.records / shards
   const coldGets = extentOf(fullest)['gets a second on a node'] * (1 - fullest.residentShare)
   return [
-    !fits && `even with ${limits.maxMembers} nodes, the fullest one uses more than ` +
+    !fits && `even with ${productLimits.maxMembers} nodes, the fullest one uses more than ` +
       `${USABLE_SHARE * 100} % of a resource`,
     fullest.replicas === 1 &&
     'with one replica, the records of a node are unavailable while it is down',
     coldGets > COLD_GETS_PER_SECOND &&
-    `${inFigures(coldGets)} gets a second from the disk of a node, if all keys are read ` +
-      `equally often; a node manages about ${inFigures(COLD_GETS_PER_SECOND)}`,
-    perShard > limits.warnRecordsPerShard &&
-    `${inFigures(perShard)} records in a shard; above ` +
-      `${inFigures(limits.warnRecordsPerShard)} a node warns that the shard is too large`,
+    `${formatNumber(coldGets)} gets a second from the disk of a node, if all keys are read ` +
+      `equally often; a node manages about ${formatNumber(COLD_GETS_PER_SECOND)}`,
+    perShard > productLimits.warnRecordsPerShard &&
+    `${formatNumber(perShard)} records in a shard; above ` +
+      `${formatNumber(productLimits.warnRecordsPerShard)} a node warns that the shard is too large`,
     shards >= FAILED_SHARDS &&
-    `${inFigures(shards)} shards; a small cluster with ${inFigures(FAILED_SHARDS)} failed ` +
+    `${formatNumber(shards)} shards; a small cluster with ${formatNumber(FAILED_SHARDS)} failed ` +
       'the fault test'
   ].filter(caveat => caveat !== false)
 }

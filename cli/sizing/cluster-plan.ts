@@ -1,57 +1,56 @@
 /**
- * How many nodes a demand takes (SPEC I15): the fewest of which the fullest one stays within
- * USABLE_SHARE of each resource of its machine, while one node is down. Each region has so many.
+ * Finds the number of nodes per region: the fewest for which the fullest node stays within
+ * USABLE_SHARE of each resource while one node is down. More nodes are not always better, because
+ * each receives the heartbeats of all others, so the sizes are tried in order.
  *
- * More nodes are not always better: each hears all the others. So every size is tried in turn.
- *
- * The share of the fullest node is asked of the product's own placement. It depends on the names
- * of the cache and of the nodes, so the worst of a few names counts.
+ * The share of the fullest node comes from the product's own placement. That depends on the names
+ * of the cache and the nodes, so the worst result of a few cache names is used.
  */
 import type { Limits } from '../../engine/limits.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { defaultGroups, type CacheShape } from '../../replication/membership/cache-shape.js'
 import { Placement } from '../../replication/membership/placement.js'
 import { SIZED_STEP_MS, type CacheDemand, type NodeSituation } from './amounts.js'
-import { figuresOf, INCREMENT_COSTS, type NodeFigures } from './unit-costs.js'
+import { resourcesOf, INCREMENT_COSTS, type NodeResources } from './unit-costs.js'
 
 export const SIZED_RESOURCES = ['memory', 'processor', 'disk', 'network'] as const
 export type SizedResource = typeof SIZED_RESOURCES[number]
 
-export interface SizeQuestion extends CacheDemand {
+export interface SizeRequest extends CacheDemand {
   readonly replicas: number
   /** The increments with an id or a position that all shards remember together. Default: 0. */
   readonly rememberedIncrements?: number
-  /** Default for both: they are suggested. */
+  /** If `shards` or `groups` is left out, the plan suggests a value. */
   readonly shards?: number | undefined
   readonly groups?: number | undefined
-  /** Of each node. Its processor is one core: nearly all its work is on one thread. */
+  /** Per node. A node is assumed to have one core, because nearly all its work is on one thread. */
   readonly memoryBytes: number
   readonly diskBytes: number
   readonly networkBytesPerSecond: number
 }
 
 export interface ClusterPlan extends CacheShape {
-  /** False where no cluster does: the plan is then that of one which comes near. */
+  /** False if no cluster is large enough. The plan then describes the closest one. */
   readonly fits: boolean
-  /** Of each region. */
+  /** Per region. */
   readonly nodes: number
-  /** The resource that is used most; `replicas` where the smallest cluster does. */
+  /** The most heavily used resource, or `replicas` if the smallest cluster is enough. */
   readonly decidedBy: SizedResource | 'replicas'
   /** The fullest node while another one is down. */
   readonly fullest: NodeSituation
-  /** Its disk has room for overwrites. */
-  readonly figures: NodeFigures
-  /** Its share of each resource of the machine. */
+  /** The needs of the fullest node, including disk space for overwrites. */
+  readonly figures: NodeResources
+  /** The fraction of each resource that the fullest node uses. */
   readonly used: Readonly<Record<SizedResource, number>>
 }
 
 /** The rest is for the error of the model, for repairs and for bursts. */
 export const USABLE_SHARE = 0.7
-/** A new replica merges a shard in one turn, and a fold writes all of it. */
+/** A new replica merges a shard without yielding, and a compaction rewrites all of it. */
 const RECORDS_PER_SHARD = 10_000
 /** Larger records than these count as several. */
 const COUNTED_RECORD_BYTES = 1000
-/** The deltas of a shard are folded when they outgrow its snapshot. Until then it has both. */
+/** A shard's deltas are compacted when they outgrow its snapshot. Until then both are on disk. */
 const OVERWRITTEN_DISK_FACTOR = 2
 /** With fewer placement groups, one more or less is a large part of a node. */
 const GROUPS_PER_NODE = 32
@@ -61,22 +60,22 @@ const STEP_SHARE = 0.02
 
 const powerOfTwoFrom = (least: number): number => 2 ** Math.max(0, Math.ceil(Math.log2(least)))
 
-function shapeFor (question: SizeQuestion, nodes: number, limits: Limits): CacheShape {
-  const { replicas } = question
-  const records = question.records * Math.max(1, question.recordBytes / COUNTED_RECORD_BYTES)
-  const { maxGroups, maxShards } = limits
+function shapeFor (request: SizeRequest, nodes: number, productLimits: Limits): CacheShape {
+  const { replicas } = request
+  const records = request.records * Math.max(1, request.recordBytes / COUNTED_RECORD_BYTES)
+  const { maxGroups, maxShards } = productLimits
   const wanted = Math.max(defaultGroups(maxShards), GROUPS_PER_NODE * nodes / replicas)
-  const groups = question.groups ??
-    Math.min(powerOfTwoFrom(wanted), maxGroups, question.shards ?? maxGroups)
+  const groups = request.groups ??
+    Math.min(powerOfTwoFrom(wanted), maxGroups, request.shards ?? maxGroups)
   // A multiple, so that all placement groups have as many shards.
   const perGroup = powerOfTwoFrom(records / RECORDS_PER_SHARD / groups)
-  const shards = question.shards ?? groups * Math.min(perGroup, Math.floor(maxShards / groups))
+  const shards = request.shards ?? groups * Math.min(perGroup, Math.floor(maxShards / groups))
   return { shards, groups, replicas }
 }
 
 /**
- * The most placement groups that one of so many equal nodes owns. Where they have different numbers
- * of shards, each counts by its share of these.
+ * The most placement groups that any one of `nodes` equal nodes owns. Groups are weighted by their
+ * number of shards.
  */
 function mostGroupsOf (shape: CacheShape, nodes: number): number {
   const members = Array.from({ length: nodes }, (_, i) => ({ id: `node-${i + 1}` }))
@@ -93,15 +92,15 @@ function mostGroupsOf (shape: CacheShape, nodes: number): number {
 }
 
 function planOf (
-  question: SizeQuestion,
+  request: SizeRequest,
   nodes: number,
   shape: CacheShape,
   heldGroups: number
 ): ClusterPlan {
   const { memoryBytes, diskBytes, networkBytesPerSecond, rememberedIncrements = 0, ...demand } =
-    question
+    request
   const fullest = { ...demand, ...shape, nodes: nodes - 1, heldGroups, stepMs: SIZED_STEP_MS }
-  const filled = figuresOf(fullest)
+  const filled = resourcesOf(fullest)
   const diskFactor = demand.writesPerSecond > 0 ? OVERWRITTEN_DISK_FACTOR : 1
   const increments = rememberedIncrements * heldGroups / shape.groups
   const heapOfIncrements = increments * demand.residentShare * INCREMENT_COSTS.heapBytes
@@ -132,24 +131,25 @@ function sizesToTry (replicas: number, { maxMembers }: Limits): number[] {
 
 const mostUsed = ({ used }: ClusterPlan): number => Math.max(...Object.values(used))
 
-export function planCluster (question: SizeQuestion, limits: Limits): ClusterPlan {
-  // Placement takes time, and no fullest node has less than an even share.
-  const hopes = sizesToTry(question.replicas, limits).map(nodes => {
-    const shape = shapeFor(question, nodes, limits)
+export function planCluster (request: SizeRequest, productLimits: Limits): ClusterPlan {
+  // Computing a placement is slow, so first rule out the sizes that fail even with a perfectly even
+  // share.
+  const estimates = sizesToTry(request.replicas, productLimits).map(nodes => {
+    const shape = shapeFor(request, nodes, productLimits)
     const even = Math.max(1, shape.groups * shape.replicas / (nodes - 1))
-    return planOf(question, nodes, shape, even)
+    return planOf(request, nodes, shape, even)
   })
   const placed = ({ nodes, shards, groups, replicas }: ClusterPlan): ClusterPlan => {
     const shape = { shards, groups, replicas }
-    return planOf(question, nodes, shape, mostGroupsOf(shape, nodes - 1))
+    return planOf(request, nodes, shape, mostGroupsOf(shape, nodes - 1))
   }
   const failed: ClusterPlan[] = []
-  for (const hope of hopes.filter(({ fits }) => fits)) {
-    const plan = placed(hope)
+  for (const estimate of estimates.filter(({ fits }) => fits)) {
+    const plan = placed(estimate)
     if (plan.fits) return plan
     failed.push(plan)
   }
   const nearest = (plans: ClusterPlan[]): ClusterPlan =>
     plans.reduce((a, b) => mostUsed(b) < mostUsed(a) ? b : a)
-  return failed.length > 0 ? nearest(failed) : placed(nearest(hopes))
+  return failed.length > 0 ? nearest(failed) : placed(nearest(estimates))
 }

@@ -1,7 +1,7 @@
 /**
- * The model of sizing (SPEC I15), second half: what each unit of amounts.ts costs a node. This is
- * the one home of these numbers. `npm run bench -- sizing` fits them, and tests hold them against
- * its recorded observations and against docs/sizing.md.
+ * The second half of the model: what each unit costs a node. These numbers are defined only here.
+ * `npm run bench -- sizing` fits them, and tests check them against its recorded observations and
+ * against docs/sizing.md.
  */
 import { amountsOf, costOf, type CostsByUnit, type NodeSituation } from './amounts.js'
 
@@ -13,11 +13,11 @@ export interface UnitCosts {
   readonly cpuUs: CostsByUnit
   /** Sent and received in each second. */
   readonly networkBytes: CostsByUnit
-  /** The most memory that the process has had, by its live heap. */
+  /** The peak memory of the process, as a linear function of its live heap. */
   readonly process: { readonly baseBytes: number, readonly perHeapByte: number }
 }
 
-export type NodeFigures = Readonly<
+export type NodeResources = Readonly<
   Record<Exclude<keyof UnitCosts, 'process'> | 'processBytes', number>
 >
 
@@ -86,7 +86,7 @@ export const UNIT_COSTS: UnitCosts = {
   }
 }
 
-/** The most that any node of those observations had. */
+/** The largest values that any node had in those observations. */
 export const MEASURED_UP_TO = {
   regions: 3,
   'nodes in a region': 67,
@@ -101,7 +101,7 @@ export const MEASURED_UP_TO = {
   'gets a second on a node': 5344
 }
 
-export function figuresOf (situation: NodeSituation): NodeFigures {
+export function resourcesOf (situation: NodeSituation): NodeResources {
   const amounts = amountsOf(situation)
   const heapBytes = costOf(amounts, UNIT_COSTS.heapBytes)
   return {

@@ -1,7 +1,7 @@
 /** The part of `millpond status` about one cache: its totals, then each of its nodes. */
 import { totalsOf, type CacheTotals } from '../../pubsub/admin/cluster-totals.js'
 import { groupsThatDiffer, type CacheStatus } from '../../pubsub/requests/status-protocol.js'
-import type { Whereabouts } from '../../replication/places/nearness.js'
+import type { Locality } from '../../replication/places/nearness.js'
 import { table } from '../table.js'
 import { describeConsumerGroups } from './status-consumers.js'
 import { describeRegions } from './status-regions.js'
@@ -9,7 +9,7 @@ import { describeRepairs } from './status-repairs.js'
 import { describeResidency } from './status-residency.js'
 import { describeSpread } from './status-spread.js'
 
-interface Replica extends Whereabouts {
+interface Replica extends Locality {
   readonly node: string
   readonly members: readonly string[]
   readonly status: CacheStatus
@@ -34,8 +34,8 @@ export function describeCache (cache: string, nodes: readonly Replica[]): string
   }
   return [
     `cache ${cache}: ${first?.shards} shards in ${first?.groups} placement groups, ` +
-    `${first?.replicas} replicas; ${differing(nodes)}\n`,
-    ...warnings(nodes),
+    `${first?.replicas} replicas; ${describeConsistency(nodes)}\n`,
+    ...describeWarnings(nodes),
     `total: ${describeTotals(totalsOf(nodes.map(({ status }) => status)))}`,
     describeSpread(nodes),
     table(
@@ -53,10 +53,10 @@ export function describeCache (cache: string, nodes: readonly Replica[]): string
     describeResidency(nodes),
     describeRepairs(nodes),
     describeRegions(nodes),
-    ...nodes.flatMap(({ node, status }) => doubts(node, status)),
-    ...nodes.flatMap(({ node, status }) => resharding(node, status)),
-    ...nodes.flatMap(({ node, status }) => fetches(node, status)),
-    ...nodes.flatMap(({ node, status }) => unreadable(node, status)),
+    ...nodes.flatMap(({ node, status }) => describeWaitsAndScrub(node, status)),
+    ...nodes.flatMap(({ node, status }) => describeResharding(node, status)),
+    ...nodes.flatMap(({ node, status }) => describeFetches(node, status)),
+    ...nodes.flatMap(({ node, status }) => describeUnreadable(node, status)),
     describeConsumerGroups(nodes)
   ].join('')
 }
@@ -72,7 +72,7 @@ export function describeTotals (totals: CacheTotals): string {
 }
 
 /** The shards that a node has yet to split or merge. */
-function resharding (node: string, status: CacheStatus): string[] {
+function describeResharding (node: string, status: CacheStatus): string[] {
   const { history = '', parentsLeft = 0, parentsKeptFor } = status
   if (parentsLeft === 0) return []
   const doing = history.endsWith('m') ? 'merging' : 'splitting'
@@ -81,7 +81,7 @@ function resharding (node: string, status: CacheStatus): string[] {
 }
 
 /** Replicas may be identical and ready, and still be too few or lack records. */
-function warnings (nodes: readonly Replica[]): string[] {
+function describeWarnings (nodes: readonly Replica[]): string[] {
   const { length } = nodes
   const lost = new Set(nodes.flatMap(({ status }) => status.lostGroups)).size
   return [
@@ -99,8 +99,11 @@ function warnings (nodes: readonly Replica[]): string[] {
   ]
 }
 
-/** The stores that a node waits for or went on without, and the doubts of its scrub. */
-function doubts (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): string[] {
+/**
+ * Lines about the stores that a node waits for or has given up, and about the findings of its
+ * scrub.
+ */
+function describeWaitsAndScrub (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): string[] {
   return [
     ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
     ...scrub.differingShards === 0
@@ -118,8 +121,11 @@ function doubts (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): st
   ]
 }
 
-/** How far the fetches of a node are that is not ready, and the large shards of any node. */
-function fetches (node: string, status: CacheStatus): string[] {
+/**
+ * Lines about the catch-up of a node that is not ready, and about any node's transfers of large
+ * shards.
+ */
+function describeFetches (node: string, status: CacheStatus): string[] {
   const { waitsFor, fetchedBytes, shardsToFetch, transfers } = status
   const lines = transfers.map(({ shard, node: from, bytes, percent }) =>
     `${node} has fetched ${bytes} bytes of shard ${shard} from ${from}, about ${percent} % ` +
@@ -132,7 +138,7 @@ function fetches (node: string, status: CacheStatus): string[] {
 }
 
 /** A line for each shard that waits for an upgrade of its node. */
-function unreadable (
+function describeUnreadable (
   node: string,
   { unreadable: shards, unlistedUnreadable }: CacheStatus
 ): string[] {
@@ -147,7 +153,7 @@ function unreadable (
   return lines.length === 0 ? [] : ['\n', ...lines]
 }
 
-/** Per group the owners, as its replicas see them. */
+/** The owners of each placement group, as its replicas see them. */
 function ownersOf (nodes: readonly Replica[]): Map<number, string> {
   return new Map(
     nodes.flatMap(({ status }) =>
@@ -158,11 +164,11 @@ function ownersOf (nodes: readonly Replica[]): Map<number, string> {
   )
 }
 
-function differing (nodes: readonly Replica[]): string {
+function describeConsistency (nodes: readonly Replica[]): string {
   const { length } = groupsThatDiffer(nodes.map(({ status }) => status))
   const waiting = nodes.filter(({ status }) => status.waitsFor !== undefined).length
   if (length > 0) return `replicas differ in ${length} placement groups`
-  // Replicas that all lack the same are identical, too.
+  // Replicas that all lack the same data are identical too.
   return waiting > 0
     ? `${waiting} of ${nodes.length} nodes are not ready`
     : 'replicas are identical'

@@ -1,4 +1,3 @@
-/** The part of `millpond status` about consumers and their groups; empty where there are none. */
 import type { CacheStatus, ConsumerStatus } from '../../pubsub/requests/status-protocol.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
 import { table } from '../table.js'
@@ -31,7 +30,7 @@ export function describeConsumers (
     ])
   )
   const unlisted = nodes.map(({ node, unlistedConsumers }) =>
-    more(unlistedConsumers, `on ${node}, of all caches`)
+    describeUnlisted(unlistedConsumers, `on ${node}, of all caches`)
   ).join('')
   if (rows.length === 0) {
     return unlisted === '' ? '' : `consumers that run inside nodes\n${unlisted}`
@@ -48,7 +47,7 @@ export function describeConsumers (
   ].join('')
 }
 
-/** The consumer groups with committed cursors, and in how many shards of which node. */
+/** Lists the consumer groups with committed cursors, and their number of shards on each node. */
 export function describeConsumerGroups (
   nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
 ): string {
@@ -65,11 +64,11 @@ export function describeConsumerGroups (
       ['consumer group', 'shards with a commit, on each node'],
       [...byName].sort(([a], [b]) => a < b ? -1 : 1).map(([name, held]) => [name, held.join(', ')])
     ),
-    ...nodes.map(({ node, status }) => more(status.unlistedConsumerGroups, `on ${node}`))
+    ...nodes.map(({ node, status }) => describeUnlisted(status.unlistedConsumerGroups, `on ${node}`))
   ].join('')
 }
 
-/** @param byCache the consumer groups of each */
+/** @param byCache the consumer groups of each cache */
 export function describeLags (byCache: Record<string, readonly MonitoredGroup[]>): string {
   const rows = Object.entries(byCache).flatMap(([cache, groups]) =>
     groups.map(({ name, members, pausedShards, lag, keysPerSecond, catchUpMs }) => [
@@ -89,7 +88,7 @@ export function describeLags (byCache: Record<string, readonly MonitoredGroup[]>
   return rows.length === 0 ? '' : table(heads, rows)
 }
 
-function more (count: number, where: string): string {
+function describeUnlisted (count: number, where: string): string {
   return count === 0 ? '' : `and ${count} more ${where}\n`
 }
 

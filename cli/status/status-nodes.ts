@@ -1,4 +1,3 @@
-/** The lines of `millpond status` about nodes that are missing, drained, or use another timing. */
 import type { DepartedNode, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { age } from './status-consumers.js'
 

@@ -1,8 +1,10 @@
-/** The part of `millpond status` that tells how the links to other regions are. */
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import { table } from '../table.js'
 
-/** Empty where the cache is not shared. Each node counts from its start. */
+/**
+ * Describes the links to other regions, or nothing if the cache is not shared. Each node counts
+ * from its own start.
+ */
 export function describeRegions (
   nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
 ): string {

@@ -1,4 +1,3 @@
-/** The part of `millpond status` about the nodes that are catching up with other replicas. */
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import { table } from '../table.js'
 

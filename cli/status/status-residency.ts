@@ -1,4 +1,3 @@
-/** The part of `millpond status` that tells which shards are in memory. */
 import { table } from '../table.js'
 import type { CacheStatus, ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
 
@@ -8,7 +7,10 @@ function describeMoves ({ shards, tookMs }: ResidencyStatus['spilled']): string 
   return shards === 0 ? '0' : `${shards} (${(tookMs / shards).toFixed(1)} ms each)`
 }
 
-/** Empty where no node has a disk. Hits and moves count from the start of each node. */
+/**
+ * Describes which shards are in memory, or nothing if no node has a disk. Each node counts from its
+ * own start.
+ */
 export function describeResidency (
   nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
 ): string {

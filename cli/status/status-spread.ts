@@ -1,21 +1,20 @@
-/** The lines of `millpond status` on the zones and hosts of a cache (SPEC R40). */
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
-import { isProven, type Phase } from '../../replication/membership/phase-names.js'
-import type { Whereabouts } from '../../replication/places/nearness.js'
+import { isInSync, type Phase } from '../../replication/membership/phase-names.js'
+import type { Locality } from '../../replication/places/nearness.js'
 import { spreadOf } from '../../replication/places/spread.js'
 
-interface PlacedStatus extends Whereabouts {
+interface PlacedStatus extends Locality {
   readonly node: string
   readonly status: Pick<CacheStatus, 'replicas'> & {
     readonly held: ReadonlyArray<{ readonly group: number, readonly phase: string }>
   }
 }
 
-/** Empty where no node has a zone or host. */
+/** Describes the zones and hosts of a cache (SPEC R40), or nothing if no node has either. */
 export function describeSpread (nodes: readonly PlacedStatus[]): string {
   const copies = nodes.flatMap(({ node, status }) =>
-    status.held.filter(({ phase }) => isProven(phase as Phase))
+    status.held.filter(({ phase }) => isInSync(phase as Phase))
       .map(({ group }) => ({ node, group }))
   )
   const spread = spreadOf(

@@ -1,6 +1,6 @@
 /**
- * The rows of `millpond top`. A rate is the growth of a counter between two looks at one life of a
- * node; where there are no two such looks it is null, and never a guess.
+ * The rows of `millpond top`. A rate is the growth of a counter between two samples of the same
+ * incarnation of a node. Without two such samples it is null, never an estimate.
  */
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { table } from '../table.js'
@@ -21,7 +21,7 @@ export interface TopRow {
   readonly batchesPerSecond: number | null
   /** Gets, writes and deltas. A node without a disk does not count them. */
   readonly usesPerSecond: number | null
-  /** Batches that were heard of, and are not merged yet. */
+  /** Batches that the node knows of, but has not merged yet. */
   readonly lag: number
   readonly unstoredBytes: number
   /** Null for a node without a disk. */
@@ -53,7 +53,10 @@ export function topRowsOf (now: TimedNodes, before: TimedNodes | undefined): Top
   }).sort((a, b) => a.cache === b.cache ? 0 : a.cache < b.cache ? -1 : 1)
 }
 
-/** Only placement groups that were held both times count: one that moves takes its number along. */
+/**
+ * Counts only placement groups that the node held in both samples, because a group that moves takes
+ * its sequence number along.
+ */
 function batchesBetween (old: CacheStatus, { held }: CacheStatus): number {
   const sequences = new Map(old.held.map(({ group, sequence }) => [group, sequence]))
   return held.reduce(

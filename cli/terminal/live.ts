@@ -1,7 +1,7 @@
 /**
- * Looks again and again, and shows each look (SPEC I10): in place on a terminal, in turn
- * elsewhere, and as a line each with --json. A signal, `q`, the count or a reader that has left
- * ends it, also in the middle of a look that waits for a silent node.
+ * A live view that refreshes repeatedly (SPEC I10): in place on a terminal, appended elsewhere, and
+ * as one line per refresh with --json. It ends on a signal, on `q`, after the count, or when the
+ * reader exits, even while a refresh waits for an unresponsive node.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LineWriter } from '../output.js'
@@ -9,21 +9,24 @@ import { aborted, onInterrupt } from '../signals.js'
 import { Screen } from './screen.js'
 
 export interface LiveOptions {
-  /** From the end of one look to the beginning of the next. */
+  /** The pause between the end of one refresh and the start of the next. */
   readonly everyMs: number
-  /** Looks after which it ends; these are printed, and stay. Default: no end. */
+  /**
+   * The number of refreshes before it ends. With a count, the output is appended and stays visible.
+   * Default: no end.
+   */
   readonly count?: number | undefined
   readonly json?: boolean | undefined
 }
 
-export interface LiveLook {
+export interface LiveFrame {
   readonly facts: object
   readonly text: string
 }
 
-/** @throws what `look` throws; OutputError */
+/** @throws OutputError, or whatever `refresh` throws */
 export async function showLive (
-  look: () => Promise<LiveLook>,
+  refresh: () => Promise<LiveFrame>,
   { everyMs, count = Infinity, json = false }: LiveOptions
 ): Promise<void> {
   const [interrupt, quit, lines] = [onInterrupt(), new AbortController(), new LineWriter()]
@@ -32,13 +35,13 @@ export async function showLive (
     ? new Screen(() => quit.abort())
     : undefined
   const showAll = async (): Promise<void> => {
-    for (let looks = 1;; looks++) {
-      const { facts, text } = await look()
+    for (let refreshes = 1;; refreshes++) {
+      const { facts, text } = await refresh()
       if (signal.aborted) return
       const at = new Date().toISOString()
       if (screen !== undefined) screen.show(`${at}  ${text}`)
       else await (json ? lines.write({ at, ...facts }) : lines.writeText(`${at}  ${text}\n`))
-      if (!await lines.flush() || looks >= count) return
+      if (!await lines.flush() || refreshes >= count) return
       await sleep(everyMs, undefined, { signal })
     }
   }
@@ -47,7 +50,7 @@ export async function showLive (
   } catch (error) {
     if (!signal.aborted) throw error
   } finally {
-    if (signal.aborted) lines.abandon() // a reader that stands still must not keep the process
+    if (signal.aborted) lines.abandon() // a stalled reader must not keep the process alive
     screen?.close()
     interrupt.end()
   }

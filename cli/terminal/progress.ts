@@ -13,9 +13,9 @@ const REDRAWS_PER_SECOND = 10
 const BAR_CHARS = 20
 
 export interface ProgressOptions {
-  /** The word before the figures, such as `rows`. */
+  /** The word before the numbers, such as `rows`. */
   readonly label: string
-  /** How many there will be. Without it and without `share` there is no percentage. */
+  /** The expected count. Without it or `share`, no percentage is shown. */
   readonly total?: number | undefined
   /** In place of a total: the part that is done, from 0 to 1, such as of the bytes of a file. */
   readonly share?: () => number | undefined
@@ -28,27 +28,27 @@ export interface ProgressOptions {
 export interface Progress {
   /**
    * @param count how many are done by now
-   * @param extra a few words to show behind it. Default: those of the last call
+   * @param extra a few words to append. Default: those of the last call
    */
   update(count: number, extra?: string): void
-  /** Writes a line that stays, above the progress. It does so without a terminal too. */
+  /** Writes a permanent line above the progress line. It also works without a terminal. */
   say(line: string): void
   /**
-   * Takes the line away and stops the redrawing, which keeps the process alive. Harmless when
-   * called again.
+   * Removes the line and stops the redraw timer, which would keep the process alive. It may be
+   * called repeatedly.
    */
   stop(): void
 }
 
-export interface ProgressFigures {
+export interface ProgressState {
   readonly label: string
-  /** Undefined until the work has told of anything. */
+  /** Undefined until the first update. */
   readonly count: number | undefined
   readonly share: number | undefined
   readonly tookMs: number
 }
 
-export function progressLine ({ label, count, share, tookMs }: ProgressFigures): string {
+export function progressLine ({ label, count, share, tookMs }: ProgressState): string {
   const figure = (n: number): string => Math.round(n).toLocaleString('en-US')
   const amounts = count === undefined
     ? []
@@ -93,7 +93,7 @@ export function startProgress (options: ProgressOptions): Progress {
     update (done, extra = words) {
       count = done
       words = extra
-      bar.update({}) // it redraws where that is due: work that blocks gives no timer a turn
+      bar.update({}) // redraws if that is due, because blocking work lets no timer run
     },
     say (line) {
       bar.stop()

@@ -1,16 +1,16 @@
 /**
- * Notices that the reader of standard output has left while there is nothing to write, as after
+ * Detects that the reader of standard output has exited while there is nothing to write, as after
  * `millpond consume | head -1`.
  *
- *   a socket   refuses even an empty write
- *   a pipe     takes that. Only poll(2) tells, which Node does not offer. GNU `tail -f` calls it
- *              for its own output, and ends by SIGPIPE. Without that program the next line tells
+ * A closed socket rejects even an empty write, but a closed pipe accepts one. Only poll(2) detects
+ * that, and Node does not expose it. GNU `tail -f` polls its own output and dies of SIGPIPE, so it
+ * serves as the detector. Without that program, the exit is noticed at the next line.
  */
 import { spawn } from 'node:child_process'
 import { fstatSync } from 'node:fs'
 import { intervals } from '../../engine/timing.js'
 
-/** @returns stops watching */
+/** @returns a function that stops watching */
 export function whenReaderGone (call: () => void): () => void {
   const output = fstatSync(process.stdout.fd)
   if (output.isFIFO()) return watchPipe(call)

@@ -11,7 +11,10 @@ import { emitKeypressEvents, type Key } from 'node:readline'
 const ENTER = '\x1b[?1049h\x1b[?25l'
 const LEAVE = '\x1b[?25h\x1b[?1049l'
 const [HOME, CLEAR_RIGHT, CLEAR_BELOW] = ['\x1b[H', '\x1b[K', '\x1b[J']
-/** They end a process without its event `exit`. The command handles SIGINT and SIGTERM. */
+/**
+ * These signals end a process without the event `exit`. The command itself handles SIGINT and
+ * SIGTERM.
+ */
 const FATAL_SIGNALS = ['SIGHUP', 'SIGQUIT'] as const
 const SIDE_STEP = 8
 const MOVES: Readonly<Record<string, readonly [down: number, right: number]>> = {
@@ -42,7 +45,8 @@ export class Screen {
   }
 
   show (text: string): void {
-    // Names and messages come from other processes, and must not steer the terminal.
+    // Names and messages come from other processes, and their control characters must not reach the
+    // terminal.
     this.#lines = text.trimEnd().split('\n').map(line => line.replaceAll(/\p{Cc}/gu, '\uFFFD'))
     this.#draw()
   }
@@ -54,7 +58,7 @@ export class Screen {
     if (process.stdin.isTTY) process.stdin.off('keypress', this.#onKey).setRawMode(false).pause()
   }
 
-  /** The signal has its usual effect afterwards, also where the terminal is gone. */
+  /** Restores the terminal, and raises the signal again even if the terminal is gone. */
   readonly #endBy = (signal: NodeJS.Signals): void => {
     try {
       this.close()

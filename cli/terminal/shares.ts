@@ -1,6 +1,6 @@
 /**
- * How much of a file or of a cache a command has behind it, for its progress line. Both are
- * measured on the way: to count rows or records first would take as long as the work.
+ * Estimates how much of a file or a cache a command has processed. The estimate is made along the
+ * way, because counting rows or records first would take as long as the work itself.
  */
 import { fstatSync, statSync } from 'node:fs'
 import { Topology } from '../../engine/topology/topology.js'
@@ -32,7 +32,7 @@ function sizeOfInput (file: string): number {
     const stats = file === '-' ? fstatSync(0) : statSync(file)
     return stats.isFile() ? stats.size : 0
   } catch {
-    return 0 // the reading says what is wrong
+    return 0 // reading the file will report the error
   }
 }
 
@@ -41,16 +41,20 @@ export interface CacheWalk {
   readonly cache: string
   /** An export goes shard by shard; a scan and a query go by placement groups. */
   readonly order: 'shards' | 'groups'
-  /** Whether results are printed on the way: a terminal that shows them needs no progress. */
+  /**
+   * Whether results are printed as they arrive. A terminal that shows them needs no progress line.
+   */
   readonly isPrinting: boolean
 }
 
 export interface WalkProgress extends Pick<Progress, 'stop'> {
-  /** Counts one more, which has this key. */
+  /** Counts one more record, which has this key. */
   passed(key: string): void
 }
 
-/** Keys are spread evenly, so the shards before that of the last key are the share that is done. */
+/**
+ * Keys are spread evenly, so the position of the last key's shard gives the fraction that is done.
+ */
 export async function startWalkProgress (
   client: MillpondClient,
   { label, cache, order, isPrinting }: CacheWalk
@@ -87,7 +91,7 @@ export function shareOfShards (
   return key => (places.get(topology.shardOf(key)) ?? 0) / shards.length
 }
 
-/** Undefined where no node says it: the command goes on, and fails in its own words. */
+/** Returns undefined if no node answers. The command then continues, and reports its own error. */
 async function topologyOf (client: MillpondClient, cache: string): Promise<Topology | undefined> {
   const options = { maxCountAgeMs: intervals.liveCountAgeMs }
   return await Promise.any(client.nodes.map(async node => {

@@ -1,8 +1,7 @@
-/** The counts of connectors, for Prometheus. */
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { textOfCounts } from '../../node/observe/metrics.js'
 
-/** Counts that go down too. All others only grow. */
+/** The counts that are gauges. All others only grow. */
 const CURRENT: ReadonlySet<string> = new Set(['waiting', 'inFlight', 'openMarks'])
 
 /**

@@ -4,10 +4,10 @@ import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 
-/** The most that a timer of Node takes. */
+/** The longest delay that a Node.js timer accepts. */
 const GREATEST = 2 ** 31 - 1
 
-/** @returns a copy, without those that are undefined. @throws TypeError */
+/** @returns a copy without the undefined options. @throws TypeError for an unknown option */
 export function knownOptions<T extends object> (
   options: T,
   names: ReadonlyArray<keyof T & string>,
@@ -18,7 +18,7 @@ export function knownOptions<T extends object> (
   return readOptions(options, known)
 }
 
-/** Those that are undefined pass. @throws ConfigError */
+/** Undefined values are allowed. @throws ConfigError */
 export function assertCounts (counts: Readonly<Record<string, unknown>>, least = 1): void {
   for (const [name, count] of Object.entries(counts)) {
     if (count === undefined) continue
@@ -29,7 +29,7 @@ export function assertCounts (counts: Readonly<Record<string, unknown>>, least =
   }
 }
 
-/** Those that are undefined pass. @throws TypeError */
+/** Undefined values are allowed. @throws TypeError */
 export function assertFunctions (functions: Readonly<Record<string, unknown>>): void {
   for (const [name, given] of Object.entries(functions)) {
     if (given === undefined || typeof given === 'function') continue
@@ -43,7 +43,7 @@ export function assertOneOf (name: string, given: unknown, words: readonly strin
   throw new ConfigError(`${name} must be ${words.join(', or ')}, got ${describe(given)}`)
 }
 
-/** @throws TypeError where it is no cache */
+/** @throws TypeError if it is not a cache */
 export function partsOfCache (cache: object, where: string): ConsumerParts {
   const parts = consumerPartsOf.get(cache)
   if (parts === undefined) throw new TypeError(`${where} needs a cache, got ${describe(cache)}`)

@@ -1,4 +1,4 @@
-/** How connectors wait out temporary failures, and report that they do (SPEC P11). */
+/** Connectors retry temporary failures with backoff, and report each retry (SPEC P11). */
 import type { EventEmitter } from 'node:events'
 import { asError, causesOf, errorCodeOf, messageWithCauses,
   retryableOf } from '../../engine/base/thrown.js'
@@ -17,10 +17,10 @@ export interface RetryEvent {
   readonly delayMs: number
 }
 
-/** What a connector takes from its cache to wait. */
+/** What a connector needs from its cache for a backoff. */
 export interface RetryContext {
   readonly timers: Timers
-  /** Is aborted when the node or client closes. */
+  /** Aborted when the node or client closes. */
   readonly closing?: AbortSignal | undefined
 }
 
@@ -59,7 +59,7 @@ export class Retries {
     assertCounts({ attempts })
   }
 
-  /** Whether another attempt follows if this one fails. They count from 1. */
+  /** Whether another attempt follows if this one fails. Attempts count from 1. */
   allowsMoreThan (attempt: number): boolean {
     return attempt < (this.attempts ?? Infinity) && !this.#stopping.signal.aborted
   }
@@ -88,7 +88,7 @@ export class Retries {
     stopListening?.()
   }
 
-  /** @throws the last error of the work, once that is not to be repeated */
+  /** @throws the last error of the work, once it is no longer retried */
   async run<T> (
     work: () => T,
     context: RetryContext,

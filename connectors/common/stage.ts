@@ -1,9 +1,10 @@
 /**
- * A Transform whose outputs come later than its inputs. Node pushes a Transform back only for what
- * it gives out within `_transform`, so this one keeps the account itself.
+ * A Stage is a Transform that emits its outputs asynchronously. Node.js applies backpressure to a
+ * Transform only for what it pushes inside `_transform`, so a Stage handles backpressure itself.
  *
- *   invariants   it takes no item while it has no room, or its reader is behind
- *                a mark leaves behind all earlier items, and before all later ones (SPEC P1)
+ * Invariants:
+ * - It accepts no item while it is at capacity or its reader is behind.
+ * - A mark leaves after all earlier items, and before all later ones (SPEC P1).
  */
 import { Transform } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
@@ -16,37 +17,37 @@ export function callBackAfter (work: Promise<unknown> | undefined, callback: Str
 }
 
 export abstract class Stage<In, Out> extends Transform {
-  /** The callback of the item that was taken last, until the stream may go on. */
-  #held: StreamCallback | undefined
-  /** A mark or the end, which waits until no item is open. */
-  #behindAll: (() => void) | undefined
+  /** The write callback of the last item, held back until the stream may continue. */
+  #pendingCallback: StreamCallback | undefined
+  /** Emits a mark or ends the stream, once no item is open. */
+  #onDrained: (() => void) | undefined
   #isReaderBehind = false
 
   constructor () {
     super({ objectMode: true })
   }
 
-  /** Items that were taken, and have not left. Call `goOn` when they have become fewer. */
+  /** The number of items that were accepted and have not left. Call `proceed` when it decreases. */
   protected abstract get open (): number
-  protected abstract get hasRoom (): boolean
+  protected abstract get hasCapacity (): boolean
   protected abstract takeItem (item: In): void
-  /** No more items come until the open ones have left. */
-  protected hurry (): void {}
+  /** Called when no more items will come until the open ones have left. */
+  protected flushPending (): void {}
 
-  override _write (item: In | Mark, _: unknown, goOn: StreamCallback): void {
-    this.#held = goOn
+  override _write (item: In | Mark, _: unknown, proceed: StreamCallback): void {
+    this.#pendingCallback = proceed
     if (item instanceof Mark) return this.#afterAll(() => this.give(item))
     try {
       this.takeItem(item)
     } catch (error) {
       this.destroy(asError(error))
     }
-    this.goOn()
+    this.proceed()
   }
 
   override _read (): void {
     this.#isReaderBehind = false
-    this.goOn()
+    this.proceed()
   }
 
   override _flush (end: StreamCallback): void {
@@ -54,30 +55,31 @@ export abstract class Stage<In, Out> extends Transform {
   }
 
   #afterAll (then: () => void): void {
-    this.#behindAll = then
-    this.hurry()
-    this.goOn()
+    this.#onDrained = then
+    this.flushPending()
+    this.proceed()
   }
 
-  /** Undefined is left out, and so is null, which would end the stream. */
+  /** Emits an item. It skips undefined, and also null, which would end the stream. */
   protected give (item: Out | Mark | undefined | null): void {
     if (item === undefined || item === null || this.destroyed) return
-    // A push may read, and `_read` is not called again before the next one.
+    // Set the flag first: `push` may call `_read` synchronously, and no further `_read` comes
+    // before the next push.
     this.#isReaderBehind = true
     if (this.push(item)) this.#isReaderBehind = false
   }
 
-  protected goOn (): void {
+  protected proceed (): void {
     if (this.destroyed) return
-    const then = this.#behindAll
+    const then = this.#onDrained
     if (then !== undefined) {
       if (this.open > 0) return
-      this.#behindAll = undefined
+      this.#onDrained = undefined
       then()
     }
-    const held = this.#held
-    if (held === undefined || this.#isReaderBehind || !this.hasRoom) return
-    this.#held = undefined
-    held()
+    const pendingCallback = this.#pendingCallback
+    if (pendingCallback === undefined || this.#isReaderBehind || !this.hasCapacity) return
+    this.#pendingCallback = undefined
+    pendingCallback()
   }
 }

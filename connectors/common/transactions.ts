@@ -1,7 +1,7 @@
 /**
- * Sizes the transactions of a DatabaseSink by time (SPEC P7). A transaction can end only at a mark,
- * because only a mark has cursors. So the sink measures its transactions, and its Source places the
- * marks accordingly. The two meet in `source.restore(sink.claim)`.
+ * Sizes the transactions of a DatabaseSink by their duration (SPEC P7). A transaction can end only
+ * at a mark, because only a mark has cursors. So the sink measures its transactions, and its Source
+ * spaces the marks accordingly. `source.restore(sink.claim)` links the two.
  */
 import { limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
@@ -12,35 +12,38 @@ import type { Mark } from './mark.js'
 const MAX_GROWTH = 8
 
 export class Transactions {
-  /** How many records may stand between two marks. */
+  /** The most records between two marks. */
   maxRecords: number = limits.minRecordsPerTransaction
-  /** Those of the Source's cache, once there is a Source. */
+  /** Replaced by the ports of the Source's cache once a Source is linked. */
   ports: Pick<Ports, 'clock' | 'timers'> = systemPorts
   closing: AbortSignal | undefined
-  /** Tells the Source that its open marks will not be committed. */
+  /** Notifies the Source that its open marks will not be committed. */
   onFailed: (() => void) | undefined
-  /** How many records the Source gave before each mark. Steps may change the number of items. */
+  /**
+   * How many records the Source emitted before each mark. The sink cannot count them, because steps
+   * may change the number of items.
+   */
   recordsOf = new WeakMap<Mark, number>()
-  /** Has the Source begin again at the stored cursors. False if the Source is at its end. */
+  /** Restarts the Source at the stored cursors. Returns false if the Source has ended. */
   onRestart: (() => boolean) | undefined
   #hasRestarted = false
   #shortestMs = Infinity
 
   constructor (private readonly targetMs: number) {}
 
-  /** @returns whether the Source begins again. Then all marks so far are void. */
+  /** @returns whether the Source restarts. If so, all marks so far are void */
   restart (): boolean {
     if (this.onRestart?.() !== true) return false
     this.recordsOf = new WeakMap()
     return this.#hasRestarted = true
   }
 
-  /** Whether the items before this mark must not be stored: they come again. */
+  /** Whether the items before this mark must be dropped, because they will be delivered again. */
   isVoid (mark: Mark): boolean {
     return this.#hasRestarted && !this.recordsOf.has(mark)
   }
 
-  /** The transaction of this mark has taken so long. */
+  /** Adjusts `maxRecords` to the duration of this mark's transaction. */
   measured (mark: Mark, tookMs: number): void {
     const records = this.recordsOf.get(mark) ?? 0
     if (records === 0) return
@@ -54,5 +57,5 @@ export class Transactions {
   }
 }
 
-/** By the `claim` of a DatabaseSink. */
+/** Keyed by the `claim` function of a DatabaseSink. */
 export const transactionsOf = new WeakMap<object, Transactions>()

@@ -8,10 +8,10 @@ import type { Fields } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import { requireSync } from '../../node/guards/checks.js'
 import { assertFunctions, knownOptions } from '../common/options.js'
 import { callBackAfter, Stage } from '../common/stage.js'
-import { warn } from '../common/warnings.js'
+import { warnOnStream } from '../common/warnings.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import { messageOfItem, type ChangeEvent } from './debezium-messages.js'
 import { LogPositions } from './log-positions.js'
@@ -46,7 +46,7 @@ interface Table {
   readonly positions: LogPositions
 }
 
-/** How the names of partitions usually go on behind that of their table. */
+/** The usual suffixes that the names of partitions add to the name of their table. */
 const PARTITION_SUFFIX = /^_(?:(?:p|y|part)?_?\d\w*|default)$/
 
 /**
@@ -56,7 +56,7 @@ const PARTITION_SUFFIX = /^_(?:(?:p|y|part)?_?\d\w*|default)$/
  */
 export class ChangeCapture extends Stage<unknown, SinkEvent> {
   readonly counts = { captured: 0, ignored: 0, failed: 0 }
-  /** The event that `onFailed` has. */
+  /** 1 while `onFailed` is handling an event. */
   protected open = 0
   readonly #tables: ReadonlyMap<string, Table>
   readonly #ignore: TableNames
@@ -85,7 +85,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     }]))
   }
 
-  protected get hasRoom (): boolean {
+  protected get hasCapacity (): boolean {
     return this.open === 0
   }
 
@@ -101,7 +101,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
       return callBackAfter(Promise.resolve(onFailed(asError(error), item)), failure => {
         this.open--
         if (failure) this.destroy(failure)
-        this.goOn()
+        this.proceed()
       })
     }
     this.counts[events === undefined ? 'ignored' : 'captured']++
@@ -114,7 +114,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     const table = message && this.#tableOf(message.event.source)
     if (message === undefined || table === undefined) return undefined
     const { position } = this.#options
-    const given = position && givenAtOnce('position', position(message.event))
+    const given = position && requireSync('position', position(message.event))
     if (position !== undefined && given === undefined) {
       throw new ValueError(`position must return a number or null, got ${describe(given)}`)
     }
@@ -148,6 +148,6 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
   readonly #warnOnce = (message: string): void => {
     if (this.#warned.has(message) || this.#warned.size >= limits.maxCaptureWarnings) return
     this.#warned.add(message)
-    warn(this, `ChangeCapture: ${message}`)
+    warnOnStream(this, `ChangeCapture: ${message}`)
   }
 }

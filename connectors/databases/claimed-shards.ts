@@ -1,15 +1,15 @@
 /**
- * The shards that one sink has claimed. A Source that runs through a split goes on in the heirs of
- * its shards without asking for their cursors, so the sink claims these itself (SPEC R68).
+ * Tracks the shards that one sink has claimed. After a split, a running Source continues in the
+ * child shards without requesting their cursors, so the sink claims them itself (SPEC R68).
  *
- *   invariants   an heir is the sink's only if its parents were, before and after the claim, and no
- *                other process has stored a cursor of it
+ * The sink owns a child shard only if it owned the parents both before and after claiming it, and
+ * no other process has stored a cursor for it.
  */
 import { ancestorsBy } from '../../pubsub/cursors/cursor-text.js'
 import type { CursorDatabase, CursorOwner } from './database.js'
 
-/** Ends a transaction that has only looked. */
-class OnlyLooked extends Error {}
+/** Thrown to roll back a transaction that has only read. */
+class ReadOnlyRollback extends Error {}
 
 export class ClaimedShards<Tx> {
   readonly #claimed = new Set<number>()
@@ -22,7 +22,10 @@ export class ClaimedShards<Tx> {
     return cursors
   }
 
-  /** Claims the heirs among these shards. @returns one that another process has taken meanwhile */
+  /**
+   * Claims the child shards among these shards.
+   * @returns a shard that another process has taken meanwhile, if any
+   */
   async inherit (cursors: ReadonlyMap<number, string>): Promise<number | undefined> {
     const parents = new Map<number, number[]>()
     for (const [shard, text] of cursors) {
@@ -32,23 +35,23 @@ export class ClaimedShards<Tx> {
     }
     if (parents.size === 0) return undefined
     const before = await this.#owned([...parents.values()].flat())
-    const heirs = [...parents].filter(([, its]) => its.every(it => before.has(it)))
-    const stored = await this.database.claim(this.by, heirs.map(([heir]) => heir))
+    const children = [...parents].filter(([, its]) => its.every(it => before.has(it)))
+    const stored = await this.database.claim(this.by, children.map(([child]) => child))
     const after = await this.#owned([...parents.values()].flat())
-    const lost = heirs.find(([, its]) => stored.length > 0 || !its.every(it => after.has(it)))
-    for (const [heir] of lost === undefined ? heirs : []) this.#claimed.add(heir)
+    const lost = children.find(([, its]) => stored.length > 0 || !its.every(it => after.has(it)))
+    for (const [child] of lost === undefined ? children : []) this.#claimed.add(child)
     return lost?.[0]
   }
 
   async #owned (shards: Iterable<number>): Promise<ReadonlySet<number>> {
     let found: ReadonlySet<number> = new Set()
-    const look = (_: Tx, owned: ReadonlySet<number>): Promise<void> => {
+    const readOwned = (_: Tx, owned: ReadonlySet<number>): Promise<void> => {
       found = owned
-      return Promise.reject(new OnlyLooked())
+      return Promise.reject(new ReadOnlyRollback())
     }
-    await this.database.store(this.by, new Map([...shards].map(shard => [shard, ''])), look)
+    await this.database.store(this.by, new Map([...shards].map(shard => [shard, ''])), readOwned)
       .catch((error: unknown) => {
-        if (!(error instanceof OnlyLooked)) throw error
+        if (!(error instanceof ReadOnlyRollback)) throw error
       })
     return found
   }

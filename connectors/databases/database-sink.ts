@@ -11,7 +11,7 @@
 import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
 import { Semaphore } from '../../engine/calls/semaphore.js'
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
@@ -80,7 +80,7 @@ export class DatabaseSink<T, Tx> extends Writable {
   /** @throws TypeError, ConfigError */
   constructor (database: CursorDatabase<Tx>, options: DatabaseSinkOptions<T, Tx>) {
     super({ objectMode: true })
-    assertCalls('the database', database, ['claim', 'store'])
+    assertMethods('the database', database, ['claim', 'store'])
     const { name, write, attempts, transactionMs = intervals.transactionMs } = knownOptions(
       options,
       ['name', 'write', 'attempts', 'transactionMs'],
@@ -89,7 +89,7 @@ export class DatabaseSink<T, Tx> extends Writable {
     if (typeof name !== 'string') {
       throw new TypeError(`name must be a string, got ${describe(name)}`)
     }
-    assertCalls('write', write, [])
+    assertMethods('write', write, [])
     assertCounts({ transactionMs })
     this.#retries = new Retries(this, `the DatabaseSink ${describe(name)}`, attempts)
     Object.defineProperty(this.counts, 'retries', { get: () => this.#retries.count })
@@ -110,15 +110,15 @@ export class DatabaseSink<T, Tx> extends Writable {
     return this.#calls.run(() => this.#claimed.claim(shards))
   }
 
-  override _write (item: T | Mark, _: unknown, goOn: StreamCallback): void {
+  override _write (item: T | Mark, _: unknown, proceed: StreamCallback): void {
     if (!this.#hasClaimed) {
-      return goOn(new ConfigError('the Source of a DatabaseSink needs .restore(sink.claim)'))
+      return proceed(new ConfigError('the Source of a DatabaseSink needs .restore(sink.claim)'))
     }
     if (item instanceof Mark) {
-      return callBackAfter(this.#store(item), goOn)
+      return callBackAfter(this.#store(item), proceed)
     }
     this.counts.waiting = this.#items.push(item)
-    goOn(this.counts.waiting > limits.maxItemsWithoutMark ? this.#withoutMark() : null)
+    proceed(this.counts.waiting > limits.maxItemsWithoutMark ? this.#withoutMark() : null)
   }
 
   override _final (finish: StreamCallback): void {
@@ -175,7 +175,7 @@ export class DatabaseSink<T, Tx> extends Writable {
   async #transact (items: readonly T[], mark: Mark): Promise<void> {
     const { ports: { clock, timers }, closing } = this.#transactions
     const hasEffects = items.length + resetsOf(mark).length > 0
-    /** What the last attempt that may have committed had found in the database. */
+    /** The stored cursors as seen by the last attempt that may have committed. */
     let before: StoredCursors | 'unknown' | undefined
     const work = async (tx: Tx, owned: ReadonlySet<number>, stored?: StoredCursors) => {
       const lost = [...mark.shards, ...resetsOf(mark)]
@@ -183,14 +183,15 @@ export class DatabaseSink<T, Tx> extends Writable {
       if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
       if (typeof before === 'object' && hasCommitted(mark, before, stored)) return
       if (hasEffects) await this.#write(items, tx, mark)
-      resetNoticeOf.get(mark)?.assertHandled() // before the cursors pass the reset for good
+      // must happen before the stored cursors move past the reset
+      resetNoticeOf.get(mark)?.assertHandled()
       before = stored ?? 'unknown'
     }
     const attempt = async (): Promise<void> => {
       const lost = await this.#claimed.inherit(mark.shardCursors)
       if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
       const beginMs = clock.monotonicMs()
-      const isFirst = before === undefined // a later one may find nothing left to write
+      const isFirst = before === undefined // a retry may find nothing left to write
       await this.#database.store(this.#by, mark.shardCursors, work)
       if (isFirst) this.#transactions.measured(mark, clock.monotonicMs() - beginMs)
     }

@@ -39,18 +39,19 @@ export interface CursorDatabase<Tx> {
   ): Promise<void>
 }
 
-/** The table of both databases that Millpond brings. */
+/** The cursor table of both built-in adapters. */
 export const CURSOR_TABLE = `CREATE TABLE IF NOT EXISTS millpond_cursors (
   name text NOT NULL, shard integer NOT NULL, owner text NOT NULL, cursor text,
   PRIMARY KEY (name, shard))`
 
 /**
- * Around the work. The second fails where the work has ended the transaction, and in PostgreSQL
- * where a statement has failed unseen. A commit would raise no error then.
+ * The statements around the work. The second fails if the work has ended the transaction, and in
+ * PostgreSQL also if the work has swallowed the failure of a statement. A commit would raise no
+ * error in these cases.
  */
 export const [BEFORE_WORK, AFTER_WORK] = ['SAVEPOINT millpond_write', 'RELEASE millpond_write']
 
-/** @param rows of `shard` and `cursor` from that table */
+/** @param rows the columns `shard` and `cursor` of the cursor table */
 export function cursorsIn (rows: readonly unknown[]): StoredCursors {
   const typed = rows as ReadonlyArray<{ shard: number | bigint, cursor: string | null }>
   return new Map(typed.map(({ shard, cursor }) => [Number(shard), cursor]))

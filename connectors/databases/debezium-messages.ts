@@ -31,10 +31,10 @@ const AVRO_BRANCH = /^(?:string|int|long|float|double|boolean|bytes|array|map|[\
 
 /** @returns undefined for a message without a row. @throws ValueError */
 export function messageOfItem (item: unknown): Message | undefined {
-  const given = typeof item === 'string' || isBytes(item) ? parsed(item) : item
+  const given = typeof item === 'string' || isBytes(item) ? parseMessage(item) : item
   const isWrapped = isPlainObject(given) && 'payload' in given && !('op' in given) &&
     ('schema' in given || Object.keys(given).length === 1 || hasOp(given['payload']))
-  const value = plain(isWrapped ? given['payload'] : given, limits.maxValueDepth + 2)
+  const value = toPlainValue(isWrapped ? given['payload'] : given, limits.maxValueDepth + 2)
   if (value === null) return undefined
   if (!isPlainObject(value)) throw new ValueError(`${describe(value)} is not a change event`)
   if ('specversion' in value) {
@@ -57,7 +57,7 @@ export function messageOfItem (item: unknown): Message | undefined {
   const event = isAvroJson
     ? {
       ...value,
-      ...Object.fromEntries(['before', 'after', 'source'].map(it => [it, bare(value[it])]))
+      ...Object.fromEntries(['before', 'after', 'source'].map(it => [it, unwrapAvroRecord(value[it])]))
     }
     : value
   const { table } = event['source'] as Fields
@@ -70,14 +70,14 @@ function hasOp (value: unknown): boolean {
   return isPlainObject(value) && 'op' in value
 }
 
-/** A heartbeat, the border of a transaction, or a change of the schema. */
+/** Detects a heartbeat, a transaction boundary or a schema change. */
 function hasNoRow (value: Record<string, unknown>): boolean {
   return ('ts_ms' in value && Object.keys(value).every(name => /^ts_[mun]s$/.test(name))) ||
     (/^(?:BEGIN|END)$/.test(String(value['status'])) && 'event_count' in value) ||
     (isPlainObject(value['source']) && ('ddl' in value || 'tableChanges' in value))
 }
 
-function parsed (json: string | Uint8Array): unknown {
+function parseMessage (json: string | Uint8Array): unknown {
   try {
     return parseJson(
       typeof json === 'string' ? json : new TextDecoder('utf-8', { fatal: true }).decode(json)
@@ -88,15 +88,15 @@ function parsed (json: string | Uint8Array): unknown {
 }
 
 /** Decoders of Avro give instances of classes, Buffers, bigints and Dates. */
-function plain (value: unknown, depth: number): unknown {
+function toPlainValue (value: unknown, depth: number): unknown {
   if (typeof value === 'bigint') {
     return Number.isSafeInteger(Number(value)) ? Number(value) : String(value)
   }
   if (typeof value !== 'object' || value === null || depth === 0) return value
   if (isBytes(value)) return new Uint8Array(value)
   if (value instanceof Date) return value.toJSON()
-  if (Array.isArray(value)) return value.map(item => plain(item, depth - 1))
-  return Object.fromEntries(Object.entries(value).map(([name, it]) => [name, plain(it, depth - 1)]))
+  if (Array.isArray(value)) return value.map(item => toPlainValue(item, depth - 1))
+  return Object.fromEntries(Object.entries(value).map(([name, it]) => [name, toPlainValue(it, depth - 1)]))
 }
 
 /** A row is wrapped in the name of its record, which has dots, unlike the names of columns. */
@@ -105,7 +105,7 @@ function unwrapped (value: unknown, branch = /\.Value$/): unknown {
   return only !== undefined && second === undefined && branch.test(only[0]) ? only[1] : value
 }
 
-function bare (wrapped: unknown): unknown {
+function unwrapAvroRecord (wrapped: unknown): unknown {
   const record = unwrapped(wrapped)
   if (!isPlainObject(record)) return record
   return Object.fromEntries(

@@ -24,7 +24,7 @@ export interface DecodedRow {
   readonly doubts: ReadonlyMap<string, string>
 }
 
-/** What the message and the settings of Debezium leave open about a row. */
+/** What cannot be determined about a row from the message and the Debezium settings. */
 export interface Unknowns {
   /** Whether null may have been replaced by the default of its column. */
   readonly defaults: boolean
@@ -40,7 +40,9 @@ export const ROUNDED = 'which is too large for a number and was rounded. Pass th
 
 const PLACEHOLDER = '__debezium_unavailable_value'
 const PLACEHOLDER_BYTES = Buffer.from(PLACEHOLDER)
-/** As JSON: of a text, of bytes, of an hstore, and of lists of texts, bytes, uuids and integers. */
+/**
+ * The placeholder as JSON, for text, bytes, hstore, and arrays of text, bytes, UUIDs and integers.
+ */
 const PLACEHOLDERS: ReadonlySet<string> = new Set([
   ...[PLACEHOLDER, btoa(PLACEHOLDER), PLACEHOLDER_BYTES.toString('hex')].flatMap(it => [it, [it]]),
   { [PLACEHOLDER]: PLACEHOLDER },
@@ -49,7 +51,7 @@ const PLACEHOLDERS: ReadonlySet<string> = new Set([
   [...PLACEHOLDER_BYTES]
 ].map(form => JSON.stringify(form)))
 
-/** The items of the arrays that have a placeholder. For other arrays, Debezium sends null. */
+/** The item types for which an array has a placeholder. For other arrays, Debezium sends null. */
 const HAS_PLACEHOLDER = /^(?:string|bytes|int32|int64|io\.debezium\.\w+\.(?:Json|Uuid|Date))$/
 const TIME_TYPE =
   /^(?:io\.debezium\.time|org\.apache\.kafka\.connect\.data)\.(Micro|Nano)?(Date|Time|Timestamp)$/
@@ -136,8 +138,8 @@ function decode (value: Value, schema: ConnectSchema | undefined): Value {
       : bytesOf(value)
   }
   const [, unit = 'Milli', kind] = TIME_TYPE.exec(schema?.name ?? '') ?? []
-  const isCount = Number.isInteger(value) || (typeof value === 'string' && /^-?\d+$/.test(value))
-  if (kind === undefined || !isCount) return value
+  const isInteger = Number.isInteger(value) || (typeof value === 'string' && /^-?\d+$/.test(value))
+  if (kind === undefined || !isInteger) return value
   const ns = BigInt(value as number) * NS_OF[kind === 'Date' ? 'Day' : unit as keyof typeof NS_OF]
   return kind === 'Time' ? clockOf(ns) : dateOf(ns, kind === 'Timestamp')
 }

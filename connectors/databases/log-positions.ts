@@ -59,11 +59,11 @@ export class LogPositions {
     }
     this.#streamed = Math.max(this.#streamed, reached)
     if (lastCommit && this.#snapshot.position < 0) this.#resumed ??= lastCommit
-    const floor = Math.max(
+    const lowerBound = Math.max(
       reached > this.#snapshot.streamed ? this.#snapshot.position : -1,
       this.#resumed !== undefined && reached >= this.#resumed ? this.#resumed : -1
     )
-    if (position < floor) return { removal: floor * 2 + 1, row: floor * 2 + 1 }
+    if (position < lowerBound) return { removal: lowerBound * 2 + 1, row: lowerBound * 2 + 1 }
     return isMariaDb(source) ? { removal: own.row, row: own.row } : own
   }
 
@@ -77,7 +77,10 @@ export class LogPositions {
     this.#snapshot = { position, streamed: this.#streamed }
   }
 
-  /** An event that is repeated or overtaken has an earlier time too. One of a new log has not. */
+  /**
+   * Detects a log that has started over. A repeated or reordered event has both a lower position
+   * and an earlier time, but an event of a new log has a later time.
+   */
   #assertOrder (position: number, source: Fields): void {
     const timeMs = Number(source['ts_ms'] ?? NaN)
     const furthest = this.#furthest
@@ -98,13 +101,16 @@ function positionOf (source: Fields): number {
   const { lsn, file, pos, row } = source
   // A row of an incremental snapshot has no lsn of its own.
   if (typeof file !== 'string') return Number(lsn ?? sequenceOf(source)[1])
-  // Each row has a byte at least, so this stays below the next position. MariaDB counts the rows of
-  // each statement from 0, under one position.
+  // Each row takes at least one byte, so the result stays below the next position. MariaDB numbers
+  // the rows of each statement from 0 under a single position.
   const offset = isMariaDb(source) ? 0 : Number(row ?? 0)
   return Number(/\d+$/.exec(file)?.[0]) * 2 ** 32 + Number(pos ?? NaN) + offset
 }
 
-/** Of PostgreSQL: the position of the commit before, and the current one. NaN stands for null. */
+/**
+ * For PostgreSQL: the position of the previous commit, and the current position. NaN stands for
+ * null.
+ */
 function sequenceOf ({ sequence }: Fields): number[] {
   return typeof sequence === 'string' ? sequence.match(/\d+|null/g)?.map(Number) ?? [] : []
 }

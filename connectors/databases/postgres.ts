@@ -1,9 +1,6 @@
-/**
- * Cursors in the program's PostgreSQL database. It imports no driver: the program gives a pool.
- * Rows are locked in the order of their shards, so a claim and a store never wait for each other.
- */
+/** PostgreSQL. Rows are locked in shard order, so that `claim` and `store` cannot deadlock. */
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { ConnectionError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, cursorsIn,
@@ -33,18 +30,18 @@ type WithConnection<C> = <T>(work: (db: C, onLost: () => void) => Promise<T>) =>
 /** Errors of pg for a connection that broke or timed out while it was made. They have no code. */
 const NOT_CONNECTED = /^Connection terminated|^timeout (?:expired|exceeded)/
 
-/** Two that create the table at once would fail. */
+/** The lock is needed because two processes that create the table at once would fail. */
 const CREATE = `SELECT pg_advisory_xact_lock(hashtext('millpond_cursors')); ${CURSOR_TABLE}`
 const HAS_TABLE = "SELECT FROM pg_class WHERE oid = to_regclass('millpond_cursors')"
-/** A process that stands still would else keep its locks from the next owner. */
+/** Without the timeout, a stalled process would keep its locks and block the next owner. */
 const BEGIN =
   `BEGIN; SET LOCAL idle_in_transaction_session_timeout = ${intervals.idleTransactionMs}`
-const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
+const POSTGRES_CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   SELECT $1, $2, shard FROM unnest($3::int[]) AS shard ORDER BY shard
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
 const LOCK = `SELECT shard, cursor FROM millpond_cursors
   WHERE name = $1 AND owner = $2 AND shard = ANY($3::int[]) ORDER BY shard FOR UPDATE`
-const STORE = `UPDATE millpond_cursors AS own SET cursor = given.cursor
+const POSTGRES_STORE = `UPDATE millpond_cursors AS own SET cursor = given.cursor
   FROM unnest($3::int[], $4::text[]) AS given (shard, cursor)
   WHERE name = $1 AND owner = $2 AND own.shard = given.shard`
 
@@ -61,7 +58,7 @@ export function postgresDatabase<C extends PostgresConnection> (client: C): Curs
 export function postgresDatabase<C extends PostgresConnection> (
   given: PostgresPool<C> | C
 ): CursorDatabase<C> {
-  assertCalls('the PostgreSQL pool or client', given, ['query'])
+  assertMethods('the PostgreSQL pool or client', given, ['query'])
   const withConnection: WithConnection<C> = 'totalCount' in given
     ? connectionsOf(given)
     : work => work(given, ignore)
@@ -69,7 +66,7 @@ export function postgresDatabase<C extends PostgresConnection> (
     claim: ({ name, owner }, shards) =>
       withConnection(async db => {
         if ((await db.query(HAS_TABLE)).rows.length === 0) await db.query(CREATE)
-        const { rows } = await db.query(CLAIM, [name, owner, shards])
+        const { rows } = await db.query(POSTGRES_CLAIM, [name, owner, shards])
         return (rows as Array<{ cursor: string | null }>).flatMap(({ cursor }) => cursor ?? [])
       }),
     store: ({ name, owner }, cursors, work) =>
@@ -81,7 +78,7 @@ export function postgresDatabase<C extends PostgresConnection> (
           await db.query(BEFORE_WORK)
           await work(db, new Set(stored.keys()), stored)
           await db.query(AFTER_WORK)
-          await db.query(STORE, [name, owner, shards, [...cursors.values()]])
+          await db.query(POSTGRES_STORE, [name, owner, shards, [...cursors.values()]])
           await db.query('COMMIT')
         } catch (error) {
           await db.query('ROLLBACK').catch(onLost)

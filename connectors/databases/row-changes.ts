@@ -1,10 +1,10 @@
-/** The events of a Sink for one change of a row, by the mapping of its table (SPEC P8). */
+/** Maps one row change to Sink events, by the mapping of its table. */
 import { approximateBytes, type Fields, type Value } from '../../engine/base/values.js'
 import { describe, isBytes, isPlainObject } from '../../engine/checks/plain.js'
 import { ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import { requireSync } from '../../node/guards/checks.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import type { Message } from './debezium-messages.js'
 import { decodeRow, NEEDS_FULL, ROUNDED, type DecodedRow } from './debezium-values.js'
@@ -27,7 +27,7 @@ export interface DebeziumSettings {
   readonly plainDecimals?: boolean
 }
 
-/** The columns that a mapping looks at, or hands on with the whole row. */
+/** The columns that a mapping reads, or passes on with the whole row. */
 function columnsReadBy (of: OfRow<Value> | 1, row: Fields): string[] {
   if (typeof of !== 'function') return of === 1 ? [] : [of]
   const read: string[] = []
@@ -40,9 +40,9 @@ function columnsReadBy (of: OfRow<Value> | 1, row: Fields): string[] {
     Object.defineProperty(watched, column, { enumerable: true, get })
   }
   try {
-    JSON.stringify(givenAtOnce('a mapping', of(watched)))
+    JSON.stringify(requireSync('a mapping', of(watched)))
   } catch {
-    // It throws again where it is called for its result.
+    // The mapping throws again when it is called for its result.
   }
   return read
 }
@@ -80,7 +80,7 @@ export class RowChanges {
     const before = event.before ? decodeRow(event.before, columns, unknowns) : undefined
     const row = op === 'd' ? undefined : decodeRow(event.after as Fields, columns, unknowns)
     const [was, is] = [before && this.#placeOf(before), row && this.#placeOf(row)]
-    // PostgreSQL tells only the primary key of a deleted row, unless it is asked for more.
+    // By default, PostgreSQL sends only the primary key of a deleted row.
     if (op === 'd' && !nullableKey && (was === undefined || this.#hasGaps(before!.values))) {
       this.#refuse(
         `deletes a row but lacks its key: ${NEEDS_FULL}, or set nullableKey in its mapping`
@@ -103,7 +103,7 @@ export class RowChanges {
     return [...fields, ...children.map(([child, of]) => [nameOfChild(child, id), of] as const)]
   }
 
-  /** None where the field is made of nothing but values that an update has left out. */
+  /** Returns no value if the field depends only on large values that an update has omitted. */
   #valueOf (
     field: string,
     row: DecodedRow,
@@ -130,7 +130,7 @@ export class RowChanges {
     return events
   }
 
-  /** Whether a function was given an empty column of a row that tells nothing beside its key. */
+  /** Whether a key or id function read an empty column of a row that has nothing but its key. */
   #hasGaps (row: Fields): boolean {
     const { key, id = [] } = this.table
     const parts = [key, id].flat()
@@ -175,7 +175,7 @@ export class RowChanges {
     const doubt = doubts.size > 0 &&
       columnsReadBy(of, values).map(it => doubts.get(it)).find(Boolean)
     if (doubt) this.#refuse(doubt)
-    if (typeof of === 'function') return givenAtOnce('a mapping', of(values))
+    if (typeof of === 'function') return requireSync('a mapping', of(values))
     return of === 1 ? 1 : Object.hasOwn(values, of) ? values[of] : undefined
   }
 
@@ -188,7 +188,10 @@ function lackOf (of: OfRow<Value> | 1): string {
   return typeof of === 'string' ? `has no column ${of}` : 'got no value from its mapping function'
 }
 
-/** A wide or large row goes field by field, so that only a value can be too large for a write. */
+/**
+ * A wide or large row is written field by field, so that only a single value can exceed the limit
+ * of a write.
+ */
 function patchesOf (key: string, values: readonly FieldValue[], sequence: number): SinkEvent[] {
   const bytes = values.reduce((sum, [, value]) => sum + approximateBytes(value ?? null), 0)
   const fits = values.length <= limits.maxClaimsPerEntry && bytes <= limits.maxEntryBytes / 8

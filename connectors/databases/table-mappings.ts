@@ -1,4 +1,4 @@
-/** How the rows of tables become fields of one record, and the checks of that. */
+/** Table mappings, which say how the rows of tables become the fields of one record. */
 import { checkName, type Fields, type Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -90,7 +90,7 @@ export function checkTables (tables: unknown): Map<string, CheckedTable> {
       if (name.includes(nameOfChild(''))) {
         throw new ConfigError(`${name} of ${table} has a colon: ${rename}`)
       }
-      // Tables that are given the very same mapping are partitions of one.
+      // Tables that share the same mapping object are partitions of one table.
       if (other !== undefined && (other === table || tables[other] !== tables[table])) {
         throw new ConfigError(
           `${name} of ${table} is a field of ${other} too: ${rename}, or list the partitions ` +

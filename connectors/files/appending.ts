@@ -1,4 +1,4 @@
-/** Opens a file to append lines to it. A kill may have cut its last line. */
+/** Opens a file for appending lines. A crash may have truncated its last line. */
 import { createReadStream } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
@@ -14,7 +14,7 @@ export interface AppendedFile {
   readonly opening: string
 }
 
-/** @param header the first line of a CSV. @throws Error where the file has another one */
+/** @param header the first line of a CSV. @throws Error if the file has another header */
 export async function openToAppend (
   path: string,
   header: string | undefined
@@ -34,13 +34,16 @@ export async function openToAppend (
   }
 }
 
-/** The size without a character that was cut: no reader of UTF-8 would get past that. */
+/** The size without a truncated UTF-8 character at the end, which readers could not get past. */
 async function wholeBytesOf (path: string, size: number): Promise<number> {
   const end = await buffer(createReadStream(path, { start: Math.max(0, size - 3) }))
   return size - (CUT_CHARACTER.exec(end.toString('latin1'))?.[0].length ?? 0)
 }
 
-/** Only all quotes of a CSV tell whether it ends within a cell, so that is read whole. */
+/**
+ * Returns the text that completes the last line. A CSV is read in full, because only the count of
+ * all its quotes shows whether it ends inside a cell.
+ */
 async function endOf (path: string, size: number, header: string | undefined): Promise<string> {
   const expected = Buffer.from(header ?? '')
   const chunks = createReadStream(path, {

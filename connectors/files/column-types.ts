@@ -48,8 +48,8 @@ export class ColumnTypes {
   }
 
   /**
-   * Takes the sample of a column without a declared type, and then each of its cells.
-   * @returns why the column cannot have one type, if so
+   * Call it with the sample of a column that has no declared type, and then with each of its cells.
+   * @returns the reason why the column cannot have a single type, if there is one
    */
   infer (column: string, cells: readonly string[], stored?: string | number): string | undefined {
     const examples = this.#examples.getOrInsertComputed(column, () => new Map())
@@ -101,7 +101,7 @@ export class ColumnTypes {
     if (isEitherMark || decimal === ',') text = text.replace(',', '.')
     if (!(isDeclared ? DECLARED_NUMBER : NUMBER).test(text)) return undefined
     const number = Number(text) + 0 // no -0
-    // A declared number may lose digits of its fraction, but no whole ones.
+    // A declared number may lose fractional digits, but no integer digits.
     return readsBack(text) || (isDeclared && Math.abs(number) < 2 ** 53) ? number : undefined
   }
 
@@ -121,7 +121,7 @@ export class ColumnTypes {
     const [fraction, word] = [point ?? comma, version ?? text]
     const number = fraction ?? integer
     const [holds, asText] = [`column '${column}' holds`, `--types ${column}=string`]
-    if (version === undefined) { // beside 2.0.1, 1.10 is no number
+    if (version === undefined) { // in a column with 2.0.1, 1.10 is not a number
       if (formatted && !text) {
         return `${holds} ${formatted}, which is ambiguous or not a plain number. For numbers, ` +
           `give --types ${column}=number, with --decimal . or --decimal , if they have ` +

@@ -1,17 +1,19 @@
 /**
- * The cells of CSV lines. csv-parse is imported here and nowhere else.
+ * Splits CSV lines into cells. Only this file imports csv-parse.
  *
- * It is given whole lines, because its stream holds the last row of a quiet pipe back and cannot go
- * on after an error. A row with broken quotes costs its first line, and reading goes on with the
- * next one. Quotes are relaxed only for a line with an inch mark: across lines, one missing quote
- * would then swallow good rows without an error.
+ * The parser is given whole lines, because its streaming API holds back the last row of a quiet
+ * pipe and cannot continue after an error. A row with broken quotes loses its first line, and
+ * reading continues with the next. Quotes are relaxed only for a single line with an inch mark.
+ * Across lines, one missing quote would silently swallow good rows.
  */
 import { CsvError, parse, type Options } from 'csv-parse/sync'
 import { limits } from '../../engine/limits.js'
 import type { Line } from './lines.js'
 import { TOO_LONG, type BadRow, type ReadOptions } from './row-types.js'
 
-/** Null is `""`, which is told from an empty cell only if a column is declared as string. */
+/**
+ * Null stands for `""`, which differs from an empty cell only if a column is declared as string.
+ */
 export type Cell = string | null
 export type CsvRecord = { readonly line: number, readonly cells: readonly Cell[] } | BadRow
 

@@ -33,7 +33,7 @@ export async function* csvRows (
   const [parser, sample] = [new CsvRecords(options), [] as CsvRecord[]]
   let header: Header | undefined
   let rowOf: ReturnType<typeof readerOf> | undefined
-  /** Set while the sample is gathered. */
+  /** Set while the sample is being collected. */
   let notice: Timer | undefined
   let leftInSample = limits.maxCsvSampleCharacters
   function* endSample (): Generator<FileRow> {
@@ -63,14 +63,14 @@ export async function* csvRows (
       }
     }
   } finally {
-    yield* endSample() // also the rows before an error count
+    yield* endSample() // the rows before an error count too
   }
   if (header === undefined) {
     throw new ConfigError(`${input.name} is empty: a CSV needs a header row`)
   }
 }
 
-/** Files that were joined have their header again. */
+/** Concatenated files repeat their header. */
 function repeats ({ names }: Header, record: CsvRecord): boolean {
   return 'cells' in record && names.length > 1 &&
     names.every((name, i) => name === (record.cells[i] ?? ''))
@@ -115,7 +115,10 @@ function headerOf (header: CsvRecord, options: ReadOptions, { name, warn }: CsvI
   return { names, columns }
 }
 
-/** @throws ConfigError if a column of the sample has no one type; the result, InputError */
+/**
+ * @returns a function that converts a record to a row, and may throw InputError
+ * @throws ConfigError if a column of the sample has no single type
+ */
 function readerOf (
   { names, columns }: Header,
   records: readonly CsvRecord[],
@@ -125,8 +128,8 @@ function readerOf (
 ): (record: CsvRecord) => FileRow {
   const { key, fields, types = {}, missing = [], emptyCells = 'skip' } = options
   const sample = records.flatMap(record => 'cells' in record ? [record.cells] : [])
-  // A row may end in a delimiter. Where the last column can be empty, such a row is more likely to
-  // have an unquoted delimiter in a value.
+  // A row may end in a delimiter. But if the last column can be empty, such a row more likely has
+  // an unquoted delimiter in a value.
   const endsEmpty = (cells: readonly Cell[]): boolean =>
     cells.length === names.length && !cells.at(-1)
   let mayEndEmpty = sample.some(endsEmpty)

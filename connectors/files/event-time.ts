@@ -21,15 +21,16 @@ const MAIL = /^(?:[a-z]{3}, )?(\d\d?) ([a-z]{3}) (\d{4})/i
 const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ')
 const [EARLIEST_COUNT_MS, LATEST_COUNT_MS] = [Date.UTC(1980, 0), Date.UTC(2100, 0)]
 
-/** NaN if the value is no number, as a number or as text. */
+/** Reads a number or a numeric string. Anything else gives NaN. */
 export function countOf (value: unknown): number {
   const isText = typeof value === 'string' && /^\d+(?:\.\d+(?:e\+?\d\d?)?)?$/i.test(value.trim())
   return isText || typeof value === 'number' ? Number(value) : NaN
 }
 
 /**
- * @param zone of a time that has none. Default: UTC
- * @returns undefined if the value is no time from 1970 on, or the zone skips or repeats it
+ * @param zone applies to a time without an offset. Default: UTC
+ * @returns undefined if the value is not a time from 1970 on, or a clock change in the zone skips
+ *   or repeats it
  */
 export function parseEventTime (value: unknown, zone?: string): number | undefined {
   const count = countOf(value)

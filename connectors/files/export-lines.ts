@@ -1,10 +1,10 @@
 /**
- * The items of an export as lines of JSON, and back. JSON has no bytes: they are written as
- * `{"$bytes": base64}`. A name of a value that begins with `$` gets one more, so that no value of a
- * program passes for bytes.
+ * Converts the items of an export to lines of JSON, and back. JSON has no bytes, so they are
+ * written as `{"$bytes": base64}`. A property name that begins with `$` gets a second `$`, so that
+ * no user value is mistaken for bytes.
  *
- * Each line ends with its checksum. That of gzip comes at the end of the file, when a wrong record
- * is stored, and no second import would mend it.
+ * Each line ends with its checksum. The checksum of gzip is not enough: it comes at the end of the
+ * file, when a wrong record is already stored and a second import would not repair it.
  */
 import { hash32 } from '../../engine/base/hash.js'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -16,7 +16,7 @@ import { readLines } from './lines.js'
 
 const MARK = '$'
 const BYTES = '$bytes'
-/** A value lies so deep in its item: claims, a claim, its value. */
+/** The nesting depth of a value in its item: the field states, one field state, its value. */
 const DEPTH_AROUND_VALUES = 4
 
 export function exportLineOf (item: Exported): string {
@@ -44,7 +44,7 @@ function escaped (value: unknown): unknown {
   )
 }
 
-/** @param depth what lies deeper stays as it is, to be refused by the cache */
+/** @param depth deeper values are left unchanged, and the cache rejects them */
 function unescaped (value: unknown, depth: number): unknown {
   if (depth < 0) return value
   if (Array.isArray(value)) return value.map(member => unescaped(member, depth - 1))
@@ -64,10 +64,10 @@ function unescaped (value: unknown, depth: number): unknown {
 }
 
 /**
- * One item for each line. The cache checks what they are.
+ * Yields one item for each line. The cache validates the items.
  * @param file a path, or '-' for standard input; plain or gzip
- * @param onBytes as of readBytes
- * @throws as readBytes; InputError naming the line
+ * @param onBytes see readBytes
+ * @throws the errors of readBytes; InputError naming the line
  */
 export async function* readExport (
   file: string,

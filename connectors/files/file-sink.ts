@@ -90,21 +90,21 @@ export class FileSink extends Writable {
     if (/\.gz$/i.test(path)) throw new ConfigError(`a FileSink cannot write gzip. Rename ${path}`)
   }
 
-  override _write (item: unknown, _: unknown, goOn: StreamCallback): void {
+  override _write (item: unknown, _: unknown, proceed: StreamCallback): void {
     if (item instanceof Mark) {
-      return callBackAfter(this.#store(true).then(() => item.commit()), goOn)
+      return callBackAfter(this.#store(true).then(() => item.commit()), proceed)
     }
     try {
       this.#text += this.#lineOf(item)
     } catch (error) {
-      return goOn(asError(error))
+      return proceed(asError(error))
     }
     this.counts.waiting++
     this.#timer ??= systemPorts.timers.after(intervals.markEveryMs, () => {
       callBackAfter(this.#store(false), error => error && this.destroy(error))
     })
-    if (this.#text.length < limits.maxFileChunkCharacters) goOn()
-    else callBackAfter(this.#store(false), goOn)
+    if (this.#text.length < limits.maxFileChunkCharacters) proceed()
+    else callBackAfter(this.#store(false), proceed)
   }
 
   override _final (finish: StreamCallback): void {
@@ -166,7 +166,7 @@ export class FileSink extends Writable {
     return line === '\n' ? '""\n' : line // an empty line is no row
   }
 
-  /** The lines that it has taken are written, also where another stream has failed. */
+  /** Writes the lines that were accepted, even if another stream has failed. */
   async #close (): Promise<void> {
     try {
       if (this.counts.waiting > 0) await this.#store(false)
@@ -213,7 +213,7 @@ function readableValue (
   name: string,
   value: unknown
 ): unknown {
-  const bytes = this[name] // a Buffer has made its own JSON by now
+  const bytes = this[name] // `value` is already the result of a Buffer's toJSON
   if (bytes instanceof Uint8Array) return jsonFields({ bytes })['bytes']
   const isLarge = Number.isInteger(value) && !Number.isSafeInteger(value)
   return isLarge ? JSON.rawJSON(textOfNumber(value as number)) : value

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
 import { assertFunctions, knownOptions } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
-import { warn } from '../common/warnings.js'
+import { warnOnStream } from '../common/warnings.js'
 import { InputError, inputName } from './input.js'
 import { eventReader } from './row-events.js'
 import type { BadRow, FileRow, ReadOptions } from './row-types.js'
@@ -45,7 +45,7 @@ export class FileSource extends Readable {
     }
     assertFunctions({ onBadRow })
     this.#eventOf = key === undefined ? undefined : eventReader({ ...given, key })
-    const onWarning = (message: string): void => warn(this, `${inputName(file)}: ${message}`)
+    const onWarning = (message: string): void => warnOnStream(this, `${inputName(file)}: ${message}`)
     this.#rows = readRows({ ...given, file, onWarning })[Symbol.asyncIterator]()
     this.#onBadRow = onBadRow ?? (({ line, problem }) => {
       throw new InputError(`line ${line} of ${inputName(file)}: ${problem}`)

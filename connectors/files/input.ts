@@ -22,16 +22,16 @@ export class InputError extends MillpondError {
   }
 }
 
-/** How an input is called in messages. */
+/** The name of an input in messages. */
 export function inputName (file: string): string {
   return file === '-' ? 'standard input' : file
 }
 
 /**
  * @param file a path, or '-' for standard input
- * @param onBytes is told how many bytes were read so far, before any gunzip
- * @throws ConfigError when the file cannot be opened; InputError when reading it fails, or its gzip
- *   data is cut off or damaged
+ * @param onBytes receives the number of bytes read so far, before decompression
+ * @throws ConfigError if the file cannot be opened; InputError if reading fails, or the gzip data
+ *   is truncated or damaged
  */
 export async function* readBytes (
   file: string,
@@ -50,7 +50,8 @@ export async function* readBytes (
       yield* chunks
     }
   } finally {
-    // A gunzip reads ahead, and the return would wait behind that read while a pipe is quiet.
+    // Destroy the source first. A gunzip reads ahead, and on a quiet pipe `return` would wait for
+    // that read.
     if (source instanceof Readable) source.destroy()
     await chunks.return(undefined)
   }
@@ -73,7 +74,8 @@ async function* chunksOf (
     }
     yield* held
   } catch (error) {
-    // Only opening has these: the mistake is in the argument, and nothing was read yet.
+    // These codes come only from opening the file, so the argument is wrong and nothing was read
+    // yet.
     if (/^E(NOENT|ACCES|PERM|ISDIR|NOTDIR|LOOP|NAMETOOLONG)$/.test(errorCodeOf(error))) {
       throw new ConfigError(`cannot read ${inputName(file)}: ${messageOf(error)}`, error)
     }
@@ -116,19 +118,19 @@ async function* gunzipped (
 }
 
 /**
- * Node ends a gunzip at a zero behind a member, and says nothing of what follows.
- * @returns the bytes that it has left of the last chunk
+ * Node.js ends a gunzip at a zero byte after a gzip member, and silently ignores what follows.
+ * @returns the unconsumed bytes of the last chunk
  */
 async function feed (
   gunzip: Gunzip,
   head: Buffer,
   chunks: AsyncIterator<Buffer, undefined>
 ): Promise<Buffer> {
-  let goOn = (): void => {}
-  gunzip.once('close', () => goOn()) // it need not call back once it has ended
+  let proceed = (): void => {}
+  gunzip.once('close', () => proceed()) // it need not call back once it has ended
   for (let chunk: Buffer | undefined = head; chunk; chunk = (await chunks.next()).value) {
     const before = gunzip.bytesWritten
-    await new Promise<void>(resolve => gunzip.write(chunk, goOn = () => resolve()))
+    await new Promise<void>(resolve => gunzip.write(chunk, proceed = () => resolve()))
     const taken = gunzip.bytesWritten - before
     if (taken < chunk.length || gunzip.destroyed) return chunk.subarray(taken)
   }

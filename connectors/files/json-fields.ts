@@ -1,6 +1,6 @@
 /**
- * Fields as JSON can show them: bytes, which only programs can write, become `{"base64": "..."}`.
- * Names are sorted, so that equal records are equal text.
+ * Fields as JSON. Bytes become `{"base64": "..."}`. Names are sorted, so that equal records give
+ * equal text.
  */
 import type { Fields, Value } from '../../engine/base/values.js'
 
@@ -21,14 +21,14 @@ function jsonValue (value: Value): JsonValue {
   return jsonFields(value as Fields)
 }
 
-/** The way back. An object that has nothing but such a text is taken for bytes. */
+/** The inverse of `jsonFields`. An object with only a valid `base64` property is read as bytes. */
 export function fieldsOfJson (fields: Fields, depth: number): Fields {
   return Object.fromEntries(
     Object.entries(fields).map(([name, value]) => [name, valueOfJson(value, depth)])
   )
 }
 
-/** @param depth values that lie deeper stay as they are, to be refused by the cache */
+/** @param depth deeper values are left unchanged, and the cache rejects them */
 export function valueOfJson (value: Value, depth: number): Value {
   if (typeof value !== 'object' || value === null || depth < 0) return value
   if (Array.isArray(value)) return (value as Value[]).map(item => valueOfJson(item, depth - 1))

@@ -1,4 +1,7 @@
-/** NDJSON: one JSON object on each line. Blank lines are skipped, and a bad one costs no other. */
+/**
+ * NDJSON has one JSON object on each line. Blank lines are skipped, and a bad line does not affect
+ * the others.
+ */
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'

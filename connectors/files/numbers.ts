@@ -5,12 +5,13 @@
 
 /** Longer numbers have more digits than a double can be printed with. */
 const MOST_CHARS = 100
-/** Each number that may not read back has this, and most lines do not. */
+/** Every number that may be rounded matches this, and most lines do not. */
 const MAY_BE_ROUNDED = /[\d.]{16}|\de[+-]?\d{3}/i
 
 /**
- * Whether a whole number is a safe integer, or another one is a double to all its digits.
- * @param text a number of JSON
+ * Whether a number survives parsing: an integer must be safe, and any other number must match a
+ * double in all its digits.
+ * @param text a JSON number
  */
 export function readsBack (text: string): boolean {
   const number = Number(text)
@@ -24,12 +25,12 @@ export function readsBack (text: string): boolean {
     digits === digitsOf(number.toPrecision(digits.length))
 }
 
-/** The significant ones. */
+/** The significant digits. */
 function digitsOf (text: string): string {
   return text.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '')
 }
 
-/** A dump prints a double as JavaScript does, also a large whole one. */
+/** A dump prints doubles as JavaScript does, including large whole ones. */
 export function readsBackInDump (text: string): boolean {
   return String(Number(text)) === text || readsBack(text)
 }

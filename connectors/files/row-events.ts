@@ -14,7 +14,10 @@ export interface RowEvent {
   readonly fields: Fields
   /** Event time in milliseconds since 1970, UTC. */
   readonly at?: number
-  /** Counters and sets have become plain values in it, and expiries are gone. */
+  /**
+   * The row comes from a dump, so counters and sets have become plain values, and expiries are
+   * gone.
+   */
   readonly isOfDump?: true
 }
 

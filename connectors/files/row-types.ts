@@ -50,9 +50,9 @@ export interface GoodRow {
   /** The line on which the row starts, from 1. A header and blank lines count. */
   readonly line: number
   readonly value: Fields
-  /** Of a CSV: the cell of the key as it was written, whatever the type of its column is. */
+  /** For a CSV: the key cell as it was written, whatever the type of its column. */
   readonly key?: string
-  /** Of a line of `millpond dump`: its fields, whose numbers were doubles. */
+  /** For a line of `millpond dump`: its fields, whose numbers were doubles. */
   readonly dumped?: Fields
 }
 

@@ -23,7 +23,10 @@ export const CSV_OPTIONS = ['delimiter', 'headerLine', 'decimal', 'missing', 'em
 export interface RowSource extends ReadOptions {
   /** A path, or '-' for standard input. */
   readonly file: string
-  /** Columns without a declared type keep the type of these. It is read with the first rows. */
+  /**
+   * Values from the cache, whose types apply to columns without a declared type. The map is read
+   * with the first rows.
+   */
   readonly stored?: StoredValues
   /** Stands in for process.stdin. */
   readonly stdin?: AsyncIterable<Uint8Array | string>

@@ -22,7 +22,10 @@ const EXCEL_1970 = 25_569
 /** Marks a time that has no offset of its own. It never enters the result. */
 const NO_ZONE = FixedOffsetZone.instance(1)
 
-/** @returns a function that gives milliseconds since 1970, or else why not. @throws ConfigError */
+/**
+ * @returns a function that returns milliseconds since 1970, or the reason why it cannot
+ * @throws ConfigError
+ */
 export function timeReader (
   { atFormat, atZone }: TimeOptions
 ): (value: unknown) => number | string {

@@ -1,4 +1,3 @@
-/** The options of an AsyncMap, and their checks. */
 import type { Fields } from '../../engine/base/values.js'
 import { assertTimeout } from '../../engine/calls/call.js'
 import type { Where } from '../../engine/query/query.js'
@@ -71,6 +70,6 @@ export function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQuery
   if (ttlMs !== undefined && load === undefined) {
     throw new TypeError('the option ttlMs needs the option load')
   }
-  const lanes = options.order === 'key' && key !== null && { orderKey: options.orderKey ?? key }
-  return { ...options, ...lanes, miss, limit, timeoutMs, attempts, backoffMs }
+  const ordering = options.order === 'key' && key !== null && { orderKey: options.orderKey ?? key }
+  return { ...options, ...ordering, miss, limit, timeoutMs, attempts, backoffMs }
 }

@@ -12,7 +12,7 @@ import { limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import type { Where } from '../../engine/query/query.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import { requireSync } from '../../node/guards/checks.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { CacheRecord, Schema } from '../../node/cache/cache-schema.js'
 import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
@@ -74,7 +74,8 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const cache = given as Cache
     const ending = this.#ending.signal
     const { timeoutMs, load, ttlMs, near = false } = checked
-    void cache.putMany([], ttlMs === undefined ? {} : { ttlMs }) // throws what each put would
+    // validates the options of the later puts
+    void cache.putMany([], ttlMs === undefined ? {} : { ttlMs })
     this.#cache = cache
     this.#ports = ports
     this.#options = checked
@@ -85,11 +86,11 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
   }
 
   get counts (): AsyncMapCounts {
-    const { queries, ...own } = this.#counts
+    const { queries, ...ownCounts } = this.#counts
     const { hits: nearHits = 0, misses: singles = 0 } = this.#near?.counts ?? {}
     const reads = this.#lookups.reads + queries + singles
     const loads = this.#loads?.counts ?? { loads: 0, failedWriteBacks: 0 }
-    return { ...this.tally, ...own, reads, nearHits, ...loads }
+    return { ...this.tally, ...ownCounts, reads, nearHits, ...loads }
   }
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
@@ -101,11 +102,11 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const { where, miss } = this.#options
     if (where !== undefined) {
       const { map } = this.#options as ByQueryOptions<In, Out>
-      const conditions = givenAtOnce('where', where(item))
+      const conditions = requireSync('where', where(item))
       return await map(item, await this.#withRetries(() => this.#query(conditions)))
     }
     const { key: keyOf, map } = this.#options as ByKeyOptions<In, Out>
-    const key = givenAtOnce('key', keyOf(item))
+    const key = requireSync('key', keyOf(item))
     if (key === undefined) return await map(item, null)
     checkKey(key, limits)
     const record = await this.#withRetries(() => this.#find(key))
@@ -133,11 +134,11 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
 
   async #find (key: string): Promise<Fields | undefined> {
     const loads = this.#loads
-    const loading = loads?.underWay(key)
+    const loading = loads?.inProgress(key)
     if (loading !== undefined) return await loading
     const { timeoutMs } = this.#options
     let record = await this.#near?.get(key, { timeoutMs, signal: this.#ending.signal })
-    // A near cache hears of a record that was just loaded only some milliseconds later.
+    // A near cache learns of a newly loaded record only some milliseconds later.
     if (record === undefined && (this.#near === undefined || loads !== undefined)) {
       record = await this.#lookups.get(key)
     }

@@ -1,13 +1,14 @@
 /**
- * Works on many items at once, and gives their results out in an order (SPEC P4). Items that keep
- * an order among each other share a lane. A result leaves when those before it in its lane have.
+ * A ConcurrentMap processes many items at once, and emits their results in the configured order
+ * (SPEC P4). Items that must stay in order share a queue, and a result leaves once those before it
+ * in its queue have left.
  *
- *   invariants   at most `capacity` items are open: in work, or done and waiting in their lanes
+ * At most `capacity` items are open, which means in progress or finished and waiting in a queue.
  */
 import { asError } from '../../engine/base/thrown.js'
 import { ClosedError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import { requireSync } from '../../node/guards/checks.js'
 import { assertCounts, assertFunctions, assertOneOf } from '../common/options.js'
 import { Stage } from '../common/stage.js'
 
@@ -38,9 +39,9 @@ interface OpenItem {
 
 export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
   protected readonly tally = { mapped: 0, failed: 0, inFlight: 0 }
-  readonly #lanes = new Map<unknown, { first: OpenItem, last: OpenItem }>()
+  readonly #queues = new Map<unknown, { first: OpenItem, last: OpenItem }>()
   readonly #capacity: number
-  readonly #laneOf: (item: In) => unknown
+  readonly #queueKeyOf: (item: In) => unknown
   readonly #onFailed: OrderOptions<In>['onFailed']
 
   /** @throws TypeError, ConfigError */
@@ -54,7 +55,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     }
     this.#capacity = capacity ?? limits.maxOpenItems
     this.#onFailed = onFailed
-    this.#laneOf = orderKey ?? (order === 'any' ? () => ({}) : () => null)
+    this.#queueKeyOf = orderKey ?? (order === 'any' ? () => ({}) : () => null)
   }
 
   protected abstract resultOf (item: In): Promise<Out | undefined>
@@ -63,20 +64,20 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     return this.tally.inFlight
   }
 
-  protected get hasRoom (): boolean {
+  protected get hasCapacity (): boolean {
     return this.open < this.#capacity
   }
 
   protected takeItem (item: In): void {
-    const [name, open] = [givenAtOnce('orderKey', this.#laneOf(item)), {} as OpenItem]
-    const lane = this.#lanes.get(name)
-    if (lane === undefined) this.#lanes.set(name, { first: open, last: open })
-    else lane.last = lane.last.next = open
+    const [name, open] = [requireSync('orderKey', this.#queueKeyOf(item)), {} as OpenItem]
+    const queue = this.#queues.get(name)
+    if (queue === undefined) this.#queues.set(name, { first: open, last: open })
+    else queue.last = queue.last.next = open
     this.tally.inFlight++
     this.#outcomeOf(item)
       .then(result => {
         open.done = { result }
-        this.#leave(name)
+        this.#emitReady(name)
       })
       .catch((error: unknown) => this.destroy(asError(error)))
   }
@@ -94,18 +95,19 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     }
   }
 
-  #leave (name: unknown): void {
-    const lane = this.#lanes.get(name)
-    while (lane?.first.done !== undefined) {
-      // A push may write the next item to this lane, so the lane is changed behind it.
-      this.give(lane.first.done.result as Out)
+  #emitReady (name: unknown): void {
+    const queue = this.#queues.get(name)
+    while (queue?.first.done !== undefined) {
+      // A push may synchronously add the next item to this queue, so update the queue only
+      // afterwards.
+      this.give(queue.first.done.result as Out)
       this.tally.inFlight--
-      if (lane.first.next === undefined) {
-        this.#lanes.delete(name)
+      if (queue.first.next === undefined) {
+        this.#queues.delete(name)
         break
       }
-      lane.first = lane.first.next
+      queue.first = queue.first.next
     }
-    this.goOn()
+    this.proceed()
   }
 }

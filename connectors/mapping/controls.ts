@@ -1,5 +1,5 @@
 /** Transforms that change, thin out or slow down items. Marks pass them in their place. */
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
@@ -10,23 +10,23 @@ import { RateLimit } from '../../pubsub/consumer-state/rate-limit.js'
 import { isInSample } from '../../pubsub/requests/filter.js'
 import { assertFunctions } from '../common/options.js'
 import { Stage, type StreamCallback } from '../common/stage.js'
-import type { TurnPorts } from '../../engine/turns.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import type { SlicerPorts } from '../../engine/turns.js'
+import { requireSync } from '../../node/guards/checks.js'
 
 /** Applies a synchronous function to each item. Returning undefined drops the item. */
 export class MapItems<In, Out> extends Stage<In, Out> {
   readonly counts = { passed: 0, dropped: 0 }
   protected readonly open = 0
-  protected readonly hasRoom = true
+  protected readonly hasCapacity = true
 
   /** @throws TypeError */
   constructor (private readonly fn: (item: In) => Out | undefined) {
     super()
-    assertCalls('the argument of MapItems', fn, [])
+    assertMethods('the argument of MapItems', fn, [])
   }
 
   protected takeItem (item: In): void {
-    const result = givenAtOnce('MapItems', this.fn(item)) ?? undefined
+    const result = requireSync('MapItems', this.fn(item)) ?? undefined
     this.counts[result === undefined ? 'dropped' : 'passed']++
     this.give(result)
   }
@@ -47,7 +47,7 @@ export class SampleByKey<T> extends MapItems<T, T> {
     }
     assertFunctions({ keyOf })
     super(item => {
-      const key = givenAtOnce('SampleByKey', keyOf(item))
+      const key = requireSync('SampleByKey', keyOf(item))
       if (typeof key === 'string') return isInSample(key, share) ? item : undefined
       throw new TypeError(`SampleByKey needs a string as the key of an item, got ${describe(key)}`)
     })
@@ -60,7 +60,7 @@ export class SampleByKey<T> extends MapItems<T, T> {
  */
 export class SharedRate {
   readonly #limit: RateLimit
-  /** One for each throttle at most, in the order in which they came. */
+  /** At most one for each throttle, in order of arrival. */
   readonly #waiting = new Set<() => void>()
   #timer: Timer | undefined
 
@@ -68,7 +68,7 @@ export class SharedRate {
    * @param perSecond from 0.001 up
    * @throws ConfigError
    */
-  constructor (perSecond: number, private readonly ports: TurnPorts = systemPorts) {
+  constructor (perSecond: number, private readonly ports: SlicerPorts = systemPorts) {
     const least = leastRatePerSecond()
     if (typeof perSecond !== 'number' || !(perSecond >= least)) {
       throw new ConfigError(`a rate must be a number from ${least} up, got ${describe(perSecond)}`)
@@ -125,7 +125,7 @@ export class Throttle<T> extends Stage<T, T> {
     return this.counts.waiting
   }
 
-  protected get hasRoom (): boolean {
+  protected get hasCapacity (): boolean {
     return this.open === 0
   }
 
@@ -135,7 +135,7 @@ export class Throttle<T> extends Stage<T, T> {
       this.give(item)
       this.counts.waiting--
       this.counts.passed++
-      this.goOn()
+      this.proceed()
     })
   }
 

@@ -1,16 +1,15 @@
 /**
- * Loads records that the cache lacks, and writes them there (SPEC P5).
+ * Loads records that the cache lacks, and writes them back to it (SPEC P5).
  *
- *   a key   --a miss--> loading --its record--> being written --> (forgotten)
- *
- * A loaded record has no event time, and must not hide an event that is still on its way. So it
- * gets the lowest version at which it shows: just above the deletes and expired fields of its key.
+ * A loaded record has no event time, and must not hide an event that is still in flight. So it gets
+ * the lowest version at which it is visible: just above the deletes and expired fields of its key.
  * These are read before the loader is called, so that a delete during the load wins too.
  *
- *   invariants   a key has one load at a time, until the cache has its record
- *                a write or delete that would count without the load wins over the loaded record
+ * Invariants:
+ * - A key has one load at a time, which lasts until the cache has its record.
+ * - A write or delete that would take effect without the load wins over the loaded record.
  */
-import { own } from '../../engine/base/adopting.js'
+import { frozenCopy } from '../../engine/base/adopting.js'
 import { checkFields, type Fields } from '../../engine/base/values.js'
 import { unlessAborted } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -43,19 +42,19 @@ interface LoadsParts {
 
 export class Loads {
   readonly counts = { loads: 0, failedWriteBacks: 0 }
-  readonly #underWay = new Map<string, Promise<Fields | undefined>>()
+  readonly #inProgress = new Map<string, Promise<Fields | undefined>>()
 
   constructor (private readonly parts: LoadsParts) {}
 
-  underWay (key: string): Promise<Fields | undefined> | undefined {
-    return this.#underWay.get(key)
+  inProgress (key: string): Promise<Fields | undefined> | undefined {
+    return this.#inProgress.get(key)
   }
 
-  /** @throws as get, as put for its fields, and what the loader throws */
+  /** @throws the errors of `get`, those of `put` for invalid fields, and what the loader throws */
   load (key: string): Promise<Fields | undefined> {
-    const loading = this.#underWay.get(key) ??
-      this.#loadAndWrite(key).finally(() => this.#underWay.delete(key))
-    this.#underWay.set(key, loading)
+    const loading = this.#inProgress.get(key) ??
+      this.#loadAndWrite(key).finally(() => this.#inProgress.delete(key))
+    this.#inProgress.set(key, loading)
     return loading
   }
 
@@ -64,13 +63,13 @@ export class Loads {
     const call = { timeoutMs, signal: ending }
     const { head, buried } = await readHistory(readers, key, call)
     const written = head && fieldsOf(head, puts.now())
-    if (written !== undefined) return own(written) as Fields
-    const ended = entriesOf(head).filter(entry => !entry.hasClaims)
+    if (written !== undefined) return frozenCopy(written) as Fields
+    const ended = entriesOf(head).filter(entry => !entry.hasFieldStates)
     const version = ended.reduce((newest, entry) => Math.max(newest, entry.version), buried) + 1
     this.counts.loads++
-    const loaded = await this.#inTime(key) ?? undefined
+    const loaded = await this.#loadWithTimeout(key) ?? undefined
     if (loaded === undefined) return undefined
-    const fields = own(checkFields(loaded, limits)) as Fields
+    const fields = frozenCopy(checkFields(loaded, limits)) as Fields
     try {
       const options = { ...call, ...ttlMs !== undefined && { ttlMs } }
       await puts.sendBackdated(key, puts.check(key, fields), version, options)
@@ -80,7 +79,7 @@ export class Loads {
     return fields
   }
 
-  async #inTime (key: string): Promise<Fields | null | undefined> {
+  async #loadWithTimeout (key: string): Promise<Fields | null | undefined> {
     const { ports, load, timeoutMs, ending } = this.parts
     const call = new AbortController()
     const { signal } = call

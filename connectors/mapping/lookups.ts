@@ -1,6 +1,6 @@
 /**
- * Reads records by their keys, for many items: the keys of one turn of the event loop share a
- * `getMany`. A key never joins a read that has left, which might be older than its item.
+ * Batches lookups: the keys of one turn of the event loop share a `getMany`. A key never joins a
+ * read that was already sent, because the result might be older than its item.
  */
 import type { Fields } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
@@ -9,8 +9,8 @@ import type { Cache } from '../../node/cache/cache.js'
 
 type LookedUpRecord = Fields | undefined
 
-interface GatheredKeys {
-  /** By key, its place in the call. */
+interface KeyBatch {
+  /** The index of each key in the call. */
   readonly places: Map<string, number>
   readonly records: Promise<LookedUpRecord[]>
 }
@@ -18,7 +18,7 @@ interface GatheredKeys {
 export class Lookups {
   /** Calls of getMany. */
   reads = 0
-  #gathered: GatheredKeys | undefined
+  #batch: KeyBatch | undefined
 
   constructor (
     private readonly cache: Cache,
@@ -26,19 +26,22 @@ export class Lookups {
     private readonly options: { readonly timeoutMs: number, readonly signal: AbortSignal }
   ) {}
 
-  /** @param key one that was checked, or it would fail the others. @throws as getMany */
+  /**
+   * @param key must be valid, or it would fail the whole batch
+   * @throws the errors of `getMany`
+   */
   async get (key: string): Promise<LookedUpRecord> {
-    const { places, records } = this.#gathered ??= this.#gather()
+    const { places, records } = this.#batch ??= this.#startBatch()
     const place = places.get(key) ?? places.size
     places.set(key, place)
-    if (places.size >= limits.maxKeysPerRead) this.#gathered = undefined
+    if (places.size >= limits.maxKeysPerRead) this.#batch = undefined
     return (await records)[place]
   }
 
-  #gather (): GatheredKeys {
+  #startBatch (): KeyBatch {
     const places = new Map<string, number>()
     const records = new Promise<void>(resolve => this.timers.after(0, resolve)).then(() => {
-      if (this.#gathered?.places === places) this.#gathered = undefined
+      if (this.#batch?.places === places) this.#batch = undefined
       this.reads++
       return this.cache.getMany([...places.keys()], this.options)
     })

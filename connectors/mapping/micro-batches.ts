@@ -1,9 +1,8 @@
-/** A Transform that gathers items into lists, by count, bytes and time (SPEC P6). */
 import { describe } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { givenAtOnce } from '../../node/guards/checks.js'
+import { requireSync } from '../../node/guards/checks.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { assertCounts, assertFunctions, knownOptions } from '../common/options.js'
 import { Stage, type StreamCallback } from '../common/stage.js'
@@ -22,7 +21,7 @@ export interface MicroBatchOptions<T> {
 /** Groups items into non-empty arrays. A mark ends the current array, and follows it. */
 export class MicroBatches<T> extends Stage<T, T[]> {
   readonly counts = { batches: 0, passed: 0, waiting: 0 }
-  protected readonly hasRoom = true
+  protected readonly hasCapacity = true
   readonly #options: Required<MicroBatchOptions<T>>
   #items: T[] = []
   #bytes = 0
@@ -51,16 +50,16 @@ export class MicroBatches<T> extends Stage<T, T[]> {
 
   protected takeItem (item: T): void {
     const { maxItems, maxBytes, maxWaitMs, bytesOf } = this.#options
-    const bytes = givenAtOnce('bytesOf', bytesOf(item))
+    const bytes = requireSync('bytesOf', bytesOf(item))
     if (!(bytes >= 0)) throw new TypeError(`bytesOf must return a number, got ${describe(bytes)}`)
-    if (this.#bytes + bytes > maxBytes) this.hurry()
+    if (this.#bytes + bytes > maxBytes) this.flushPending()
     this.#bytes += bytes
     this.counts.waiting++
-    if (this.#items.push(item) >= maxItems || this.#bytes >= maxBytes) return this.hurry()
-    this.#timer ??= this.timers.after(maxWaitMs, () => this.hurry())
+    if (this.#items.push(item) >= maxItems || this.#bytes >= maxBytes) return this.flushPending()
+    this.#timer ??= this.timers.after(maxWaitMs, () => this.flushPending())
   }
 
-  protected override hurry (): void {
+  protected override flushPending (): void {
     const items = this.#items
     if (items.length === 0) return
     this.#timer?.cancel()

@@ -1,4 +1,3 @@
-/** The two caches between requesters and responders, and requests as a step of a pipeline. */
 import type { Fields, Value } from '../../engine/base/values.js'
 import { ConfigError } from '../../engine/errors.js'
 import type { Ports } from '../../engine/ports.js'

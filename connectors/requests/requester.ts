@@ -17,7 +17,7 @@ import { limits } from '../../engine/limits.js'
 import type { Timers } from '../../engine/ports.js'
 import { handlerBackoffMs, intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
-import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import { isRetryable } from '../../pubsub/requests/ask/request-client.js'
 import type { WatchedBatch } from '../../pubsub/views/watch.js'
 import { assertCounts, knownOptions } from '../common/options.js'
 import type { OrderOptions } from '../mapping/concurrent-map.js'
@@ -51,10 +51,10 @@ export class ResponderError extends MillpondError {
   }
 }
 
-/** An abort without a reason makes one, with a stack. */
-const OVER = 'the request has ended'
+/** The abort reason. Without one, each abort would create an error with a stack. */
+const REQUEST_ENDED = 'the request has ended'
 
-/** Is told the record of an answer, or why none is going to come. */
+/** Receives the response record, or the error that explains why none will come. */
 type AnswerWaiter = (outcome: Fields | Error) => void
 
 export class Requester {
@@ -105,29 +105,29 @@ export class Requester {
           'requests at a time'
       )
     }
-    let tell: AnswerWaiter = () => {}
-    const outcome = new Promise<Fields | Error>(resolve => tell = resolve)
+    let settle: AnswerWaiter = () => {}
+    const outcome = new Promise<Fields | Error>(resolve => settle = resolve)
     const [waiters, over] = [this.#waiting.get(key) ?? new Set<AnswerWaiter>(),
       new AbortController()]
-    this.#waiting.set(key, waiters.add(tell))
+    this.#waiting.set(key, waiters.add(settle))
     const timer = this.#timers.after(timeoutMs, () => {
       this.counts.timedOut++
-      tell(new TimeoutError(`request ${describe(id)}`, timeoutMs))
+      settle(new TimeoutError(`request ${describe(id)}`, timeoutMs))
     })
     this.counts.inFlight++
-    if (signal?.aborted !== true) this.#send(key, record, timeoutMs, over.signal).catch(tell)
+    if (signal?.aborted !== true) this.#send(key, record, timeoutMs, over.signal).catch(settle)
     try {
-      const told = await unlessAborted(outcome, signal, 'maybe')
-      if (told instanceof Error) throw told
+      const result = await unlessAborted(outcome, signal, 'maybe')
+      if (result instanceof Error) throw result
       this.counts.answered++
-      const { error, response = null } = (told['answer'] ?? {}) as Fields
+      const { error, response = null } = (result['answer'] ?? {}) as Fields
       if (typeof error === 'string') throw new ResponderError(error)
       return response
     } finally {
       timer.cancel()
-      over.abort(OVER)
+      over.abort(REQUEST_ENDED)
       this.counts.inFlight--
-      if (waiters.delete(tell) && waiters.size === 0) this.#waiting.delete(key)
+      if (waiters.delete(settle) && waiters.size === 0) this.#waiting.delete(key)
     }
   }
 
@@ -145,7 +145,7 @@ export class Requester {
     await this.#answers.return()
   }
 
-  /** The record ends with the request's time, so that no responder begins it later. */
+  /** The record expires at the request's timeout, so that no responder starts on it later. */
   async #send (key: string, record: Fields, leftMs: number, over: AbortSignal): Promise<void> {
     for (let times = 1; leftMs > 0 && !over.aborted; times++) {
       if (times > 1) this.counts.repeated++
@@ -158,7 +158,7 @@ export class Requester {
           { ttlMs: leftMs, timeoutMs: Math.min(pauseMs, leftMs) }
         )
       } catch (error) {
-        if (!mayBeAnswered(error)) throw error
+        if (!isRetryable(error)) throw error
       }
       await paused
       leftMs -= pauseMs
@@ -171,7 +171,7 @@ export class Requester {
         if (deleted) continue
         const waiters = this.#waiting.get(key)
         if (waiters === undefined) this.counts.late++
-        for (const tell of waiters ?? []) tell(fields)
+        for (const settle of waiters ?? []) settle(fields)
       }
     }
     this.#endWith(new ClosedError('the requester', 'maybe'))
@@ -179,6 +179,6 @@ export class Requester {
 
   #endWith (error: Error): void {
     const first = this.#end ??= error
-    for (const waiters of this.#waiting.values()) for (const tell of waiters) tell(first)
+    for (const waiters of this.#waiting.values()) for (const settle of waiters) settle(first)
   }
 }

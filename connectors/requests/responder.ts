@@ -1,11 +1,7 @@
-/**
- * Answers the requests of Requesters, as a member of a consumer group (SPEC P9). It looks for an
- * earlier answer first, so a request that comes again calls its function no second time.
- */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { checkFields, type Fields, type Value } from '../../engine/base/values.js'
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
 import type { Change } from '../../engine/changes.js'
 import { limits } from '../../engine/limits.js'
@@ -51,7 +47,7 @@ export class Responder {
   readonly #respond: Respond
   readonly #writing: { readonly ttlMs: number, readonly ack: WriteConcern }
   readonly #handling: Handling
-  /** By the record of a request, for the next attempt where the put of its answer fails. */
+  /** Responses by request record, kept for the next attempt in case their put fails. */
   readonly #unwritten = new WeakMap<Fields, Fields>()
 
   /** @throws TypeError, ConfigError; ClosedError */
@@ -63,13 +59,13 @@ export class Responder {
       'Responder'
     )
     assertCounts({ rememberMs })
-    assertCalls('the last argument of a Responder', respond, [])
+    assertMethods('the last argument of a Responder', respond, [])
     this.#requests = requests
     this.#responses = responses
     this.#clock = ports.clock
     this.#respond = respond
     this.#writing = { ttlMs: rememberMs, ack }
-    void responses.putMany([], this.#writing) // throws what each put would
+    void responses.putMany([], this.#writing) // validates the options of the later puts
     // It keeps no copy of the requests, so a reset leaves it nothing to remove.
     const usual = { group: 'responders', concurrency: 64, onReset: () => {} }
     this.#handling = requests.handle(
@@ -87,7 +83,7 @@ export class Responder {
     return this.#handling.drain()
   }
 
-  /** Only the caches make it throw. The handling then tries again. */
+  /** Throws only if a cache call fails or the handling is aborted. The request is then retried. */
   async #answer (change: Change, signal: AbortSignal): Promise<void> {
     const { key, fields, fields: { request } } = change
     if (!isPlainObject(request)) return // it has expired
@@ -99,20 +95,24 @@ export class Responder {
     } else {
       const fromMs = this.#clock.monotonicMs()
       this.#unwritten.set(fields, record = await this.#call(request, key, signal))
-      // The shard may have moved during a long call. The next responder's answer is left as it is.
+      // The shard may have moved during a long call. If the next responder has answered, keep its
+      // response.
       const isLong = this.#clock.monotonicMs() - fromMs >= intervals.requestAgainMs
       if (isLong) record = await this.#responses.get(key, { signal }) ?? record
     }
     await this.#responses.put(key, record, this.#writing)
   }
 
-  /** While it has waited here. This clock may be wrong, so a holder has the last word. */
+  /**
+   * Whether the request expired while it waited here. The local clock may be wrong, so a replica
+   * decides.
+   */
   async #hasExpired ({ key, version, fields }: Change, signal: AbortSignal): Promise<boolean> {
     const endMs = version / VERSION_UNITS_PER_MS + Number(fields['leftMs'])
     return this.#clock.wallMs() >= endMs && !await this.#requests.has(key, { signal })
   }
 
-  /** @returns the record of its answer: one field, so that two answers do not merge */
+  /** @returns the response record. It has a single field, so that two responses cannot merge */
   async #call (request: Fields, key: string, signal: AbortSignal): Promise<Fields> {
     try {
       const response = await this.#respond(request, { key, signal }) ?? null

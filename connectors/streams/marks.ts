@@ -1,42 +1,40 @@
 /**
- * The marks of one Source: what has happened since the last one, and which are not committed yet.
- *
- *   a mark   open --commit() of it or of a later one has ended--> done
- *
- *   invariants   a mark stands at the end of a batch, because only a batch has a cursor
+ * The marks of one Source: what has happened since the last one, and which are not committed yet. A
+ * mark is open until its own commit or that of a later mark has finished. A mark always comes at
+ * the end of a batch, because only a batch has a cursor.
  */
 import { asError } from '../../engine/base/thrown.js'
-import { commitKept } from '../../pubsub/consumer/commit-batch.js'
+import { attemptCommit } from '../../pubsub/consumer/commit-batch.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
-import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import { isRetryable } from '../../pubsub/requests/ask/request-client.js'
 import { Mark, type MarkFacts } from '../common/mark.js'
 
 type EventTime = Pick<MarkFacts, 'watermarkMs' | 'isIdle'>
 
 export class Marks {
   made = 0
-  /** The number of the last mark that the nodes have. */
+  /** The number of the last mark whose commit succeeded. */
   committed = 0
   failedCommits = 0
   lastFailure: Error | undefined
-  /** Since the last mark. */
+  /** The records since the last mark. */
   records = 0
   #done = 0
   #batch: ConsumedBatch | undefined
   #last: Mark | undefined
-  #isOwed = false
+  #needsMark = false
   #shardCursors = new Map<number, string>()
   #shards = new Set<number>()
   #notice: ResetNotice | undefined
   /** By the number of their mark, until a commit covers it. */
   readonly #openNotices = new Map<number, ResetNotice>()
-  /** Of the batch that has named them. */
+  /** The shard numbering of the batch that reported the resets. */
   #numbering: ConsumedBatch['numbering'] | undefined
   /** Each with the number of the mark that it waits for. */
   readonly #waits = new Map<() => void, number>()
 
-  /** @param onError is told of a commit that no later one can make up for */
+  /** @param onError receives a commit failure that no later commit can make up for */
   constructor (private readonly onError: (error: unknown) => void) {}
 
   get open (): number {
@@ -47,13 +45,13 @@ export class Marks {
     return this.#batch?.isCaughtUp === true
   }
 
-  /** Its records were given out. */
+  /** Call it after the records of a batch were emitted. */
   note (batch: ConsumedBatch): void {
     this.#batch = batch
-    this.#isOwed = true
+    this.#needsMark = true
     const notice = resetNoticeOf.get(batch)
     if (notice !== undefined) {
-      // The mark takes over the duty to see that the program handles these resets.
+      // The mark takes over the check that the program handles these resets.
       const { shards = [], missed = [] } = this.#notice ?? {}
       this.#notice = new ResetNotice(
         notice.consumerGroup,
@@ -67,10 +65,10 @@ export class Marks {
     for (const [shard, cursor] of batch.shardCursors) this.#shardCursors.set(shard, cursor)
   }
 
-  /** Whether a mark would tell something new. */
-  hasNews ({ watermarkMs, isIdle }: EventTime): boolean {
+  /** Whether a new mark would differ from the last one. */
+  hasChanges ({ watermarkMs, isIdle }: EventTime): boolean {
     const last = this.#last
-    return this.#isOwed || watermarkMs !== last?.watermarkMs || isIdle !== last?.isIdle
+    return this.#needsMark || watermarkMs !== last?.watermarkMs || isIdle !== last?.isIdle
   }
 
   /** @returns undefined before the first batch */
@@ -90,7 +88,7 @@ export class Marks {
     this.#notice = undefined
     this.#shardCursors = new Map()
     this.#shards = new Set()
-    this.#isOwed = false
+    this.#needsMark = false
     this.records = 0
     let commit: Promise<boolean> | undefined
     const commitOnce = (): Promise<boolean> => commit ??= this.#commit(batch, number)
@@ -107,12 +105,12 @@ export class Marks {
     return new Promise(resolve => this.open === 0 ? resolve() : this.#waits.set(resolve, this.made))
   }
 
-  /** No further mark is going to be committed. */
+  /** Call it if none of the open marks will be committed. */
   giveUp (): void {
     this.#doneUpTo(this.made)
   }
 
-  /** The consumer begins again. Nothing of its batches so far is marked or committed any more. */
+  /** Call it when the consumer restarts. Its earlier batches are no longer marked or committed. */
   restart (): void {
     this.#batch = undefined
     this.#openNotices.clear()
@@ -126,15 +124,15 @@ export class Marks {
         notice.assertHandled()
         this.#openNotices.delete(of)
       }
-      await commitKept(batch)
+      await attemptCommit(batch)
       this.committed = Math.max(this.committed, number)
       this.lastFailure = undefined
       return true
     } catch (error) {
       this.failedCommits++
       this.lastFailure = asError(error)
-      this.#isOwed = true
-      if (!mayBeAnswered(error)) this.onError(error)
+      this.#needsMark = true
+      if (!isRetryable(error)) this.onError(error)
       return false
     } finally {
       this.#doneUpTo(number)

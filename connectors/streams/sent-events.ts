@@ -1,18 +1,18 @@
 /**
- * The events that a sink has sent, in their order, and their retries (SPEC K11, P11).
+ * The events that a sink has sent, in order, and their retries (SPEC K11, P11).
  *
- * A write is dated when it is sent, so a retry would overwrite later events of its key. Therefore
- * an event stays here until all earlier ones have ended too. After a temporary failure nothing new
- * is sent. Once all answers are in, the failed events are sent again in order, together with the
- * later events of their keys.
+ * A write gets its timestamp when it is sent, so a retry would overwrite later events of its key.
+ * Therefore an event stays here until all earlier ones have finished too. After a temporary
+ * failure, nothing new is sent. Once all answers are in, the failed events are resent in order,
+ * together with the later events of their keys.
  *
- * An increment that has succeeded is never sent again. Only a repeated delete or copy could undo
- * it, so it is not sent while one of its key is here.
+ * A successful increment is never resent. Only a resent delete or copy could undo it, so an
+ * increment is held back while one of those is here for its key.
  */
-import { besides } from '../../engine/calls/all-of.js'
+import { asPartialFailure } from '../../engine/calls/all-of.js'
 import { ClosedError, MillpondError } from '../../engine/errors.js'
 import type { IsRetried } from '../../node/cache/write-options.js'
-import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import { isRetryable } from '../../pubsub/requests/ask/request-client.js'
 import type { Retries, RetryContext } from '../common/retries.js'
 import type { CheckedEvent } from './sink-events.js'
 
@@ -20,14 +20,14 @@ interface Sent {
   readonly event: CheckedEvent
   state: 'pending' | 'written' | 'to-retry' | 'failed'
   error: unknown
-  /** Of an increment: whether an attempt may have counted. */
+  /** For an increment: whether an attempt may have counted. */
   mayCount: boolean
   next: Sent | undefined
 }
 
 export interface SentEventsParts extends RetryContext {
   readonly retries: Retries
-  /** Calls one of the two callbacks, after it has returned. It may throw instead. */
+  /** Calls one of the two callbacks asynchronously, or throws. */
   readonly send: (
     event: CheckedEvent,
     isRetried: IsRetried,
@@ -35,9 +35,9 @@ export interface SentEventsParts extends RetryContext {
     failed: (error: unknown) => void
   ) => void
   readonly onFailed: (error: unknown, event: CheckedEvent) => void
-  /** Is called when events have left. */
+  /** Called when events have left. */
   readonly onProgress: () => void
-  /** Is called with an error that a listener has thrown. */
+  /** Called with an error that a listener has thrown. */
   readonly onError: (error: unknown) => void
 }
 
@@ -53,7 +53,7 @@ export class SentEvents {
   #last: Sent | undefined
   #pending = 0
   #attempt = 1
-  /** From a temporary failure until no event is left. */
+  /** True from a temporary failure until no event is left. */
   #isRetrying = false
   /** By key, how many deletes are kept here. */
   readonly #deletes = new Map<string, number>()
@@ -93,7 +93,7 @@ export class SentEvents {
   }
 
   readonly #isRetried: IsRetried = error =>
-    mayBeAnswered(error) && this.#parts.retries.allowsMoreThan(this.#attempt)
+    isRetryable(error) && this.#parts.retries.allowsMoreThan(this.#attempt)
 
   #send (sent: Sent): void {
     const isRetried = isIncrement(sent.event) ? this.#ruleOfIncrement(sent) : this.#isRetried
@@ -123,7 +123,7 @@ export class SentEvents {
     const event = sent.event.other?.event
     const isRepeatable = event !== undefined && ('id' in event || 'position' in event)
     return error => {
-      if (!mayBeAnswered(error)) return false
+      if (!isRetryable(error)) return false
       sent.mayCount ||= error.changed !== 'no'
       return (isRepeatable || !sent.mayCount) && this.#isRetried(error)
     }
@@ -133,8 +133,8 @@ export class SentEvents {
     sent.state = 'failed'
     this.inFlight--
     const isInDoubt = sent.mayCount && error instanceof MillpondError
-    const told = isInDoubt ? besides(error, 'an earlier attempt may have counted') : error
-    this.#parts.onFailed(told, sent.event)
+    const reported = isInDoubt ? asPartialFailure(error, 'an earlier attempt may have counted') : error
+    this.#parts.onFailed(reported, sent.event)
   }
 
   #answered (): void {

@@ -1,7 +1,7 @@
-/** The options of a sink that stand for a function: `columns`, and the words of `onFailed`. */
+/** The options that are converted to functions: `columns` and `onFailed`. */
 import { randomUUID } from 'node:crypto'
 import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { MillpondError, ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
@@ -52,7 +52,10 @@ const EXCLUSIVE = [['id', 'position'], ['sequence', 'increment'], ['sequence', '
 
 export type OnFailedEvent = (error: Error & { readonly code?: string }, event: SinkEvent) => unknown
 
-/** @returns makes the event of a row; that throws TypeError, ValueError. @throws TypeError */
+/**
+ * @returns a function that converts a row to an event, and may throw TypeError or ValueError
+ * @throws TypeError
+ */
 export function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEvent {
   const columns = checkColumns(given)
   const { increment, by, id, position } = columns
@@ -132,25 +135,25 @@ function assertStrings (options: object, where: string): void {
   }
 }
 
-/** Only an event that can never be written is passed over. @throws TypeError, ConfigError */
+/** Only an event that can never be written is skipped. @throws TypeError, ConfigError */
 export function onFailedOf (
   given: OnFailedEvent | 'fail' | 'skip' | DeadLetters
 ): OnFailedEvent | undefined {
   if (typeof given === 'function') return given
   if (typeof given === 'string') assertOneOf('onFailed', given, ['fail', 'skip'])
-  else assertCalls('onFailed', given, ['replace'])
+  else assertMethods('onFailed', given, ['replace'])
   if (given === 'fail') return undefined
   return (error, event) => {
     if (error instanceof MillpondError && !NEVER_WRITTEN.has(error.code)) throw error
     if (given === 'skip') return undefined
     const reason = messageOf(error).toWellFormed()
     const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }
-    // The event may have no key, and two events of one key are two letters.
+    // Use a random key: the event may have none, and two events of one key need two dead letters.
     return given.replace(randomUUID(), letter)
   }
 }
 
-/** JSON, as far as it has that form and fits into a field. */
+/** The event as truncated JSON, or a description if it cannot be serialized. */
 function textOfEvent (event: unknown): string {
   try {
     return JSON.stringify(event).slice(0, limits.maxEntryBytes / 4).toWellFormed()

@@ -59,14 +59,16 @@ export type CopiedEvent =
 
 export type SinkEvent = PutEvent | SequencedEvent | OtherEvent | CopiedEvent
 
-/** It shares nothing with the object of its source. */
+/** A validated copy of an event, which shares nothing with the caller's object. */
 export interface CheckedEvent {
   readonly key: string
   readonly row: Row
   /** Its event time in microseconds since 1970, or its sequence number. */
   readonly version: number | undefined
   readonly atMs: number | undefined
-  /** Of all but puts: the event, and what those share that overwrite each other. */
+  /**
+   * Set for all events but plain puts. Events of a key with the same `slot` overwrite each other.
+   */
   readonly other?: {
     readonly event: SequencedEvent | OtherEvent | CopiedEvent,
     readonly slot: unknown
@@ -82,7 +84,10 @@ const OF_OTHERS = Object.entries({
   position: ['fields', 'at']
 }).map(([kind, names]) => [kind, new Set(['key', kind, ...names])] as const)
 
-/** Before it may take another one's place. @throws as the call of the cache for its arguments */
+/**
+ * Validates an event before it can replace another one by coalescing.
+ * @throws what the cache call would throw for these arguments
+ */
 export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes): CheckedEvent {
   if (typeof event !== 'object' || event === null || !('key' in event)) {
     throw new TypeError(`a Sink takes { key, fields, at? }, got ${describe(event)}`)
@@ -102,7 +107,10 @@ export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes)
     : { key, row, version: parts.versionAt(at), atMs: Number(at) }
 }
 
-/** A time a little ahead may be that of a wrong clock, and is not passed over as a bad event. */
+/**
+ * A time that is only a little ahead may come from a wrong clock, so it must not be skipped as a
+ * bad event.
+ */
 function assertNotFarAhead (at: unknown, { ports }: PutParts): void {
   const atMs = at instanceof Date ? at.getTime() : at
   if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + intervals.farAheadMs)) return
@@ -158,7 +166,10 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
   return { ...base, row, version: sequence, other: { event, slot } }
 }
 
-/** @param options of the sink's puts. @throws as the call of the cache */
+/**
+ * @param given the options of the sink's puts
+ * @throws the errors of the cache call
+ */
 export function sendOther (
   cache: Cache,
   event: SequencedEvent | OtherEvent | CopiedEvent,
@@ -186,7 +197,7 @@ export function sendOther (
   return cache.patch(key, Object.fromEntries(patch), { ...options, ...dated })
 }
 
-/** The source has the record now, so no forgotten delete of another key may keep it out. */
+/** The record exists in the source now, so a forgotten delete of another key must not block it. */
 function sendCopied (cache: Cache, event: CopiedEvent, given: PutOptions): Promise<void> {
   const { key, fields, changed, at } = event
   const options = { ifForgotten: 'take', ...given, ...at !== undefined && { at } } as const

@@ -1,4 +1,3 @@
-/** The options of a sink, and their checks. */
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
@@ -49,7 +48,7 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
   readonly columns?: SinkColumns
 }
 
-/** Those of put are left to the cache. @throws TypeError, ConfigError */
+/** The options of `put` are validated by the cache. @throws TypeError, ConfigError */
 export function checkSinkOptions (options: SinkOptions) {
   const given = knownOptions(options, ['ack', 'timeoutMs', 'ttlMs', 'ifForgotten', 'overload',
     'maxInFlight', 'maxWaiting', 'attempts', 'onFailed', 'columns'], 'Sink')

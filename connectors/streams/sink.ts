@@ -47,7 +47,7 @@ export type SinkCounts = Readonly<
   >
 >
 
-/** In the stream, as a mark is. */
+/** A barrier that `flush` writes into the stream, like a mark. */
 const FLUSH = Object.freeze({})
 
 /**
@@ -69,18 +69,21 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** The options of the last write. Nearly all writes share them. */
   #ofPut: PutOptions & RetriedOptions | undefined
   /** Calls of onFailed that have not ended. */
-  #telling = 0
-  /** The callback of the event that was taken last, until the stream may go on. */
-  #held: StreamCallback | undefined
+  #openFailureHandlers = 0
+  /** The write callback of the last event, held back until the stream may continue. */
+  #pendingCallback: StreamCallback | undefined
   /** A mark or a flush that waits for the events before it, or for its commit. */
   #barrier: Mark | typeof FLUSH | 'committing' | undefined
-  /** While it is ending: is called when nothing is left. */
+  /** Set while the sink is ending, and called when no event is left. */
   #end: (() => void) | undefined
   #error: Error | undefined
-  #look: Timer | undefined
-  /** Each sink has a budget of its own: behind other work it would get a few events a turn. */
-  #turnEndsMs: number
-  /** Events in the buffer of the stream that are taken whatever the budget says. */
+  #checkTimer: Timer | undefined
+  /**
+   * Each sink has its own time slice. If it shared one with other work, it would get only a few
+   * events per turn of the event loop.
+   */
+  #sliceEndsMs: number
+  /** The number of buffered events to accept even if the time slice is over. */
   #backlog = 0
 
   /** @throws TypeError or ConfigError for invalid options; ClosedError */
@@ -91,8 +94,8 @@ export class Sink<S extends Schema = Schema> extends Writable {
     this.#cache = cache
     this.#parts = parts
     this.#options = checkSinkOptions(options)
-    this.#turnEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
-    void cache.putMany([], this.#options.ofPut) // throws what each put would
+    this.#sliceEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    void cache.putMany([], this.#options.ofPut) // validates the options of the later puts
     this.#retries = new Retries(this, `a Sink of cache ${cache.name}`, this.#options.attempts)
     this.#sent = new SentEvents({
       timers: parts.ports.timers,
@@ -101,7 +104,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
       send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
       onFailed: (error, { key, row, atMs, other }) =>
         this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs }),
-      onProgress: () => this.#lookAfter(0),
+      onProgress: () => this.#checkAfter(0),
       onError: error => this.destroy(asError(error))
     })
   }
@@ -113,7 +116,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
   }
 
   get #buffered (): number {
-    return this.writableLength - (this.#held === undefined ? 0 : 1)
+    return this.writableLength - (this.#pendingCallback === undefined ? 0 : 1)
   }
 
   /**
@@ -127,43 +130,44 @@ export class Sink<S extends Schema = Schema> extends Writable {
     })
   }
 
-  override _write (event: SinkEvent, _: unknown, goOn: StreamCallback): void {
-    this.#held = goOn
+  override _write (event: SinkEvent, _: unknown, proceed: StreamCallback): void {
+    this.#pendingCallback = proceed
     if (event instanceof Mark || event === FLUSH) {
       this.#barrier = event
-      return this.#lookAfter(0)
+      return this.#checkAfter(0)
     }
     try {
       this.#take(checkEvent(this.#options.eventOf?.(event) ?? event, this.#parts, this.#copyTimes))
     } catch (error) {
       this.#failed(error, event)
     }
-    // A source that never waits would keep timers and acknowledgements from the event loop.
-    if (--this.#backlog <= 0 && this.#isTurnOver) this.#lookAfter(0)
+    // A source that never waits would starve timers and acknowledgments.
+    if (--this.#backlog <= 0 && this.#isSliceOver) this.#checkAfter(0)
     else if (!this.#isFull) this.#release()
   }
 
   override _final (finish: StreamCallback): void {
     this.#end ??= finish
-    this.#lookAfter(0)
+    this.#checkAfter(0)
   }
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
-    this.#look?.cancel()
+    this.#checkTimer?.cancel()
     this.#retries.stop()
     this.#counts.dropped += this.#waiting.size + this.#buffered
     this.#waiting = new WaitingEvents()
     destroyed(error)
-    this.#release(error ?? new ClosedError('the sink')) // or the callbacks of writes never come
+    // or the write callbacks would never be called
+    this.#release(error ?? new ClosedError('the sink'))
   }
 
-  get #isTurnOver (): boolean {
-    return this.#parts.ports.clock.monotonicMs() >= this.#turnEndsMs
+  get #isSliceOver (): boolean {
+    return this.#parts.ports.clock.monotonicMs() >= this.#sliceEndsMs
   }
 
   get #isFull (): boolean {
     const { maxWaiting, maxInFlight } = this.#options
-    return this.#end !== undefined || this.#barrier !== undefined || this.#telling >= maxInFlight ||
+    return this.#end !== undefined || this.#barrier !== undefined || this.#openFailureHandlers >= maxInFlight ||
       this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
   }
 
@@ -173,14 +177,15 @@ export class Sink<S extends Schema = Schema> extends Writable {
     else if (this.#waiting.add(event)) this.#counts.coalesced++
   }
 
-  /** @returns false where there is no room */
+  /** @returns false if there is no capacity */
   #put (event: CheckedEvent): boolean {
     const { maxInFlight, maxBytesInFlight } = this.#options
     const sent = this.#sent
-    if (sent.bytes >= maxBytesInFlight || sent.size + this.#telling >= maxInFlight) return false
+    if (sent.bytes >= maxBytesInFlight || sent.size + this.#openFailureHandlers >= maxInFlight) return false
     if (!sent.accepts(event)) return false
     if (this.#parts.isWindowFull()) {
-      this.#lookAfter(intervals.minWriteRetryMs) // all its writes may be those of others
+      // poll, because other writers may fill the whole window
+      this.#checkAfter(intervals.minWriteRetryMs)
       return false
     }
     sent.add(event)
@@ -209,53 +214,54 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const error = asError(thrown)
     this.#counts.failed++
     if (onFailed === undefined || error instanceof ClosedError) return this.#fail(error)
-    this.#telling++
+    this.#openFailureHandlers++
     void new Promise(resolve => resolve(onFailed(error, event)))
       .catch((own: unknown) => this.#fail(asError(own)))
       .then(() => {
-        this.#telling--
-        this.#lookAfter(0)
+        this.#openFailureHandlers--
+        this.#checkAfter(0)
       })
   }
 
-  /** The events before a bad one are put first. Where the cache is out of reach, none could be. */
+  /** The events before a bad one are still written, unless the cache is unreachable. */
   #fail (error: Error): void {
     const first = this.#error ??= error
     this.#end = () => this.destroy(first)
     if (error instanceof MillpondError && error.retryable) this.destroy(error)
-    else this.#lookAfter(0)
+    else this.#checkAfter(0)
   }
 
-  #lookAfter (delayMs: number): void {
-    if (!this.destroyed) this.#look ??= this.#parts.ports.timers.after(delayMs, () => this.#goOn())
+  #checkAfter (delayMs: number): void {
+    if (!this.destroyed) this.#checkTimer ??= this.#parts.ports.timers.after(delayMs, () => this.#proceed())
   }
 
-  /** Puts what waits, for one turn's time, and lets the stream go on where it can. */
-  #goOn (): void {
-    this.#look = undefined
-    this.#turnEndsMs = this.#parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
-    this.#waiting.drain(event => !this.destroyed && !this.#isTurnOver && this.#put(event))
-    if (this.#waiting.size > 0 && this.#isTurnOver) this.#lookAfter(0)
-    // A source that cannot be pushed back piles its events up where no policy applies.
+  /** Sends queued events for one time slice, and resumes the stream if possible. */
+  #proceed (): void {
+    this.#checkTimer = undefined
+    this.#sliceEndsMs = this.#parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    this.#waiting.drain(event => !this.destroyed && !this.#isSliceOver && this.#put(event))
+    if (this.#waiting.size > 0 && this.#isSliceOver) this.#checkAfter(0)
+    // A source that ignores backpressure fills the stream's buffer, where the overload policy does
+    // not apply.
     if (this.#options.overload !== 'wait') this.#backlog = this.#buffered
     if (!this.#isFull) this.#release()
-    else if (this.#waiting.size + this.#sent.size + this.#telling === 0) this.#atRest()
+    else if (this.#waiting.size + this.#sent.size + this.#openFailureHandlers === 0) this.#onIdle()
   }
 
-  #atRest (): void {
+  #onIdle (): void {
     const barrier = this.#barrier
     if (this.#end !== undefined) return this.#end()
     if (barrier === 'committing') return
     this.#barrier = 'committing'
     void Promise.resolve(barrier instanceof Mark && barrier.commit()).then(() => {
       this.#barrier = undefined
-      this.#lookAfter(0)
+      this.#checkAfter(0)
     })
   }
 
   #release (error?: Error): void {
-    const held = this.#held
-    this.#held = undefined
-    held?.(error)
+    const pendingCallback = this.#pendingCallback
+    this.#pendingCallback = undefined
+    pendingCallback?.(error)
   }
 }

@@ -1,4 +1,3 @@
-/** The records and the options of a Source, and their checks. */
 import type { Change } from '../../engine/changes.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
@@ -35,7 +34,7 @@ export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
   readonly attempts?: number
 }
 
-/** Those of the consumer are left to the cache. @throws TypeError, ConfigError */
+/** The options of `consume` are validated by the cache. @throws TypeError, ConfigError */
 export function checkSourceOptions (options: SourceOptions) {
   const {
     markEveryMs = intervals.markEveryMs,

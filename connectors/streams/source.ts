@@ -59,22 +59,25 @@ export class Source<S extends Schema = Schema> extends Readable {
   #consuming: CheckedOptions
   #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
   #member: GroupMember | undefined
-  /** Their keys are delivered again once they have ended, as for any late work. */
+  /**
+   * Resolves when the writes of a failed pipeline have ended. Their keys are then redelivered, as
+   * for any late work.
+   */
   #strayWrites: Promise<void> | undefined
   #tick: Timer | undefined
   #stopListening: (() => void) | undefined
-  /** The last one. They end in their order. */
+  /** The last checkpoint. Checkpoints finish in order. */
   #checkpoint: Promise<void> | undefined
   #read = 0
-  /** The first shard by the numbers of the last batch. */
-  #least = 0
+  /** The number of the first shard, in the numbering of the last batch. */
+  #firstShard = 0
   #isStopped = false
   #hasEnded = false
-  /** Is called when the reader wants more. */
+  /** Called when the reader wants more. */
   #resume: (() => void) | undefined
-  /** The time for which it was pushed back, and since when it is. */
-  #stoodMs = 0
-  #standsSinceMs: number | undefined
+  /** The total time spent under backpressure, and the start of the current pause. */
+  #pausedMs = 0
+  #pausedSinceMs: number | undefined
 
   /**
    * @throws the errors that `consume` throws at once. The stream fails with the errors of its loop
@@ -122,11 +125,11 @@ export class Source<S extends Schema = Schema> extends Readable {
    *   with ClosedError if the Source has ended, or is destroyed before the commit
    */
   async checkpoint (): Promise<Mark | undefined> {
-    await Promise.resolve() // a listener of 'data' calls it in the middle of a batch
+    await Promise.resolve() // a 'data' listener may call this in the middle of a batch
     if (this.#hasEnded || this.destroyed) throw new ClosedError('the source')
     const mark = this.#mark()
     const { made } = this.#marks
-    await (this.#checkpoint = this.#inTime(this.#marks.allDone()))
+    await (this.#checkpoint = this.#withMarkTimeout(this.#marks.allDone()))
     if (this.#marks.committed < made) throw this.#marks.lastFailure ?? new ClosedError('the source')
     return mark
   }
@@ -157,15 +160,16 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#stopListening?.()
     this.stop()
     if (!this.readableEnded) this.#giveUp()
-    // A pipeline takes the close of a stream that has pushed its end for no failure, and waits.
+    // If a stream closes after pushing its end, a pipeline sees no failure and keeps waiting. So
+    // report an error.
     const isCutShort = this.#hasEnded && !this.readableEnded && this.listenerCount('error') > 0
     destroyed(error ?? (isCutShort ? new ClosedError('the source') : null))
   }
 
-  /** For a DatabaseSink that has lost shards. @returns whether it does */
+  /** Restarts for a DatabaseSink that has lost shards. @returns whether it restarted */
   #restart (): boolean {
     if (this.#isStopped || this.#hasEnded || this.destroyed) return false
-    this.#mark() // the sink drops all that is before it
+    this.#mark() // the sink drops everything before this mark
     this.#marks.restart()
     const earlier = this.#batches
     this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
@@ -173,7 +177,7 @@ export class Source<S extends Schema = Schema> extends Readable {
     return true
   }
 
-  /** The pipeline has failed, or was aborted. A write of its end may still be under way. */
+  /** The pipeline has failed or was aborted. A write of its last step may still be in flight. */
   #giveUp (): void {
     if (this.#member?.isAtWork() === true) {
       this.#strayWrites ??= strayWritesEnded(this.#member.handOverMs)
@@ -188,7 +192,7 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   async #run (): Promise<void> {
     let batches = this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
-    // An end without an error would tell a job that it has read all.
+    // Ending without an error would make a job believe that it has read everything.
     const closed = (): void => this.#fail(new ClosedError('the node or client of the source'))
     if (this.#parts.closing.aborted) return closed()
     this.#stopListening = onAbort(this.#parts.closing, closed)
@@ -198,12 +202,12 @@ export class Source<S extends Schema = Schema> extends Readable {
       for await (const batch of batches) {
         if (this.destroyed) return
         if (batches !== this.#batches) break
-        if (!this.#give(batch) && !this.#isStopped) await this.#pushedBack()
+        if (!this.#emitBatch(batch) && !this.#isStopped) await this.#waitForReader()
       }
       if (batches === this.#batches) break
     }
     this.#tick?.cancel()
-    this.#markNews()
+    this.#markIfChanged()
     this.#hasEnded = true
     // A pipeline that fails destroys only the streams that have not ended.
     await this.#checkpoint?.catch(() => {})
@@ -211,19 +215,22 @@ export class Source<S extends Schema = Schema> extends Readable {
     if (!this.destroyed) this.push(null)
   }
 
-  /** The program's functions read what it has stored, so all that was given out has to be there. */
+  /**
+   * Adds the Source's hooks to the options. The program's functions read what it has stored, so
+   * they are called only after everything emitted so far is committed.
+   */
   #hooked ({ from, knownKeys, ...options }: CheckedOptions): CheckedOptions {
-    const behindAll =
+    const afterDrain =
       <T>(call: (shards: readonly number[]) => T) =>
       async (shards: readonly number[]): Promise<Awaited<T>> => {
-        await this.#inTime(this.#drained())
+        await this.#withMarkTimeout(this.#drained())
         if (this.destroyed) throw new ClosedError('the source')
         return await this.#retries.run(() => call(shards), this.#parts.ports)
       }
     return {
       ...options,
-      from: from.kind === 'own' ? { ...from, textsOf: behindAll(from.textsOf) } : from,
-      ...knownKeys && { knownKeys: behindAll(knownKeys) },
+      from: from.kind === 'own' ? { ...from, textsOf: afterDrain(from.textsOf) } : from,
+      ...knownKeys && { knownKeys: afterDrain(knownKeys) },
       maxRecords: () => this.#maxRecords,
       onStalled: () => this.#fail(new UnavailableError(STALLED)),
       onMember: member => {
@@ -233,7 +240,7 @@ export class Source<S extends Schema = Schema> extends Readable {
     }
   }
 
-  async #inTime (commit: Promise<void>): Promise<void> {
+  async #withMarkTimeout (commit: Promise<void>): Promise<void> {
     const { markTimeoutMs } = this.#options
     if (await settledWithin(commit, this.#parts.ports.timers, markTimeoutMs)) return
     const what = 'waiting for a mark to be committed (the last step of the pipeline must call ' +
@@ -242,17 +249,17 @@ export class Source<S extends Schema = Schema> extends Readable {
   }
 
   #drained (): Promise<void> {
-    this.#markNews()
+    this.#markIfChanged()
     return this.#marks.allDone()
   }
 
   /** @returns whether the reader wants more */
-  #give (batch: ConsumedBatch): boolean {
+  #emitBatch (batch: ConsumedBatch): boolean {
     const isTooMuch = this.#marks.records + batch.changes.length > this.#maxRecords
-    if (batch.resets.length > 0 || (isTooMuch && this.#marks.records > 0)) this.#markNews()
-    const { least } = batch.numbering
-    if (least !== this.#least) this.#watermark.follow(this.#parts.readers.router.topology)
-    this.#least = least
+    if (batch.resets.length > 0 || (isTooMuch && this.#marks.records > 0)) this.#markIfChanged()
+    const { least: firstShard } = batch.numbering
+    if (firstShard !== this.#firstShard) this.#watermark.follow(this.#parts.readers.router.topology)
+    this.#firstShard = firstShard
     const nowMs = this.#readingMs
     for (const change of batch.changes) {
       const at = eventTimeOf(change)
@@ -278,28 +285,28 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#held.set(change.key, earlier ? joinChanges(earlier, change, maxTracesPerRecord) : change)
   }
 
-  async #pushedBack (): Promise<void> {
+  async #waitForReader (): Promise<void> {
     const { clock } = this.#parts.ports
-    const sinceMs = this.#standsSinceMs = clock.monotonicMs()
+    const sinceMs = this.#pausedSinceMs = clock.monotonicMs()
     await new Promise<void>(resolve => this.#resume = resolve)
-    this.#stoodMs += clock.monotonicMs() - sinceMs
-    this.#resume = this.#standsSinceMs = undefined
+    this.#pausedMs += clock.monotonicMs() - sinceMs
+    this.#resume = this.#pausedSinceMs = undefined
   }
 
   get #readingMs (): number {
-    return (this.#standsSinceMs ?? this.#parts.ports.clock.monotonicMs()) - this.#stoodMs
+    return (this.#pausedSinceMs ?? this.#parts.ports.clock.monotonicMs()) - this.#pausedMs
   }
 
   #tickLater (): void {
     this.#tick = this.#parts.ports.timers.after(this.#options.markEveryMs, () => {
       this.#tickLater()
-      this.#markNews()
+      this.#markIfChanged()
     })
   }
 
-  #markNews (): void {
+  #markIfChanged (): void {
     const time = this.#watermark.at(this.#readingMs, this.#marks.isCaughtUp)
-    if (this.#marks.hasNews(time)) this.#mark(time)
+    if (this.#marks.hasChanges(time)) this.#mark(time)
   }
 
   #mark (time = this.#watermark.at(this.#readingMs, this.#marks.isCaughtUp)): Mark | undefined {

@@ -1,9 +1,11 @@
 /**
- * Events that wait for room. Of those that would overwrite each other only the winner is kept: they
- * have one key and the same names in one order, and all or none have an event time or a sequence.
+ * The events that wait for capacity. If events would overwrite each other, only the winner is kept.
+ * That applies if they have the same key and the same field names in the same order, and either all
+ * or none have an event time or a sequence number.
  *
- *   invariants   the events of a key leave in the order in which they came
- *                keys leave in turns, so a key that never stops changing is still put
+ * Invariants:
+ * - The events of a key leave in order of arrival.
+ * - Keys take turns, so a key that never stops changing is still written.
  */
 import { sizeOfRow } from '../../engine/row/row.js'
 import type { CheckedEvent } from './sink-events.js'
@@ -14,7 +16,7 @@ export class WaitingEvents {
   /** By key, then by what its events must share to overwrite each other. */
   readonly #byKey = new Map<string, Map<unknown, CheckedEvent>>()
 
-  /** @returns whether an event became needless: this one, or an earlier one */
+  /** @returns whether this event or an earlier one was coalesced away */
   add (event: CheckedEvent): boolean {
     let ofKey = this.#byKey.get(event.key)
     if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<unknown, CheckedEvent>())

@@ -1,9 +1,9 @@
 /**
  * The event time that the shards of a Source have reached (SPEC P3). A shard that has had no record
- * for a while is idle, and holds nothing back. Its clock stands while the Source is pushed back:
- * the shards are not asked then.
+ * for a while is idle, and does not hold the watermark back. Idle time does not count during
+ * backpressure, because the shards are not polled then.
  */
-import { copyToHeirs } from '../../engine/topology/heirs.js'
+import { copyToChildren } from '../../engine/topology/heirs.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
 export class Watermark {
@@ -23,17 +23,24 @@ export class Watermark {
     this.#firstMs ??= nowMs
   }
 
-  /** A parent has no further record, and would hold the watermark back until it is idle. */
+  /**
+   * Moves the state of parent shards to their children. A parent gets no more records, and would
+   * hold the watermark back until it is idle.
+   */
   follow (topology: Topology): void {
-    copyToHeirs(topology, this.#active, (a, b) => ({
+    copyToChildren(topology, this.#active, (a, b) => ({
       atMs: Math.min(a.atMs, b.atMs),
       heardMs: Math.max(a.heardMs, b.heardMs)
     }))
-    // Siblings share the note of their parent, and `note` changes it in place.
+    // Copy the entries, because siblings share their parent's object and `note` changes it in
+    // place.
     for (const [shard, known] of this.#active) this.#active.set(shard, { ...known })
   }
 
-  /** @param isCaughtUp whether each shard has had its turn. Else that takes `idleAfterMs` */
+  /**
+   * @param isCaughtUp whether every shard has been read. If not, the watermark first advances after
+   *   `idleAfterMs`
+   */
   at (nowMs: number, isCaughtUp: boolean): { watermarkMs: number | undefined, isIdle: boolean } {
     let leastMs = this.#greatestMs
     for (const [shard, { atMs, heardMs }] of this.#active) {

@@ -40,10 +40,10 @@ export interface Rights {
 /** @throws RefusedRequest on a foreign host name, and on a wrong token */
 export type AccessCheck = (headers: IncomingHttpHeaders) => Rights
 
-/** Digests have one length, so the comparison tells nothing of the length of the token either. */
+/** Digests have a fixed length, so the comparison does not leak the length of the token either. */
 const digestOfToken = (token: string): Buffer => createHash('sha256').update(token).digest()
 
-/** @throws ConfigError, which never has the token in it */
+/** @throws ConfigError, whose message never contains the token */
 export function checkAccess (
   { show = 'status', hosts = [], adminToken }: AccessOptions
 ): AccessCheck {
@@ -89,7 +89,7 @@ export function checkAccess (
   }
 }
 
-/** Even a read costs the node something. @throws RefusedRequest where another site has asked */
+/** Even a read costs the node work. @throws RefusedRequest for a cross-site request */
 export function assertOwnSite ({ 'sec-fetch-site': site }: IncomingHttpHeaders): void {
   if (site === undefined || site === 'same-origin' || site === 'none') return
   throw new RefusedRequest(403, 'the dashboard refuses requests from pages of other sites')

@@ -1,4 +1,4 @@
-/** All that the dashboard can change, for the bearer of the admin token (SPEC W3). */
+/** The actions, which need the admin token (SPEC W3). */
 import type { IncomingMessage } from 'node:http'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
@@ -30,7 +30,7 @@ const PostedAction = v.variant('action', [
     ...ofGroup,
     letters: v.string(),
     key: v.string(),
-    /** Of the letter that the viewer has seen. */
+    /** The version of the dead letter that the viewer has seen. */
     version: v.number()
   })
 ])
@@ -53,7 +53,9 @@ export async function readAction (request: IncomingMessage): Promise<PostedActio
   throw new RefusedRequest(400, `${v.getDotPath(issue) ?? 'the body'} must be ${issue.expected}`)
 }
 
-/** A viewer that goes away ends no action: half a reset is worse than a whole one. */
+/**
+ * An action continues if its viewer disconnects, because half a reset is worse than a whole one.
+ */
 export async function act (monitor: Monitor, posted: PostedAction): Promise<object> {
   const { group } = posted
   const cache = cacheNamed(monitor, posted.cache)

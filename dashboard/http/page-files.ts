@@ -1,6 +1,7 @@
 /**
- * The files of the page, as they are written: there is no build (SPEC W1). They are read and
- * compressed when the first viewer comes. A path is looked up, and never joined to a folder.
+ * The files of the page, which are served without a build step (SPEC W1). They are read and
+ * compressed for the first viewer. A request path is looked up in a map, and never joined to a
+ * folder.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
@@ -22,8 +23,8 @@ const TYPES: Readonly<Record<string, string>> = {
 }
 
 /**
- * A browser knows no names of packages. So in the place of each file that only names one, it gets
- * the module of that package, which lies beside the entry that Node resolves.
+ * Browsers cannot resolve package names. So each file that only re-exports a package is replaced by
+ * that package's module, which lies next to the entry that Node.js resolves.
  */
 const PACKAGED: Readonly<Record<string, readonly [name: string, module: string]>> = {
   'preact.mjs': ['preact', 'preact.mjs'],

@@ -16,7 +16,7 @@ import { parseQuery } from '../records/query-text.js'
 import { RefusedRequest } from '../refusal.js'
 import { beginReply } from './replies.js'
 
-export interface AskedRead {
+export interface ReadRequest {
   readonly monitor: Monitor
   readonly cache: Cache
   readonly query: URLSearchParams
@@ -30,7 +30,10 @@ export function liveCacheNamed ({ caches }: Monitor, name: string): LiveCache {
   throw new RefusedRequest(404, `no reachable node runs the cache ${describe(name)}`)
 }
 
-/** The node keeps each cache that it is asked for, so no name may be made up. @throws as above */
+/**
+ * The node keeps every cache object that it creates, so unknown names must be rejected first.
+ * @throws RefusedRequest
+ */
 export function cacheNamed (monitor: Monitor, name: string | null): Cache {
   liveCacheNamed(monitor, name ?? '')
   return monitor.node.inside.caches.get(name ?? '')
@@ -50,10 +53,10 @@ function positionIn (query: URLSearchParams): BrowsePosition | undefined {
   return shard === null ? undefined : { shard: Number(shard), after: query.get('after') }
 }
 
-const keyIn = ({ cache, query }: AskedRead): string =>
+const keyIn = ({ cache, query }: ReadRequest): string =>
   checkKey(query.get('key'), readersOf(cache).limits)
 
-export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
+export const READS = new Map<string, (asked: ReadRequest) => Promise<object>>([
   ['records', async ({ cache, query, signal }) => {
     const wish = { from: positionIn(query), isOneShard: query.has('only'), signal }
     const { records, next } = await browse(readersOf(cache), wish, limits)
@@ -82,8 +85,10 @@ export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
   }]
 ])
 
-/** A line of JSON for each state of a record. A viewer that does not read is sent nothing more. */
-export async function streamChanges (asked: AskedRead, response: ServerResponse): Promise<void> {
+/**
+ * Streams one line of JSON for each state of a record, and waits while the viewer is not reading.
+ */
+export async function streamChanges (asked: ReadRequest, response: ServerResponse): Promise<void> {
   const { monitor, cache, signal } = asked
   let last = ''
   for await (const state of statesOf(monitor.node, cache, keyIn(asked), signal)) {

@@ -1,10 +1,10 @@
-/** Answers of HTTP, each with the headers that keep a browser from running foreign text. */
+/** HTTP replies. Each has the headers that keep a browser from executing untrusted text. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import { messageOf } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
 import { RefusedRequest } from '../refusal.js'
 
-const GUARDS = {
+const SECURITY_HEADERS = {
   'content-security-policy': "default-src 'none'; script-src 'self'; style-src 'self'; " +
     "img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
     "frame-ancestors 'none'; require-trusted-types-for 'script'",
@@ -12,7 +12,7 @@ const GUARDS = {
   'cross-origin-resource-policy': 'same-origin',
   'referrer-policy': 'no-referrer',
   'cache-control': 'no-store',
-  // The port has a bound on connections, and idle ones of viewers must not keep a probe out.
+  // The port has a connection limit, and idle viewers must not lock out a health probe.
   connection: 'close'
 }
 
@@ -24,16 +24,16 @@ export function beginReply (
   more: OutgoingHttpHeaders = {},
   status = 200
 ): ServerResponse {
-  return response.writeHead(status, { ...GUARDS, 'content-type': type, ...more })
+  return response.writeHead(status, { ...SECURITY_HEADERS, 'content-type': type, ...more })
 }
 
-/** @param json a text is taken for JSON already */
+/** @param json a string is sent as it is */
 export function replyJson (response: ServerResponse, json: string | object, status = 200): void {
   beginReply(response, JSON_TYPE, {}, status)
     .end(typeof json === 'string' ? json : JSON.stringify(json))
 }
 
-/** `{ error, code? }`, and the status of HTTP that goes with it. */
+/** Maps an error to an HTTP status and the body `{ error, code? }`. */
 function replyToFailure (thrown: unknown): [status: number, body: object] {
   const error = messageOf(thrown)
   if (thrown instanceof RefusedRequest) return [thrown.status, { error }]

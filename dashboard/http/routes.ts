@@ -39,7 +39,7 @@ const KINDS_OF_WORK = {
 }
 
 export class Routes {
-  readonly #underWay = { call: new Set<AbortController>(), stream: new Set<AbortController>() }
+  readonly #running = { call: new Set<AbortController>(), stream: new Set<AbortController>() }
   readonly #usedSockets = new WeakSet<object>()
   #files: ReturnType<typeof readPageFiles> | undefined
   #isClosed = false
@@ -47,8 +47,9 @@ export class Routes {
   constructor (private readonly parts: RouteParts) {}
 
   handle (request: IncomingMessage, response: ServerResponse): boolean {
-    // The first answer ends its connection. Node.js would parse and keep all requests that are sent
-    // behind it, for as long as a stream lasts, and let go of them in one turn.
+    // The first response closes its connection. Node.js would parse and keep all requests that are
+    // pipelined behind it for as long as a stream lasts, and then release them all in one turn of
+    // the event loop.
     if (this.#usedSockets.has(request.socket)) {
       request.socket.destroy()
       return true
@@ -64,7 +65,7 @@ export class Routes {
 
   close (): void {
     this.#isClosed = true
-    for (const work of [...this.#underWay.call, ...this.#underWay.stream]) work.abort()
+    for (const work of [...this.#running.call, ...this.#running.stream]) work.abort()
   }
 
   async #answer (
@@ -165,14 +166,14 @@ export class Routes {
     })
   }
 
-  /** @param work its signal ends it when its time is over, or the viewer has gone */
+  /** @param work its signal is aborted at the timeout, or when the viewer disconnects */
   async #bounded (
     kind: keyof typeof KINDS_OF_WORK,
     response: ServerResponse,
     work: (signal: AbortSignal) => Promise<void>
   ): Promise<void> {
-    const [{ most, forMs }, underWay] = [KINDS_OF_WORK[kind], this.#underWay[kind]]
-    if (underWay.size >= most) {
+    const [{ most, forMs }, running] = [KINDS_OF_WORK[kind], this.#running[kind]]
+    if (running.size >= most) {
       throw new RefusedRequest(
         429,
         `the node is already serving ${most} ${kind}s for viewers. Try again`
@@ -180,16 +181,16 @@ export class Routes {
     }
     const ending = new AbortController()
     const timer = setTimeout(() => ending.abort(), forMs).unref()
-    // A response that waits behind another one hears nothing of the end of its connection.
+    // Listen on the socket too: a response that is queued behind another gets no 'close' event.
     for (const each of [response, response.req.socket]) each.once('close', () => ending.abort())
-    underWay.add(ending)
+    running.add(ending)
     try {
       await work(ending.signal)
     } catch (error) {
       if (errorCodeOf(error) !== 'ABORTED') throw error
       throw new RefusedRequest(504, `there was no answer within ${forMs / 1000} s`)
     } finally {
-      underWay.delete(ending)
+      running.delete(ending)
       clearTimeout(timer)
       ending.abort()
     }

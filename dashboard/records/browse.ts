@@ -1,5 +1,5 @@
 /**
- * Pages of records for a person, from any holder. The node keeps nothing between two pages: the
+ * Pages of records for a person, from any replica. The node keeps nothing between two pages: the
  * position is a shard and a key, as in a scan.
  */
 import type { Limits } from '../../engine/limits.js'
@@ -14,7 +14,7 @@ export interface BrowsePosition {
   readonly after: string | null
 }
 
-export interface BrowseWish {
+export interface BrowseOptions {
   /** Default: the beginning of the cache. */
   readonly from?: BrowsePosition | undefined
   /** Whether it ends with the shard of `from`. */
@@ -24,7 +24,7 @@ export interface BrowseWish {
 }
 
 export interface BrowsedPage<T> {
-  /** Fewer than a page, or none, where the bound on questions came first. */
+  /** May be short or empty if the limit on scan requests was reached first. */
   readonly records: readonly T[]
   /** Null at the end. */
   readonly next: BrowsePosition | null
@@ -36,13 +36,13 @@ export function listedRecord ({ key, version, fields }: FoundRecord): ListedReco
   return { key, version, ...briefFields(fields) }
 }
 
-/** @throws RefusedRequest on a shard that there is not; as a scan */
+/** @throws RefusedRequest for an unknown shard; the errors of a scan */
 export async function browse (
   { router, requests, limits: ofNode }: ReadContext,
-  { from, isOneShard = false, keeps = () => true, signal }: BrowseWish,
+  { from, isOneShard = false, keeps = () => true, signal }: BrowseOptions,
   { maxDashboardRecords, maxDashboardScans }: Limits
 ): Promise<BrowsedPage<FoundRecord>> {
-  if (router.isUnheard) await requests.heard(router, requests.begin({ signal }))
+  if (router.isUndiscovered) await requests.heard(router, requests.begin({ signal }))
   const { cache, topology, topology: { shape } } = router
   const startOf = (shard: number | undefined) => shard === undefined ? null : { shard, after: null }
   let next: BrowsePosition | null = from ?? startOf(topology.shardsOf(0)[0])
@@ -65,7 +65,7 @@ export async function browse (
       limit,
       following: shards.slice(at + 1, at + mostShards)
     }
-    const reply = await requests.askHolder(
+    const reply = await requests.askReplica(
       router,
       group,
       'scan',

@@ -12,7 +12,7 @@ import { UnavailableError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
-import { seatedMembersOf } from '../../pubsub/admin/describe-group.js'
+import { fetchMembers } from '../../pubsub/admin/describe-group.js'
 import { pausedShardsOf } from '../../pubsub/admin/pause-group.js'
 import type { ReplayedLetter } from '../../pubsub/groups/member-protocol.js'
 import type { SkipReason } from '../../pubsub/groups/replay-queue.js'
@@ -59,14 +59,14 @@ export function isLetterOf ({ cache, group }: LetterOwner, fields: Fields): bool
     typeof fields['attempts'] === 'number' && typeof fields['deleted'] === 'boolean'
 }
 
-/** @param record one of which isLetterOf holds */
+/** @param record one that satisfies isLetterOf */
 export function listedLetter ({ key, version, fields }: FoundRecord): ListedLetter {
   const reason = (fields['reason'] as string).slice(0, limits.maxDashboardValueChars)
   const isDelete = fields['deleted'] as boolean
   return { key, version, reason, attempts: fields['attempts'] as number, isDelete }
 }
 
-/** The caches that members of a group have named for their letters, by all nodes that answer. */
+/** The dead-letter caches that the members of a group have reported to any node that answers. */
 export async function letterCachesOf (
   cache: Cache,
   nodes: readonly string[],
@@ -101,15 +101,16 @@ async function readUnchanged (letters: Cache, seen: SeenLetter): Promise<ListedL
   return letter
 }
 
-/** @throws RefusedRequest; as a write */
+/** @throws RefusedRequest; the errors of a write */
 export async function discardLetter (letters: Cache, seen: SeenLetter): Promise<void> {
   await readUnchanged(letters, seen)
   await deleteDeadLetter(letters, seen.key, seen.version)
 }
 
 /**
- * Has the group handle the key again, and waits a few seconds for the outcome.
- * @throws RefusedRequest if no consumer can take it, or there is no record to give; as a read
+ * Makes the group handle the key again, and waits a few seconds for the outcome.
+ * @throws RefusedRequest if no consumer can take it, or there is no record to deliver; the errors
+ *   of a read
  */
 export async function replayLetter (
   cache: Cache,
@@ -129,7 +130,7 @@ export async function replayLetter (
   return { outcome: 'pending' }
 }
 
-/** @throws RefusedRequest if a replica has lately had no record to give to the consumer */
+/** @throws RefusedRequest if a replica recently had no record to deliver for this replay */
 async function assertNotSkipped (cache: Cache, seen: SeenLetter, withinMs: number): Promise<void> {
   const { router, requests } = readersOf(cache)
   const request = { cache: cache.name, consumerGroup: seen.group, key: seen.key, withinMs }
@@ -152,7 +153,7 @@ async function requestReplay (
     throw new RefusedRequest(409, 'The group is paused. Resume it first.')
   }
   const [coordinator] = coordinatorsOf(readers.router, consumerGroup)
-  const members = await seatedMembersOf(readers, consumerGroup, {})
+  const members = await fetchMembers(readers, consumerGroup, {})
   if (coordinator === undefined || members === null) {
     throw new UnavailableError('the coordinator of the group does not answer')
   }

@@ -1,15 +1,16 @@
 /**
- * One record: each field with its kind, its times and its writers. The writer of a field is the
- * node that took the write. An entry does not say which program called.
+ * The details of one record: each field with its kind, its times and its writers. The writer of a
+ * field is the node that accepted the write, because an entry does not identify the calling
+ * program.
  *
- * A record is followed as a stream of its states, and the page shows the differences. So it also
- * finds what has changed while it had no stream.
+ * A record is followed as a stream of full states, and the page shows the differences. So the page
+ * also finds what changed while it was disconnected.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { FieldKind } from '../../engine/fields/kinds.js'
 import { limits } from '../../engine/limits.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { entriesOf, fieldsClaimed } from '../../engine/record/record.js'
+import { entriesOf, fieldsWithStates } from '../../engine/record/record.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { LocalNode } from '../../node/life/local-node.js'
@@ -18,7 +19,7 @@ import { readersOf } from '../readers.js'
 import { textOfValue } from './shown-fields.js'
 import { writerNamesOf } from './writers.js'
 
-/** A person reads no more. A record that changes faster comes with its latest state. */
+/** Enough for a human reader. A record that changes faster is sent in its latest state. */
 const STATES_PER_SECOND = 4
 
 /** Times are microseconds since 1970. */
@@ -30,7 +31,7 @@ export interface DetailedField {
   /** The time of its last write. */
   readonly writtenAt: number
   readonly expires: number | undefined
-  /** Null for one whose name no node knows. */
+  /** Null stands for a writer whose name no node knows. */
   readonly writers: ReadonlyArray<string | null>
 }
 
@@ -55,7 +56,7 @@ export interface DetailedRecord {
   readonly writtenAt: number
 }
 
-/** @throws as versionsOf of a cache */
+/** @throws the errors of Cache.versionsOf */
 export async function detailsOf (
   node: LocalNode,
   cache: Cache,
@@ -96,7 +97,7 @@ export async function detailsOf (
 function originsOf (entries: readonly Entry[], names: readonly string[]) {
   const origins = new Map(names.map(name => [name, { writtenAt: 0, writers: new Set<number>() }]))
   for (const entry of entries) {
-    for (const name of [...entry.shape.names.slice(0, entry.shape.set), ...fieldsClaimed(entry)]) {
+    for (const name of [...entry.shape.names.slice(0, entry.shape.set), ...fieldsWithStates(entry)]) {
       const origin = origins.get(name)
       if (origin === undefined) continue
       origin.writtenAt = Math.max(origin.writtenAt, entry.writtenAt)
@@ -106,7 +107,10 @@ function originsOf (entries: readonly Entry[], names: readonly string[]) {
   return origins
 }
 
-/** The tombstone of an expired field has the time of its write, so `expires` dates it instead. */
+/**
+ * The tombstone of an expired field carries the time of its write, so `expires` is used as its end
+ * instead.
+ */
 function endedFieldsOf (entries: readonly Entry[], live: FieldVersions, now: number): EndedField[] {
   return entries.flatMap(({ shape, stamp, extra }) => {
     const expires = extra?.expires ?? 0
@@ -119,9 +123,10 @@ function endedFieldsOf (entries: readonly Entry[], live: FieldVersions, now: num
 }
 
 /**
- * The record as it is, and then again whenever it may have changed, until the signal ends it. It is
- * also read every few seconds: the watch starts later than the first read, and could miss a change.
- * @throws as watch and detailsOf
+ * Yields the current record, and again whenever it may have changed, until the signal is aborted.
+ * It also reads the record every few seconds, because the watch starts after the first read and
+ * could miss a change.
+ * @throws the errors of `watch` and `detailsOf`
  */
 export async function* statesOf (
   node: LocalNode,

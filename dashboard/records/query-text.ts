@@ -48,7 +48,7 @@ export function parseQuery (text: string): Where {
   return Object.fromEntries(where) as Where
 }
 
-/** The tokens that are left, the next one last. */
+/** The remaining tokens in reverse order. */
 type Tokens = string[]
 
 function accept (tokens: Tokens, expected: string): boolean {
@@ -104,7 +104,7 @@ function takeValue (tokens: Tokens): Scalar {
   return JSON.parse(text) as Scalar
 }
 
-/** A quoted text, or one word. That may be a keyword, as the country IN is. */
+/** Takes a quoted string or one word. The word may be a keyword, such as the country code IN. */
 function takeText (tokens: Tokens, what: string): string {
   if (isQuoted(tokens.at(-1))) return unquoted(tokens.pop() as string)
   if (!isWord(tokens.at(-1))) throw unexpected(tokens, what)

@@ -1,17 +1,17 @@
 /**
- * Fields as texts of bounded length. A record may have megabytes, and a set a million elements, so
- * a value is written only as far as it is shown (SPEC W4).
+ * Formats fields as text of bounded length. A record may have megabytes, and a set a million
+ * elements, so a value is serialized only as far as it is shown (SPEC W4).
  */
 import type { Fields, Value } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
 
 export interface ShownFields {
-  /** By name. Each text is JSON, but for bytes, and ends in … where it is cut. */
+  /** Sorted by name. Each text is JSON, except for bytes, and ends in … if it is truncated. */
   readonly fields: ReadonlyArray<readonly [name: string, text: string]>
   readonly unlisted: number
 }
 
-function* piecesOfValue (value: Value, mostChars: number): Generator<string> {
+function* chunksOfValue (value: Value, mostChars: number): Generator<string> {
   if (typeof value === 'string') yield JSON.stringify(value.slice(0, mostChars))
   else if (typeof value !== 'object' || value === null) yield String(value)
   else if (value instanceof Uint8Array) {
@@ -23,7 +23,7 @@ function* piecesOfValue (value: Value, mostChars: number): Generator<string> {
     yield isList ? '[' : '{'
     for (const [name, part] of parts) {
       yield isList ? comma : `${comma}${JSON.stringify(name)}: `
-      yield* piecesOfValue(part, mostChars)
+      yield* chunksOfValue(part, mostChars)
       comma = ', '
     }
     yield isList ? ']' : '}'
@@ -32,8 +32,8 @@ function* piecesOfValue (value: Value, mostChars: number): Generator<string> {
 
 export function textOfValue (value: Value, mostChars: number): string {
   let text = ''
-  for (const piece of piecesOfValue(value, mostChars)) {
-    text += piece
+  for (const chunk of chunksOfValue(value, mostChars)) {
+    text += chunk
     if (text.length > mostChars) return `${text.slice(0, mostChars).toWellFormed()}…`
   }
   return text

@@ -1,6 +1,6 @@
 /**
- * Finds the names of the nodes behind incarnation ids (SPEC W9). This node knows most of them. For
- * the others it asks the nodes of the cache, and remembers what they say.
+ * Resolves incarnation ids to node names (SPEC W9). This node knows most of them. For the rest it
+ * asks the nodes of the cache, and caches their answers.
  */
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
@@ -11,7 +11,9 @@ import { readersOf } from '../readers.js'
 /** By cache and id: a name, or the time at which an unknown id may be asked for again. */
 const learned = new WeakMap<Cache, Map<number, string | number>>()
 
-/** @returns without the ids of imports, of other regions, and of nodes that nobody remembers */
+/**
+ * @returns no name for the ids of imports, of other regions, and of nodes that no node remembers
+ */
 export async function writerNamesOf (
   node: LocalNode,
   cache: Cache,

@@ -14,9 +14,9 @@ import type { Alert, CacheView, ClusterView, PresentNode, Severity } from './ove
 import { capitalized, counted, listOfNames, named } from './wording.js'
 
 export interface Evidence extends ClusterView {
-  /** By the wall clock, as the other times here. */
+  /** Wall time, like all times here. */
   readonly atMs: number
-  /** Of this node, as are `events` and `history`. */
+  /** `health`, `events` and `history` describe this node only. */
   readonly health: Health
   readonly events: readonly NodeEvent[]
   readonly history: readonly HistoryPoint[]
@@ -26,7 +26,7 @@ export interface Evidence extends ClusterView {
   readonly disruptedMs: number
 }
 
-/** By the rules of docs/monitoring/alerts.yml. */
+/** Keyed by the rule names of docs/monitoring/alerts.yml. */
 export const ADVICE = {
   MillpondDown: ['warning', 'Check that it runs, and read the end of its log.'],
   MillpondDisconnected: ['critical',
@@ -71,7 +71,9 @@ type Rule = keyof typeof ADVICE
 /** The thresholds of the alert rules. */
 const BEHIND_MS = 900_000
 const LATE_MS = 2500
-/** So many seconds in a row have to be late. One compaction of old entries is no delay. */
+/**
+ * This many seconds in a row must be late, so that one compaction of old entries raises no alert.
+ */
 const LATE_POINTS = 10
 
 /** Events of this node that are an alert for an hour, whatever else has happened. */
@@ -105,7 +107,7 @@ export function alertsOf (evidence: Evidence): Alert[] {
   return all.sort((a, b) => a.severity.localeCompare(b.severity))
 }
 
-/** A node without NATS cannot judge the others, so it blames none. */
+/** A node without NATS cannot know the state of the others, so it raises no alert about them. */
 function cutOffAlerts ({ nodes, absent }: Evidence): Alert[] {
   const unknown = absent.filter(({ state }) => state === 'unknown').map(({ name }) => name)
   const details = unknown.length === 0 ? [] : [

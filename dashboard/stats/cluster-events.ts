@@ -1,6 +1,6 @@
 /**
- * Logs the changes of the cluster, by comparing each view with the one before. Heartbeats are all
- * that it needs, so the log is complete although no viewer was there.
+ * Logs changes of the cluster by comparing each view with the previous one. It needs only
+ * heartbeats, so the log is complete even without a viewer.
  */
 import { intervals } from '../../engine/timing.js'
 import type { EventLog } from './event-log.js'
@@ -11,7 +11,7 @@ interface KnownNode {
   readonly state: 'up' | 'down' | 'stopped'
   readonly incarnation?: number
   readonly isStoreFailing?: boolean
-  /** When it last lacked memory, until that has ended. */
+  /** When it last had memory pressure. Cleared once the pressure has ended. */
   readonly pressedMs?: number | undefined
 }
 
@@ -19,7 +19,10 @@ export class ClusterEvents {
   /** When a failure was last seen that may have made calls fail. By the wall clock. */
   disruptedMs = -Infinity
   #nodes: Map<string, KnownNode> | undefined
-  /** Caches are added once they have been complete, so that a start is no incident. */
+  /**
+   * A cache is added once it has been fully replicated, so that a start is not logged as an
+   * incident.
+   */
   #caches = new Map<string, CacheView['state']>()
   #isCutOff = false
 
@@ -55,7 +58,7 @@ export class ClusterEvents {
     }
     for (const { name, state, sinceMs } of absent) {
       const known = before?.get(name)
-      // Doubt is no change: the node is compared with its last known state once that is over.
+      // An unknown state is not a change. The node is later compared with its last known state.
       if (state === 'unknown') {
         if (known !== undefined) now.set(name, known)
         continue

@@ -1,21 +1,21 @@
 /**
- * The heat map of one cache: asks each of its nodes for the shards that it holds, and adds the
- * replies up (SPEC W6). Viewers share a map until the next one is due.
+ * The heat map of one cache. It asks each node for the shards that it holds, and adds up the
+ * replies (SPEC W6). Viewers share a map until the next one is due.
  *
- * `bytes` is three little-endian arrays behind each other, with an element for each shard:
+ * `bytes` holds three consecutive little-endian arrays, each with one element per shard:
  *
- *   32 bits   records, at the replica that has most
+ *   32 bits   records, on the replica that has the most
  *   32 bits   writes per second * RATE_UNITS, over all nodes
  *   16 bits   placement group * SHARD_STATE_RANGE + SHARD_STATE, or + 0 if no replica answered
  */
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
-import { eachInSteps, inTurns, type Steps } from '../../engine/steps.js'
+import { eachInSteps, runInSlices, type Steps } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { ReadContext } from '../../pubsub/context.js'
 import { SHARD_STATE, SHARD_STATE_RANGE,
   type HeatReply } from '../../pubsub/requests/heat-protocol.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { isInSync as isInSyncPhase } from '../../replication/membership/phase-names.js'
 import { pollPauseMs, type LiveCache, type LiveReplica } from './live-nodes.js'
 
 export interface HotKey {
@@ -50,7 +50,8 @@ export class ClusterHeat {
     const nowMs = clock.monotonicMs()
     if (this.#last !== undefined && nowMs < this.#last.freshUntilMs) return this.#last.map
     const pauseMs = Math.min(pollPauseMs(cache.nodes.size, limits), intervals.heatIdleMs / 2)
-    // A viewer that asks at this interval is a little early half of the time.
+    // Expire early, because a viewer that polls at this interval is slightly early half of the
+    // time.
     const map = this.#collect(cache).finally(() => last.freshUntilMs = nowMs + pauseMs * 0.8)
     const last = this.#last = { map, freshUntilMs: Infinity }
     return map
@@ -73,7 +74,7 @@ export class ClusterHeat {
       )
     )
     return {
-      bytes: await inTurns(this.#merge(topology, answers), this.readers) as Uint8Array,
+      bytes: await runInSlices(this.#merge(topology, answers), this.readers) as Uint8Array,
       firstShard: topology.shardAt(0),
       hasRates: answers.some(([, { hasRates }]) => hasRates),
       unanswered: unanswered.sort(),
@@ -92,8 +93,8 @@ export class ClusterHeat {
     })
     for (const [{ phases }, { groups }] of answers) {
       for (const [group, bytes] of groups) {
-        // A replica that still fetches takes writes, but does not know the records.
-        const [reader, isInSync] = [new ByteReader(bytes), isProven(phases.get(group))]
+        // A replica that is still fetching accepts writes, but its record counts are incomplete.
+        const [reader, isInSync] = [new ByteReader(bytes), isInSyncPhase(phases.get(group))]
         yield* eachInSteps(topology.shardsOf(group), limits, shard => {
           const [at, contents] = [shard - first, reader.count()]
           rates[at] = (rates[at] as number) + reader.count()

@@ -6,7 +6,7 @@ import { mergeDepartures, totalsOf } from '../../pubsub/admin/cluster-totals.js'
 import type { CacheStatus, DepartedNode,
   NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
-import { isProven, type Phase } from '../../replication/membership/phase-names.js'
+import { isInSync, type Phase } from '../../replication/membership/phase-names.js'
 import { DRAINED_WEIGHT } from '../../replication/membership/placement.js'
 import { spreadOf } from '../../replication/places/spread.js'
 import { UNNAMED_STORES } from '../../replication/roster/known-store.js'
@@ -31,7 +31,8 @@ type Statuses = ReadonlyMap<string, Polled<NodeStatus>>
 export function viewOf (live: LiveCluster, statuses: Statuses = new Map()): ClusterView {
   const { isCutOff, nodes, caches } = live
   const peers = nodes.slice(1).flatMap(({ name }) => statuses.get(name)?.value ?? [])
-  // The doubt of a peer says nothing about a node that this one does not miss.
+  // Ignore departures that a peer is unsure of. They say nothing about a node that this one still
+  // sees.
   const reports = peers.map(({ departed = [] }) => ({
     departed: departed.filter(({ state }) => state !== 'unknown')
   }))
@@ -70,7 +71,7 @@ function absentNodesOf (
 ): AbsentNode[] {
   const absent = departed.map(({ node, state, agoMs, hasDisk, caches }): AbsentNode => {
     const missed = cachesMissing(node, statuses)
-    // A status from before the node left cannot say that it was replaced.
+    // A status from before the node left cannot show that it was replaced.
     const isReplaced = (cache: string): boolean =>
       !missed.includes(cache) &&
       statuses.values().some(({ value }) =>
@@ -165,7 +166,7 @@ function cacheOf (
   isInDoubt: boolean,
   live: readonly LiveNode[]
 ): CacheView {
-  const inSync = placement.map(all => all.filter(([, phase]) => isProven(phase)).map(([it]) => it))
+  const inSync = placement.map(all => all.filter(([, phase]) => isInSync(phase)).map(([it]) => it))
   const unavailable = inSync.filter(({ length }) => length === 0).length
   const underReplicated = inSync.filter(({ length }) => length > 0 && length < replicas).length
   const places = live.filter(it => nodes.has(it.name))

@@ -1,7 +1,7 @@
 /**
- * The caches that went on without a store lately. A status reports a loss for as long as its node
- * runs, and does not date it. So a loss counts from when a viewer was first told of it, and no
- * operator misses one that happened while nobody looked.
+ * Tracks the caches that recently continued without a store. A status reports a loss for as long as
+ * its node runs, and gives no time for it. So a loss counts from when it was first shown to a
+ * viewer, and an operator does not miss one that happened while the page was closed.
  */
 import { intervals } from '../../engine/timing.js'
 import type { PresentNode } from './overview.js'

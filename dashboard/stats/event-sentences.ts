@@ -77,7 +77,7 @@ const SENTENCES: Sentences = {
     `The idle consumer group ${it.consumerGroup} of ${it.cache} expired`
 }
 
-/** @returns undefined for routine, which the log of the node has */
+/** @returns undefined for routine events, which appear only in the node's log */
 export function sentenceOf (event: MillpondEvent): string | undefined {
   const sentence = SENTENCES[event.type] as ((event: MillpondEvent) => string) | null | undefined
   if (sentence !== undefined) return sentence?.(event)

@@ -1,6 +1,6 @@
 /**
- * The consumer groups of one cache, with the history of their lag. A poll visits every record that
- * waits, so only a viewer starts one, and the pause after it grows with its duration (SPEC W4).
+ * The consumer groups of one cache, with the history of their lag. A poll goes through all unread
+ * records, so only a viewer starts one, and the pause after it grows with its duration (SPEC W4).
  */
 import { ClosedError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -47,12 +47,15 @@ export class GroupLags {
   /** An action has changed a group. Viewers see that at once, however long a poll takes. */
   changed (group: string, change: Partial<MonitoredGroup>): void {
     this.#changes.set(group, { ...this.#changes.get(group), ...change })
-    this.#poll.outdate()
+    this.#poll.invalidate()
   }
 
-  /** The cache is out of reach. A poll that fails for that is repeated as soon as it is back. */
+  /**
+   * Call it while the cache is unreachable, so that a failed poll is repeated as soon as it is
+   * back.
+   */
   interrupted (): void {
-    this.#poll.outdate()
+    this.#poll.invalidate()
   }
 
   historyOf (group: string): readonly LagPoint[] {

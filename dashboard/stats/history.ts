@@ -23,7 +23,7 @@ const SOURCES = {
 type Latency = keyof typeof SOURCES
 const LATENCIES = Object.keys(SOURCES) as Latency[]
 
-/** The buckets of each histogram, counted since the start. */
+/** The cumulative bucket counts of each histogram. */
 export type BucketCounts = Readonly<Record<Latency, Float64Array>>
 
 export type Throughput = readonly [writesPerSecond: number, readsPerSecond: number]
@@ -111,7 +111,7 @@ export class History {
     return samples === 0 ? null : Object.fromEntries(means)
   }
 
-  /** It is made once for each point, however many viewers ask. */
+  /** Serialized once per new point, however many viewers request it. */
   get json (): string {
     const { stepMs, points } = this
     return this.#json ??= JSON.stringify({ stepMs, points })

@@ -3,7 +3,7 @@ import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { isSameTopology } from '../../engine/topology/topology.js'
 import type { LocalNode } from '../../node/life/local-node.js'
-import { isLaterShape, type CacheShape } from '../../replication/membership/cache-shape.js'
+import { hasNewerReplicas, type CacheShape } from '../../replication/membership/cache-shape.js'
 import type { CacheStats, Member } from '../../replication/membership/heartbeat.js'
 import type { Phase } from '../../replication/membership/phase-names.js'
 
@@ -105,7 +105,7 @@ function liveCacheOf (all: readonly LiveNode[], cache: string): LiveCache {
     if (byHistory === undefined || (shape.history ?? '') > (byHistory.history ?? '')) {
       byHistory = shape
     }
-    if (byReplicas === undefined || isLaterShape(shape, byReplicas)) byReplicas = shape
+    if (byReplicas === undefined || hasNewerReplicas(shape, byReplicas)) byReplicas = shape
   }
   const [{ shards, groups, history }, { replicas }] = [byHistory, byReplicas] as [
     CacheShape,

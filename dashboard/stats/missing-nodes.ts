@@ -1,15 +1,15 @@
 /**
- * The one alert for all nodes that are missing: which they are, what that means for the data of
- * each cache, and what to do (SPEC W7).
+ * One alert covers all missing nodes: which they are, what that means for the data of each cache,
+ * and what to do (SPEC W7).
  *
- * A node cannot tell a dead peer from one that a partition has cut off. `millpond forget` on a peer
- * that still runs would give up data for nothing. So it is never the action, and is named only if
- * data waits for a disk.
+ * A node cannot distinguish a dead peer from a partitioned one, and `millpond forget` on a running
+ * peer would give up data needlessly. So it is never the recommended action, and is mentioned only
+ * as a last resort.
  */
 import type { AbsentNode, Alert, CacheView, ClusterView } from './overview.js'
 import { capitalized, counted, listOfNames, named } from './wording.js'
 
-/** The absent nodes that explain something. A node that handed its data over explains nothing. */
+/** The absent nodes that are worth an alert. A node that handed over its data is not. */
 export function missingNodesOf ({ absent, caches }: ClusterView): AbsentNode[] {
   const down = absent.filter(({ state }) => state === 'down')
   const stopped = absent.filter(({ state }) => state === 'stopped')
@@ -114,7 +114,7 @@ function diskRiskOf ({ name }: CacheView, { nodes }: ClusterView): string[] {
   ]
 }
 
-/** A node behind a partition goes on accepting writes, and no node here can know of them. */
+/** A partitioned node keeps accepting writes, and no node on this side can know of them. */
 function unreplicatedWritesOf (missing: readonly AbsentNode[]): string[] {
   const down = missing.filter(({ state }) => state === 'down')
   if (down.length === 0) return []

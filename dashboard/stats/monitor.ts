@@ -28,7 +28,7 @@ import type { CacheView, ClusterView, Overview } from './overview.js'
 export interface MonitorParts {
   readonly clock: Clock
   readonly limits: Limits
-  /** False if the node is told not to read the lag of consumer groups. */
+  /** False if the node is configured not to measure the lag of consumer groups. */
   readonly readsLag: boolean
   readonly log: EventLog
   readonly recent: History

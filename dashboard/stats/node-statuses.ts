@@ -8,7 +8,7 @@ import { pollPauseMs, type LiveNode } from './live-nodes.js'
 import { SharedPoll, type Polled } from './shared-poll.js'
 
 /**
- * A count visits every record in memory. A node may reuse its count for a millisecond for each so
+ * A count visits every record in memory. A node may reuse its count for one millisecond per this
  * many entries, so that counting takes the same small share of its time at any size.
  */
 const ENTRIES_PER_MS_OF_AGE = 30

@@ -4,7 +4,7 @@
  */
 import { intervals } from '../../engine/timing.js'
 import { MERGE } from '../../engine/topology/generations.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { isInSync } from '../../replication/membership/phase-names.js'
 import type { LiveCluster } from './cluster-view.js'
 import type { EventLog } from './event-log.js'
 import type { LiveCache } from './live-nodes.js'
@@ -35,7 +35,7 @@ export class Operations {
   constructor (private readonly log: EventLog) {}
 
   update (live: LiveCluster, view: ClusterView): void {
-    // What a node that is cut off has last heard is no progress, and no end.
+    // A disconnected node has only stale heartbeats, which show neither progress nor an end.
     if (live.isCutOff) return
     this.#updateDrains(view, live.atMs)
     for (const [name, cache] of live.caches) this.#updateResharding(name, cache, live.atMs)
@@ -67,7 +67,7 @@ export class Operations {
 
   #updateResharding (name: string, { shape, nodes }: LiveCache, nowMs: number): void {
     const { history = '', shards } = shape
-    // A node that has not heard of the change yet has at least one shard to go.
+    // A node that has not learned of the change yet has at least one shard to go.
     const lefts = Array.from(
       nodes,
       ([node, it]) =>
@@ -96,7 +96,7 @@ export class Operations {
   #updateFetches ({ caches, atMs }: LiveCluster): void {
     const lefts = new Map<string, number>()
     for (const replicas of caches.values().flatMap(({ placement }) => placement)) {
-      if (!replicas.some(([, phase]) => isProven(phase))) continue
+      if (!replicas.some(([, phase]) => isInSync(phase))) continue
       for (const [node, phase] of replicas) {
         if (phase === 'syncing') lefts.set(node, (lefts.get(node) ?? 0) + 1)
       }

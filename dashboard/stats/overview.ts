@@ -30,7 +30,7 @@ export interface PresentNode {
   /** Its placement groups of all caches, by phase. */
   readonly phases: Partial<Record<Phase, number>>
   readonly groups: number
-  /** The caches of which it cannot write its store. */
+  /** The caches whose store it cannot write to. */
   readonly failingStores: readonly string[]
   readonly isMemoryPressed: boolean
   /** The caches that miss a store which it had before its restart. */
@@ -67,7 +67,7 @@ export interface CacheView {
   readonly indexes?: IndexDeclaration
   /** Absent if no node of the cache has a zone or host. */
   readonly spread?: Spread
-  /** Absent while the lag cannot be read, and if the node is told not to read it. */
+  /** Absent while the lag cannot be read, or if the node is configured not to measure it. */
   readonly consumers?: Polled<ListedGroups>
 }
 
@@ -82,7 +82,7 @@ export interface ClusterView {
 
 export type Severity = 'critical' | 'warning'
 
-/** One cause, its effects, and one action. Commands stand between backticks. */
+/** One cause, its effects, and one action. Commands are enclosed in backticks. */
 export interface Alert {
   readonly severity: Severity
   readonly title: string
@@ -115,6 +115,8 @@ export interface Overview extends ClusterView {
   /** The critical ones first. */
   readonly alerts: readonly Alert[]
   readonly operations: readonly Operation[]
-  /** Whether answers are still missing, so that no alert does not mean that all is well. */
+  /**
+   * Whether answers are still missing. If so, the absence of alerts does not mean that all is well.
+   */
   readonly isPartial: boolean
 }

@@ -1,7 +1,8 @@
 /**
- * A request whose result all viewers share (SPEC W4). A read never waits: it returns the last
- * result, and starts the next poll if that is due. So there are no polls without a viewer. One poll
- * runs at a time. If it fails it leaves no value, because an old one would pass for the present.
+ * A SharedPoll is a request whose result all viewers share (SPEC W4). A read never waits: it
+ * returns the last result, and starts the next poll if that is due. So there are no polls without a
+ * viewer. One poll runs at a time. A failed poll leaves no value, because an old one would be
+ * mistaken for the current state.
  */
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import type { Clock } from '../../engine/ports.js'
@@ -10,7 +11,7 @@ import { intervals } from '../../engine/timing.js'
 /** Empty before the first poll has ended. */
 export interface Polled<T> {
   readonly value?: T
-  /** The code of the error. Its message may quote a key. */
+  /** Only the error code, because the message may quote a key. */
   readonly failure?: string
   /** Since the poll ended. */
   readonly ageMs?: number
@@ -23,7 +24,7 @@ export class SharedPoll<T> {
   #isRunning = false
   #isOutdated = false
 
-  /** @param pauseMs the pause after a poll that took so long */
+  /** @param pauseMs computes the pause after a poll from its duration */
   constructor (
     private readonly clock: Clock,
     private readonly request: () => Promise<T>,
@@ -44,7 +45,7 @@ export class SharedPoll<T> {
   }
 
   /** The result is known to have changed, so the next poll needs no pause before it. */
-  outdate (): void {
+  invalidate (): void {
     this.#isOutdated = true
   }
 
@@ -59,7 +60,7 @@ export class SharedPoll<T> {
       result = { failure: errorCodeOf(error) || 'an error without a code' }
     }
     const atMs = this.clock.monotonicMs()
-    // A failure has most often waited for a timeout, which is no work.
+    // A failure has usually just waited for a timeout, which costs no work, so its pause is capped.
     const maxPauseMs = result.failure === undefined ? Infinity : intervals.monitorMs
     this.#dueMs = atMs + Math.min(this.pauseMs(atMs - begunMs), maxPauseMs)
     this.#result = { ...result, atMs }

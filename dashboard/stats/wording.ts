@@ -1,4 +1,4 @@
-/** Small pieces of English for alerts and events. */
+/** Helpers for the wording of alerts and events. */
 
 const LIST = new Intl.ListFormat('en')
 const NUMBER = new Intl.NumberFormat('en')

@@ -7,17 +7,17 @@
  */
 import { StoreError } from '../errors.js'
 import { findInPages, pageOf, readPage, type TombstonePages } from './pages.js'
-import { combined, EMPTY_TABLE, filterTable, findRow, isPositionAt, isPurgedBefore, LAST_SECOND,
+import { combineTombstones, EMPTY_TABLE, filterTable, findRow, isPositionAt, isPurgedBefore, LAST_SECOND,
   mergeTables, oldestIn, ROW_BYTES, rowAt, rowsUpTo, sliceOf, tableOf, type CompactedTombstone,
   type PurgeTimes, type TombstoneTable } from './table.js'
 
 export interface TombstoneArchive {
-  /** The largest first. A name may be in several, and in the pages too. */
+  /** Sorted by descending size. A name may be in several tables, and in the pages too. */
   readonly tables: readonly TombstoneTable[]
   readonly pages?: TombstonePages
 }
 
-/** The number in a directory and in the list of checksums. */
+/** The memory per page, for its items in the directory and in the list of checksums. */
 const LISTED_PAGE_BYTES = 24
 
 export const EMPTY_ARCHIVE: TombstoneArchive = { tables: [] }
@@ -34,7 +34,7 @@ export function rowsInMemory ({ tables }: TombstoneArchive): number {
   return tables.reduce((sum, { size }) => sum + size, 0)
 }
 
-/** The archive has no more names than this. */
+/** An upper bound on the number of names in the archive. */
 export function mostRows (archive: TombstoneArchive): number {
   return rowsInMemory(archive) + (archive.pages?.size ?? 0)
 }
@@ -64,7 +64,7 @@ function withTable (
 }
 
 /**
- * If the store cannot be read, only the tables in memory count, because a merge cannot stop
+ * If the store cannot be read, this searches only the tables in memory, because a merge cannot stop
  * halfway. The other replicas then hide what this one missed. Writes call `assertReadable` first.
  */
 export function findTombstone (
@@ -87,7 +87,7 @@ export function readTombstone (
   let found = pages && findInPages(pages, hash)
   for (const table of tables) {
     const row = findRow(table, hash)
-    if (row !== undefined) found = found === undefined ? row : combined(found, row)
+    if (row !== undefined) found = found === undefined ? row : combineTombstones(found, row)
   }
   return found
 }
@@ -98,7 +98,7 @@ export function assertReadable ({ pages }: TombstoneArchive, hash: bigint): void
 }
 
 /**
- * The next rows in the order of their hashes. Fewer than `most` only at the end.
+ * Returns up to `most` rows with hashes above `after`, in order. It returns fewer only at the end.
  * @throws StoreError
  */
 export function rowsAfter (
@@ -122,7 +122,7 @@ export function rowsAfter (
   return sliceOf([...tables.map(cut), ...parts].reduceRight(mergeTables, EMPTY_TABLE), 0, most)
 }
 
-/** Moves pages into memory, at most so many. @throws StoreError */
+/** Loads up to `most` pages into memory. @throws StoreError */
 export function withPagesLoaded (archive: TombstoneArchive, most = Infinity): TombstoneArchive {
   const { pages } = archive
   if (pages === undefined) return archive
@@ -132,7 +132,7 @@ export function withPagesLoaded (archive: TombstoneArchive, most = Infinity): To
   return to < pages.firstHashes.length ? { tables, pages: { ...pages, from: to } } : { tables }
 }
 
-/** Loads all pages for work that cannot be put off. If that fails, they count as lost. */
+/** Loads all pages for work that cannot be postponed. If that fails, they are reported as lost. */
 export function withPagesLoadedOrLost (archive: TombstoneArchive): TombstoneArchive {
   try {
     return withPagesLoaded(archive)
@@ -149,7 +149,7 @@ export function filterArchive (
   archive: TombstoneArchive,
   keeps: (table: TombstoneTable, row: number) => boolean
 ): TombstoneArchive {
-  // The rows of one name are judged together: a later expiry of a deleted name is no expiry.
+  // Combine the rows of each name first: a deleted name that later expired still counts as deleted.
   const all = withPagesLoaded(archive).tables.reduceRight(mergeTables, EMPTY_TABLE)
   return archiveOf(filterTable(all, row => keeps(all, row)))
 }

@@ -1,9 +1,9 @@
 /**
- * Compacted tombstones that are only on disk, as blocks of a shard's snapshot. Memory holds a Bloom
- * filter and the first hash of each page: about 1.6 bytes for each tombstone.
+ * Pages: compacted tombstones that are only on disk, as blocks of a shard's snapshot. Memory holds
+ * a Bloom filter and the first hash of each page, about 1.6 bytes per tombstone.
  *
- * Pages are read synchronously. The merge rules ask for tombstones in the middle of writes and
- * merges, and the filter answers all but one in 200 questions about names that were never deleted.
+ * Pages are read synchronously, because the merge rules look up tombstones in the middle of writes
+ * and merges. The filter answers all but one in 200 lookups of names that were never deleted.
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
@@ -13,7 +13,7 @@ import { findRow, hashAt, oldestIn, ROW_BYTES, type CompactedTombstone, type Pur
 const BITS_PER_ROW = 11
 const PROBES = 7
 
-/** What a snapshot says about its pages. */
+/** The metadata that a snapshot stores about its pages. */
 export interface PageDirectory {
   /** The number of rows in all pages. */
   readonly size: number
@@ -24,18 +24,18 @@ export interface PageDirectory {
 
 export interface PageReader {
   /**
-   * @returns no rows if the block is damaged, after calling `onLost`
+   * @returns an empty table if the block is damaged, after calling `onLost`
    * @throws StoreError if the store cannot be read now
    */
   readonly read: (shard: number, block: number, checksum: number) => TombstoneTable
-  /** Some tombstones of the shard have to be fetched from another replica. */
+  /** Reports that some tombstones of the shard must be fetched from another replica. */
   readonly onLost: (shard: number) => void
 }
 
 export interface TombstonePages extends PageDirectory {
   /** The number of the first page among the blocks of the snapshot. */
   readonly firstBlock: number
-  /** Of all blocks of the snapshot. */
+  /** The checksums of all blocks of the snapshot. */
   readonly checksums: readonly number[]
   /** The pages before this one have been loaded into memory. */
   readonly from: number
@@ -50,8 +50,8 @@ export class DirectoryBuilder {
   readonly #oldest = { deleteS: Infinity, expiryS: Infinity }
   #size = 0
 
-  constructor (mostRows: number) {
-    this.#filter = new Uint8Array(Math.ceil(mostRows * BITS_PER_ROW / 8))
+  constructor (maxRows: number) {
+    this.#filter = new Uint8Array(Math.ceil(maxRows * BITS_PER_ROW / 8))
   }
 
   get pages (): number {
@@ -116,7 +116,7 @@ export function findInPages (pages: TombstonePages, hash: bigint): CompactedTomb
   return page < pages.from ? undefined : findRow(readPage(pages, page), hash)
 }
 
-/** [number of pages], and if there are any: [their first hashes, rows, filter, oldest times] */
+/** Writes the first hashes and, if there are pages, the row count, filter and oldest times. */
 export function writeDirectory (writer: ByteWriter, directory: PageDirectory | undefined): void {
   writer.list([...directory?.firstHashes ?? []], hash => {
     writer.count(Number(hash >> 32n))

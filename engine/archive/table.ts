@@ -1,29 +1,32 @@
 /**
- * Compacted tombstones as fixed-size rows, sorted by hash. The same bytes are held in memory,
- * stored and sent, so a tombstone costs no object and a lookup is a binary search.
+ * Tables: compacted tombstones as fixed-size rows, sorted by hash. The same bytes are held in
+ * memory, stored and sent, so a tombstone costs no object and a lookup is a binary search.
  *
  *   row   hash (8 bytes), version (8), stamp (8), second of the purge (4), route (4), flags (1)
  *
  * A table never changes once it is built.
  */
-export interface Dated {
+export interface Timestamped {
   readonly version: number
   readonly stamp: number
 }
 
-export interface CompactedTombstone extends Dated {
-  /** Of the deleted name: a key, a field of a key, or an element of a set. */
+export interface CompactedTombstone extends Timestamped {
+  /** The hash of the deleted name: a key, a field of a key, or an element of a set. */
   readonly hash: bigint
   /** When it was purged, in seconds since 1970. Retention counts from then. */
   readonly sinceS: number
-  /** The hash that routes its key. Earlier releases did not keep it. */
+  /** The routing hash of its key. Rows from earlier releases lack it. */
   readonly route?: number
   /**
    * Set if the name expired and was never deleted, or is the identity of an increment. Such rows
    * are kept for a limited time.
    */
   readonly isExpiry?: true
-  /** Set if its version outlives it, in the row whose hash is its stamp (garbage/identities.ts). */
+  /**
+   * Set for a source position. When the row is dropped, its version (the offset) moves to the row
+   * whose hash is its stamp (garbage/identities.ts).
+   */
   readonly isPosition?: true
 }
 
@@ -40,7 +43,7 @@ export interface PurgeTimes {
 
 export const ROW_BYTES = 33
 export const LAST_SECOND = 0xffffffff
-/** Comes before every hash. */
+/** Sorts before every hash. */
 export const BEFORE_ALL = -1n
 
 const [VERSION_AT, STAMP_AT, SINCE_AT, ROUTE_AT, FLAGS_AT] = [8, 16, 24, 28, 32]
@@ -48,17 +51,17 @@ const IS_EXPIRY = 1
 const HAS_ROUTE = 2
 const IS_POSITION = 4
 
-const MOST_GUESSES = 8
+const MAX_INTERPOLATION_STEPS = 8
 const halves = new DataView(new ArrayBuffer(8))
 
-export const EMPTY_TABLE: TombstoneTable = over(new Uint8Array(0))
+export const EMPTY_TABLE: TombstoneTable = tableOver(new Uint8Array(0))
 
-export function isAfter (a: Dated, b: Dated): boolean {
+export function isAfter (a: Timestamped, b: Timestamped): boolean {
   return a.version === b.version ? a.stamp > b.stamp : a.version > b.version
 }
 
-/** Two tombstones of one name as one. The result does not depend on their order. */
-export function combined (a: CompactedTombstone, b: CompactedTombstone): CompactedTombstone {
+/** Merges two tombstones of the same name. The result does not depend on their order. */
+export function combineTombstones (a: CompactedTombstone, b: CompactedTombstone): CompactedTombstone {
   const { hash, version, stamp } = isAfter(b, a) ? b : a
   const route = Math.max(a.route ?? -1, b.route ?? -1)
   return {
@@ -76,16 +79,16 @@ export function tableOf (tombstones: Iterable<CompactedTombstone>): TombstoneTab
   const byHash = new Map<bigint, CompactedTombstone>()
   for (const each of tombstones) {
     const other = byHash.get(each.hash)
-    byHash.set(each.hash, other === undefined ? each : combined(each, other))
+    byHash.set(each.hash, other === undefined ? each : combineTombstones(each, other))
   }
-  const table = over(new Uint8Array(byHash.size * ROW_BYTES))
+  const table = tableOver(new Uint8Array(byHash.size * ROW_BYTES))
   BigUint64Array.from(byHash.keys()).sort().forEach((hash, row) => {
     setRow(table, row, byHash.get(hash) as CompactedTombstone)
   })
   return table
 }
 
-function over (bytes: Uint8Array): TombstoneTable {
+function tableOver (bytes: Uint8Array): TombstoneTable {
   const rows = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   return { size: bytes.length / ROW_BYTES, rows }
 }
@@ -146,7 +149,7 @@ export function isPurgedBefore (table: TombstoneTable, row: number, times: Purge
   return sinceS < (isExpiryAt(table, row) ? times.expiryS : times.deleteS)
 }
 
-/** LAST_SECOND for a kind that the table lacks. */
+/** The earliest purge times of deletes and of expiries. Each is LAST_SECOND if there are none. */
 export function oldestIn (table: TombstoneTable): PurgeTimes {
   const oldest = { deleteS: LAST_SECOND, expiryS: LAST_SECOND }
   for (let row = 0; row < table.size; row++) {
@@ -170,10 +173,10 @@ export function rowsUpTo ({ size, rows }: TombstoneTable, hash: bigint): number 
   const low = halves.getUint32(4)
   let from = 0
   for (let to = size, guesses = 0; from < to; guesses++) {
-    // Hashes are even, so a few guesses save most of the cache misses of a binary search.
+    // Hashes are uniform, so a few interpolation steps save most cache misses of a binary search.
     const least = rows.getUint32(from * ROW_BYTES)
     const most = rows.getUint32((to - 1) * ROW_BYTES)
-    const share = guesses < MOST_GUESSES && least < most ? (high - least) / (most - least) : 0.5
+    const share = guesses < MAX_INTERPOLATION_STEPS && least < most ? (high - least) / (most - least) : 0.5
     const middle = from + Math.floor(Math.max(0, Math.min(1, share)) * (to - 1 - from))
     const at = middle * ROW_BYTES
     if ((rows.getUint32(at) - high || rows.getUint32(at + 4) - low) <= 0) from = middle + 1
@@ -184,7 +187,7 @@ export function rowsUpTo ({ size, rows }: TombstoneTable, hash: bigint): number 
 
 /** A view, which shares the memory of the table. */
 export function sliceOf (table: TombstoneTable, from: number, to: number): TombstoneTable {
-  return over(bytesOfTable(table).subarray(from * ROW_BYTES, to * ROW_BYTES))
+  return tableOver(bytesOfTable(table).subarray(from * ROW_BYTES, to * ROW_BYTES))
 }
 
 export function bytesOfTable ({ rows }: TombstoneTable): Uint8Array {
@@ -193,13 +196,13 @@ export function bytesOfTable ({ rows }: TombstoneTable): Uint8Array {
 
 export function mergeTables (a: TombstoneTable, b: TombstoneTable): TombstoneTable {
   if (a.size === 0 || b.size === 0) return a.size === 0 ? b : a
-  const merged = over(new Uint8Array((a.size + b.size) * ROW_BYTES))
+  const merged = tableOver(new Uint8Array((a.size + b.size) * ROW_BYTES))
   let [i, j, size] = [0, 0, 0]
   while (i < a.size || j < b.size) {
     const order = i === a.size ? 1 : j === b.size ? -1 : compareRows(a, i, b, j)
     if (order < 0) copyRow(a, i++, merged, size++)
     else if (order > 0) copyRow(b, j++, merged, size++)
-    else setRow(merged, size++, combined(rowAt(a, i++), rowAt(b, j++)))
+    else setRow(merged, size++, combineTombstones(rowAt(a, i++), rowAt(b, j++)))
   }
   return trimmed(merged, size)
 }
@@ -209,14 +212,14 @@ export function filterTable (
   table: TombstoneTable,
   keeps: (row: number) => boolean
 ): TombstoneTable {
-  const kept = over(new Uint8Array(table.size * ROW_BYTES))
+  const kept = tableOver(new Uint8Array(table.size * ROW_BYTES))
   let size = 0
   for (let row = 0; row < table.size; row++) if (keeps(row)) copyRow(table, row, kept, size++)
   return size === table.size ? table : trimmed(kept, size)
 }
 
 function trimmed (table: TombstoneTable, size: number): TombstoneTable {
-  return size === table.size ? table : over(bytesOfTable(table).slice(0, size * ROW_BYTES))
+  return size === table.size ? table : tableOver(bytesOfTable(table).slice(0, size * ROW_BYTES))
 }
 
 function compareRows (a: TombstoneTable, i: number, b: TombstoneTable, j: number): number {
@@ -236,7 +239,7 @@ function copyRow (from: TombstoneTable, i: number, to: TombstoneTable, j: number
  * @throws RangeError unless the bytes are valid rows in ascending order
  */
 export function readTable (bytes: Uint8Array): TombstoneTable {
-  const table = over(new Uint8Array(bytes))
+  const table = tableOver(new Uint8Array(bytes))
   if (!Number.isInteger(table.size)) throw new RangeError('a compacted tombstone is cut off')
   for (let row = 0; row < table.size; row++) {
     if (!isValidRow(table, row) || (row > 0 && compareRows(table, row - 1, table, row) >= 0)) {

@@ -1,32 +1,29 @@
 /**
- * Values that arrive from a peer or from disk. They were checked where they were written, by the
- * rules of values.ts; here bytes that no writer could have sent are told from the others. A value
- * is adopted without a copy where it can be: it was decoded a moment ago, and has no other owner.
+ * Values that arrive from a peer or from disk. They were validated when they were written, so the
+ * check here only rejects data that no writer could have produced.
  */
 import type { Limits } from '../limits.js'
 import { isPlainObject } from '../checks/plain.js'
 import type { Value } from './values.js'
 
-/**
- * One value that arrived from a peer or from disk, or undefined when no writer could have sent it.
- */
+/** Returns a frozen copy of a decoded value, or undefined if no writer could have sent it. */
 export function adoptValue (value: unknown, limits: Limits): Value | undefined {
-  return value !== undefined && isValue(value, 0, limits) ? own(value as Value) : undefined
+  return value !== undefined && isValue(value, 0, limits) ? frozenCopy(value as Value) : undefined
 }
 
 /**
- * A frozen copy, with bytes of its own.
- * @param textOf makes the texts of the copy. Default: they stay as they are
+ * Returns a frozen deep copy. Byte arrays are copied too.
+ * @param describeConcern transforms each string value. Default: strings are unchanged
  */
-export function own (value: Value, textOf?: (text: string) => string): Value {
+export function frozenCopy (value: Value, textOf?: (text: string) => string): Value {
   if (typeof value === 'string') return textOf === undefined ? value : textOf(value)
   if (typeof value !== 'object' || value === null) return value
   if (value instanceof Uint8Array) return Uint8Array.from(value)
   if (Array.isArray(value)) {
-    return Object.freeze((value as readonly Value[]).map(item => own(item, textOf)))
+    return Object.freeze((value as readonly Value[]).map(item => frozenCopy(item, textOf)))
   }
   return Object.freeze(
-    Object.fromEntries(Object.entries(value).map(([name, item]) => [name, own(item, textOf)]))
+    Object.fromEntries(Object.entries(value).map(([name, item]) => [name, frozenCopy(item, textOf)]))
   )
 }
 

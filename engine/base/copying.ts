@@ -1,19 +1,18 @@
 /**
- * Copies of the fields of a record: of the smallest size, and cheap to freeze.
+ * Objects for the fields of a record that are as small as possible and cheap to freeze.
  *
- * V8 gives an object another hidden class when the object is frozen. Copies of equal fields should
- * get the same class, because that decides how fast records are read:
+ * V8 gives an object another hidden class when the object is frozen. Copies with the same fields
+ * should get the same class, because that decides how fast records are read. `Object.assign({},
+ * fields)` yields one class, but the object has slots for four fields, and a second object holds
+ * the others. Filling the result of `objectWithCapacity` yields one class with exactly the slots
+ * needed.
  *
- *   Object.assign({}, fields)   one class; the object has room for four fields, and a second
- *                               object holds the others
- *   roomFor(count), then filled one class, and room for exactly the fields there are
- *
- * V8 learns from the first few objects of a constructor how much room its objects need. It does not
- * reckon with more than eight fields.
+ * V8 learns from the first few objects of a constructor how many slots to allocate. This works for
+ * up to eight fields.
  */
 const MAX_FIELDS = 8
 /** More objects than V8 watches before it settles on a size. */
-const LESSONS = 16
+const WARMUP_OBJECTS = 16
 
 type Fresh = new() => Record<string, unknown>
 
@@ -22,15 +21,15 @@ const constructors: readonly Fresh[] = Array.from({ length: MAX_FIELDS + 1 }, (_
   const Fresh = function () {} as unknown as Fresh
   Fresh.prototype = Object.prototype
   const names = Array.from({ length: count }, (_name, i) => `field${i}`)
-  for (let lesson = 0; lesson < LESSONS; lesson++) {
+  for (let round = 0; round < WARMUP_OBJECTS; round++) {
     const fresh = new Fresh()
-    for (const name of names) fresh[name] = lesson
+    for (const name of names) fresh[name] = round
   }
   return Fresh
 })
 
-/** A plain object without fields, which has room for so many. */
-export function roomFor (count: number): Record<string, unknown> {
+/** Returns an empty plain object with slots for `count` fields. */
+export function objectWithCapacity (count: number): Record<string, unknown> {
   const Fresh = constructors[count]
   return Fresh === undefined ? {} : new Fresh()
 }

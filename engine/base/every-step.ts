@@ -1,10 +1,10 @@
 /**
- * Does all of several steps, also after one of them failed. A shutdown is such a thing: a goodbye
- * that cannot be said must not keep the data from its store, nor the store locked.
+ * Running every step even if one fails, as a shutdown must. If the goodbye cannot be sent, the data
+ * must still reach the store, and the store must still be unlocked.
  */
 
-/** @throws what the first step that failed threw, once all were done */
-export function everyStep (steps: Iterable<() => void>): void {
+/** @throws the first error, after all steps have run */
+export function runAllSteps (steps: Iterable<() => void>): void {
   const thrown: unknown[] = []
   for (const step of steps) {
     try {
@@ -16,8 +16,8 @@ export function everyStep (steps: Iterable<() => void>): void {
   if (thrown.length > 0) throw thrown[0]
 }
 
-/** As everyStep, where each step may take its time: the next one waits for it. */
-export async function everyStepInTurn (
+/** Like runAllSteps, but awaits each step before it starts the next. */
+export async function runAllStepsInOrder (
   steps: Iterable<() => Promise<unknown> | void>
 ): Promise<void> {
   const thrown: unknown[] = []
@@ -31,10 +31,10 @@ export async function everyStepInTurn (
   if (thrown.length > 0) throw thrown[0]
 }
 
-/** As everyStep, where no step waits for another. */
-export async function everyStepAtOnce (steps: Iterable<() => Promise<unknown>>): Promise<void> {
+/** Like runAllSteps, but runs the steps concurrently. */
+export async function runAllStepsConcurrently (steps: Iterable<() => Promise<unknown>>): Promise<void> {
   const outcomes = await Promise.allSettled([...steps].map(async step => await step()))
-  everyStep(outcomes.map(outcome => () => {
+  runAllSteps(outcomes.map(outcome => () => {
     if (outcome.status === 'rejected') throw outcome.reason
   }))
 }

@@ -1,4 +1,4 @@
-/** Groups items by a key of each, in their order, and the groups in the order of their first. */
+/** Groups items by key. Items keep their order, and groups are ordered by their first item. */
 export function groupedBy<K, T> (items: Iterable<T>, keyOf: (item: T) => K): Map<K, T[]> {
   const groups = new Map<K, T[]>()
   for (const item of items) {

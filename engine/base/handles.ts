@@ -1,7 +1,7 @@
-/** A place in each of two arrays, with their room to grow. */
+/** An unused handle takes a slot in each of two arrays, plus their spare capacity. */
 const FREE_HANDLE_BYTES = 20
 
-/** Gives objects small numbers from 1 on, so that typed arrays can refer to them. */
+/** Assigns small positive integers to objects, so that typed arrays can refer to them. */
 export class Handles<T> {
   #items: Array<T | undefined> = []
   #free: number[] = []
@@ -10,7 +10,7 @@ export class Handles<T> {
     return this.#items.length - this.#free.length
   }
 
-  /** The memory of unused handles, which is given back only when no handle is in use. */
+  /** The memory of unused handles, which is released only when no handle is in use. */
   get spareBytes (): number {
     return this.#free.length * FREE_HANDLE_BYTES
   }

@@ -1,8 +1,8 @@
 /**
- * Hashing: where keys land, whether bytes arrived whole, and whether two states are the same.
+ * Hash functions for placing keys, for checksums and for digests of state.
  *
- * xxHash is stable across platforms and releases, which placement needs (a key must never move
- * because a library was updated), and fast enough to run on every key and every message.
+ * xxHash is fast enough to run on every key and every message. It is also stable across platforms
+ * and releases, which placement needs: a key must never move because a library was updated.
  */
 import { SHORT_TEXT } from '../bytes/byte-writer.js'
 import { mem, xxh32, xxh64 } from './xxhash-module.js'
@@ -22,7 +22,7 @@ function memoryFor (length: number): Uint8Array {
 
 /** @returns the number of bytes copied */
 function copyText (text: string): number {
-  // For a short text a loop is quicker than a call of the runtime.
+  // For a short string, a loop is faster than a native call.
   let all = text.length <= SHORT_TEXT ? 0 : 0x80
   for (let i = 0; all < 0x80 && i < text.length; i++) all |= memory[i] = text.charCodeAt(i)
   if (all < 0x80) return text.length
@@ -34,29 +34,29 @@ function copyBytes (bytes: Uint8Array): number {
   return bytes.length
 }
 
-/** 32-bit hash of a text's UTF-8 bytes, for placement. Each `seed` is an independent function. */
+/** 32-bit hash of a string's UTF-8 bytes, for placement. Each `seed` is an independent function. */
 export function hash32 (text: string, seed = 0): number {
   return xxh32(0, copyText(text), seed) >>> 0
 }
 
-/** 64-bit hash of a text's UTF-8 bytes. */
+/** 64-bit hash of a string's UTF-8 bytes. */
 export function hashOfText (text: string): bigint {
   return BigInt.asUintN(64, xxh64(0, copyText(text), 0n))
 }
 
-/** 53 bits of it: a safe integer. */
+/** The low 53 bits of hashOfText, which form a safe integer. */
 export function hash53 (text: string): number {
   return Number(BigInt.asUintN(53, hashOfText(text)))
 }
 
-/** 32-bit checksum of bytes: it finds damage, and is no protection against malice. */
+/** 32-bit checksum. It detects corruption, but not tampering. */
 export function checksum32 (bytes: Uint8Array): number {
   return xxh32(0, copyBytes(bytes), 0) >>> 0
 }
 
 /**
- * 64-bit hash of bytes. The exclusive or of the hashes of many things stands for all of them, in
- * any order, and one can be put in or taken out without a look at the others.
+ * 64-bit hash of bytes. The XOR of many such hashes is an order-independent digest of a set, to
+ * which an item can be added, or from which it can be removed, without reading the others.
  */
 export function hash64 (bytes: Uint8Array): bigint {
   return BigInt.asUintN(64, xxh64(0, copyBytes(bytes), 0n))
@@ -72,9 +72,7 @@ export function digest64 (bytes: Uint8Array): string {
   return hexOf(hash64(bytes))
 }
 
-/**
- * FNV-1a with a final mix, for tables in memory. It is never stored, and is quicker than xxHash.
- */
+/** FNV-1a with a final mix, for in-memory tables. It is faster than xxHash, and never stored. */
 export function hashOfKey (key: string, seed: number): number {
   let hash = 0x811c9dc5 ^ seed
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
@@ -83,8 +81,8 @@ export function hashOfKey (key: string, seed: number): number {
 }
 
 /**
- * 53 bits that stand for a key in a list of recent ones. The key itself could keep a long text in
- * memory (own-text.ts).
+ * A 53-bit fingerprint for lists of recent keys. Holding the key itself could keep a long string
+ * alive (see detachedText).
  */
 export function fingerprintOf (key: string): number {
   let [low, high] = [0x811c9dc5 | 0, key.length]

@@ -1,38 +1,40 @@
 /**
- * Versions: a hybrid logical clock packed into a safe integer, microseconds since 1970.
+ * The hybrid logical clock that issues versions. A version is a safe integer of microseconds since
+ * 1970. The other timestamps of the engine, such as expiry times, use the same unit.
  *
- * The wall clock gives the milliseconds, or the time that the nodes agree on (SharedTime) where it
- * is later; the low three digits count within a millisecond. Each version is greater than every
- * version that this clock gave before, so a writer's own order stands although its wall clock goes
- * back. There is one exception: a clock that was far ahead, and alone, goes back once it hears the
- * others. More than 1,000 writes in a millisecond borrow from the next one.
+ * The milliseconds come from the wall clock, or from the cluster time (SharedTime) if that is
+ * later. The low three digits count within a millisecond, and more than 1,000 writes in a
+ * millisecond borrow from the next one. Each version is greater than all that this clock issued
+ * before, so a writer's order holds even if its wall clock goes back. There is one exception: a
+ * clock that ran far ahead while it was isolated steps back once it learns the cluster time.
  *
- * The future begins where the nodes say, not where one wall clock does. Versions far in the future
- * are refused where a write enters. A merge refuses no version, because replicas would diverge.
+ * The cluster time, not the local wall clock, decides what lies in the future. A version far in the
+ * future is rejected where the write enters. A merge never rejects a version, because replicas
+ * would diverge.
  *
- * Unlike the clock of the paper, this one does not follow the versions of other writers: one future
- * version would put the writes to every record ahead of newer events. Versions are compared only
- * within a record, so they are followed per key (replication/writes/record-clock.ts).
+ * Unlike the clock in the paper, this one does not advance to the versions of other writers. One
+ * future version would otherwise put the writes to every record ahead of newer events. Versions are
+ * compared only within a record, so they are tracked per key (replication/writes/record-clock.ts).
  *
  * Source: Kulkarni, Demirbas et al., "Logical Physical Clocks" (2014).
  */
 import { describe } from '../checks/plain.js'
-import { goneByMs, type Clock } from '../ports.js'
+import { elapsedWithSuspendMs, type Clock } from '../ports.js'
 import { FutureVersionError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import { intervals } from '../timing.js'
 
 export const VERSION_UNITS_PER_MS = 1000
-/** The last time that a Date has, in the year 275760. */
+/** The latest time that a Date can represent, in the year 275760. */
 const MAX_DATE_MS = 8.64e15
 
-/** The time that several machines agree on: by it the future is judged, and what has expired. */
+/** The cluster time. It decides which versions lie in the future, and what has expired. */
 export interface SharedTime {
   /** Milliseconds since 1970, with fractions. */
   nowMs(): number
-  /** Whether other machines were heard: without any, it is this process's own wall clock. */
+  /** Whether the time of other machines is known. If not, this is the local wall clock. */
   readonly isShared: boolean
-  /** Whose clock this process's own is, and whose time this is, in words. */
+  /** For error messages: `owner` names this process, and `name` names this time source. */
   readonly owner: string
   readonly name: string
 }
@@ -46,14 +48,14 @@ export class HybridClock {
   #lastWall = 0
   /** The greatest version that was observed. */
   #seen = 0
-  /** The greatest leads of two spans of limits.maxFutureMs, and the number of the later span. */
+  /** The greatest lead in the current and the previous window of limits.maxFutureMs. */
   readonly #leads = { span: 0, latest: 0, before: 0 }
 
   /** @param time default: the wall clock alone */
   constructor (
     clock: Clock,
     { maxFutureMs, maxBorrowedMs }: Limits,
-    time: SharedTime = ownTime(clock)
+    time: SharedTime = localTime(clock)
   ) {
     this.#clock = clock
     this.#time = time
@@ -62,51 +64,54 @@ export class HybridClock {
   }
 
   /**
-   * A version for a write that is dated by this clock, greater than any given before,
-   * unless these were given while the clock was far ahead, and alone.
-   * @throws FutureVersionError when this clock is more than limits.maxFutureMs ahead of the others
+   * Issues a version for a write without an event time. It is greater than all earlier ones, unless
+   * those were issued while the clock was isolated and far ahead.
+   * @throws FutureVersionError if the clock is more than limits.maxFutureMs ahead of the cluster
    */
   next (): number {
     const own = this.#own()
     if (!this.#time.isShared) return this.#last = Math.max(this.#last + 1, own)
     const now = this.now()
-    const horizon = now + this.#maxFutureMs * VERSION_UNITS_PER_MS
-    if (own > horizon) {
+    const futureLimit = now + this.#maxFutureMs * VERSION_UNITS_PER_MS
+    if (own > futureLimit) {
       const { owner, name } = this.#time
       throw new FutureVersionError(
         `the clock of ${owner} is ${this.secondsAhead(own)} s ahead of ${name}, so it cannot ` +
           'timestamp writes. Correct the clock that is wrong, or pass the event time as `at`'
       )
     }
-    this.#noteLead(own, now)
-    return this.#after(Math.max(own, now), horizon)
+    this.#recordLead(own, now)
+    return this.#advanceTo(Math.max(own, now), futureLimit)
   }
 
   /**
-   * As next, for a write that is not dated by this clock: it only tells writes apart that have the
-   * same date.
+   * Like `next`, for a write that has its own event time. The result only orders writes of equal
+   * version, so a wall clock that is too far ahead is ignored and causes no error.
    */
   stamp (): number {
     const own = this.#own()
     if (!this.#time.isShared) return this.#last = Math.max(this.#last + 1, own)
     const now = this.now()
-    const horizon = now + this.#maxFutureMs * VERSION_UNITS_PER_MS
-    return this.#after(own > horizon ? now : Math.max(own, now), horizon)
+    const futureLimit = now + this.#maxFutureMs * VERSION_UNITS_PER_MS
+    return this.#advanceTo(own > futureLimit ? now : Math.max(own, now), futureLimit)
   }
 
   /**
-   * A version-time before which no process dates a write from now on. Each dates by the shared time
-   * at least, but knows that only as late as its link is slow. Its own clock makes up for that
-   * unless the nodes are ahead of it. So this reaches back where they are ahead of this one.
-   * @returns gives it. Where no node was heard yet, it may become earlier once, when one is
+   * Returns a lower bound on the versions that any process will issue from now on.
+   *
+   * Each process issues at least the cluster time, but its view of that time lags by the latency of
+   * its link. Its own wall clock makes up for the lag unless the nodes are ahead of it. The bound
+   * therefore reaches into the past if the nodes are ahead of this process.
+   * @returns a getter for the bound. If the cluster time is not known yet, the bound may move back
+   *   once, when it becomes known
    */
   present (): () => number {
-    const calledMs = goneByMs(this.#clock)
+    const calledMs = elapsedWithSuspendMs(this.#clock)
     let [version, isSure] = [this.#earliestNow(), this.#time.isShared]
     return () => {
       if (isSure || !this.#time.isShared) return version
       isSure = true
-      const since = Math.ceil((goneByMs(this.#clock) - calledMs) * VERSION_UNITS_PER_MS)
+      const since = Math.ceil((elapsedWithSuspendMs(this.#clock) - calledMs) * VERSION_UNITS_PER_MS)
       return version = Math.max(0, Math.min(version, this.#earliestNow() - since))
     }
   }
@@ -117,7 +122,7 @@ export class HybridClock {
     return Math.max(earliest, Math.min(now, this.#own()))
   }
 
-  /** As next, for a further write of the same call: no clock is read. */
+  /** Like `next`, for a further write of the same call. It reads no clock. */
   further (): number {
     return ++this.#last
   }
@@ -126,51 +131,50 @@ export class HybridClock {
     return this.#lastWall = Math.floor(this.#clock.wallMs() * VERSION_UNITS_PER_MS)
   }
 
-  /** The local wall clock as a version, when this clock last read it. */
+  /** The last reading of the local wall clock, as a version. */
   get lastWall (): number {
     return this.#lastWall
   }
 
-  /** Whether a version is so far ahead that this clock was wrong when it gave or accepted it. */
+  /** Whether a version is so far ahead that this clock was wrong when it issued or accepted it. */
   isStale (version: number): boolean {
     return version > this.horizon() + this.#maxBorrowed
   }
 
   /**
-   * Versions that this clock gave while it was ahead, and alone, are nothing to go on from once
-   * the others are heard: they would refuse every later one.
+   * Discards versions that this clock issued while it was isolated and far ahead. If it continued
+   * from them, the cluster would reject every later version.
    */
-  #after (version: number, horizon: number): number {
+  #advanceTo (version: number, futureLimit: number): number {
     const next = Math.max(this.#last + 1, version)
-    if (this.#seen > horizon + this.#maxBorrowed) this.#seen = 0
-    this.#last = next > horizon + this.#maxBorrowed ? version : next
+    if (this.#seen > futureLimit + this.#maxBorrowed) this.#seen = 0
+    this.#last = next > futureLimit + this.#maxBorrowed ? version : next
     return this.#last
   }
 
   /**
-   * Notes the lead of a version seen in an entry of another writer.
-   * @returns false when the version lies more than limits.maxFutureMs ahead; the entry is merged
-   *   all the same
+   * Records how far the version of another writer's entry is ahead of the cluster time.
+   * @returns false if it is more than limits.maxFutureMs ahead. The entry is still merged
    */
   observe (version: number): boolean {
     if (version <= this.#seen) return true
     const now = this.now()
     if (version > now + this.#maxFutureMs * VERSION_UNITS_PER_MS) return false
-    this.#noteLead(version, now)
+    this.#recordLead(version, now)
     this.#seen = version
     return true
   }
 
   /**
-   * The most by which a version was ahead of the time when this clock gave or observed it, over the
-   * last limits.maxFutureMs at least. An entry may be so much older than its version says.
+   * The most by which an issued or observed version was ahead of the cluster time, over at least
+   * the last limits.maxFutureMs. An entry may be this much older than its version says.
    */
   lead (): number {
-    this.#noteLead(0, this.now())
+    this.#recordLead(0, this.now())
     return Math.max(this.#leads.latest, this.#leads.before)
   }
 
-  #noteLead (version: number, now: number): void {
+  #recordLead (version: number, now: number): void {
     const leads = this.#leads
     const span = Math.floor(now / (this.#maxFutureMs * VERSION_UNITS_PER_MS))
     if (span !== leads.span) {
@@ -181,7 +185,7 @@ export class HybridClock {
     leads.latest = Math.max(leads.latest, version - now)
   }
 
-  /** The version-time now, as the machines agree on it. Expiries are compared with it. */
+  /** The cluster time in microseconds. Expiry times are compared with it. */
   now (): number {
     return Math.floor(this.#time.nowMs() * VERSION_UNITS_PER_MS)
   }
@@ -191,19 +195,19 @@ export class HybridClock {
     return (this.#time.nowMs() + this.#maxFutureMs) * VERSION_UNITS_PER_MS
   }
 
-  /** By how many seconds a version lies ahead of the time that the machines agree on. */
+  /** By how many seconds a version is ahead of the cluster time. */
   secondsAhead (version: number): number {
     return Math.round(version / VERSION_UNITS_PER_MS - this.#time.nowMs()) / 1000
   }
 
-  /** The time by which a version lies ahead, in words. */
+  /** The name of the time source, for error messages. */
   get timeName (): string {
     return this.#time.name
   }
 
   /**
    * The version of an event that happened at `at` (a Date, or milliseconds since 1970).
-   * @throws TypeError when `at` is no time; FutureVersionError when it lies more than
+   * @throws TypeError if `at` is not a valid time; FutureVersionError if it is more than
    *   limits.maxFutureMs ahead
    */
   versionAt (at: Date | number): number {
@@ -214,7 +218,7 @@ export class HybridClock {
           describe(at)
       )
     }
-    // 0 is the version of nothing: an event of that time would count as late in an empty shard.
+    // Version 0 means "none". An event with that version would count as late in an empty shard.
     const version = Math.max(1, Math.round(ms * VERSION_UNITS_PER_MS))
     if (version > this.horizon()) {
       const { owner, name } = this.#time
@@ -232,7 +236,7 @@ export class HybridClock {
   }
 }
 
-function ownTime (clock: Clock): SharedTime {
+function localTime (clock: Clock): SharedTime {
   return {
     nowMs: () => clock.wallMs(),
     isShared: false,

@@ -1,15 +1,15 @@
 /**
- * A map in the order of its keys, numbers before strings: what a range index walks. sorted-btree, a
- * B+ tree, is imported here and nowhere else.
+ * A sorted map for range indexes. It wraps the B+ tree of sorted-btree, which is imported nowhere
+ * else.
  *
- * Numbers come in ascending order, strings by their UTF-16 code units as `<` compares them. The two
- * are never compared with each other, so a range that begins among the numbers ends with them.
+ * Numbers come first, in ascending order. Strings follow, ordered by UTF-16 code units as `<`
+ * compares them. A range never spans both types.
  */
 import sortedBTree from 'sorted-btree'
 
 export type Ordered = number | string
 
-/** One side of a range; `inclusive` tells whether the value itself is in it. */
+/** One end of a range. */
 export interface RangeBound {
   readonly value: Ordered
   readonly inclusive: boolean
@@ -25,8 +25,8 @@ export interface Range {
 /** The least value of each type. */
 const LEAST = { number: -Infinity, string: '' } as const
 
-// The package is CommonJS. Node imports the module as its default, and the class is the default of
-// the module.
+// The package is CommonJS. Node exposes the module as the default import, and the class is that
+// module's own default export.
 const { default: BTree } = sortedBTree
 
 export class OrderedMap<V> {
@@ -46,7 +46,7 @@ export class OrderedMap<V> {
     this.#tree.delete(key)
   }
 
-  /** Undefined where the map is empty. */
+  /** Undefined if the map is empty. */
   get lastKey (): Ordered | undefined {
     return this.#tree.maxKey()
   }
@@ -63,7 +63,7 @@ export class OrderedMap<V> {
 
   /** The values in a range, in ascending order. The map must not change meanwhile. */
   *range ({ type, from, to }: Range): Generator<V, void, undefined> {
-    // Filled anew with each step, so that a walk allocates nothing.
+    // The iterator reuses this pair, so that iterating allocates nothing.
     const pair: [Ordered, V] = [0, undefined as V]
     for (const [key, value] of this.#tree.entries(from?.value ?? LEAST[type], pair)) {
       if (typeof key !== type) return
@@ -84,7 +84,7 @@ export function isWithin (value: unknown, { type, from, to }: Range): boolean {
   return to === undefined || (to.inclusive ? ordered <= to.value : ordered < to.value)
 }
 
-/** The order of the map. NaN cannot be stored, so every number has its place. */
+/** The order of the map. It is total, because NaN cannot be stored. */
 export function compareOrdered (a: Ordered, b: Ordered): number {
   if (typeof a !== typeof b) return typeof a === 'number' ? -1 : 1
   return a < b ? -1 : a > b ? 1 : 0

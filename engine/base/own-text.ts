@@ -1,18 +1,18 @@
 /**
- * Texts that live as long as a record. V8 keeps a text that was cut out of a longer one as a place
- * in that, and so all of it in memory: a key cut out of a line would keep the file.
+ * Copying strings that live as long as a record. V8 represents a substring as a reference into its
+ * parent. A key that was cut from a line of a file would thus keep the whole file in memory.
  */
 import { MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
 
-/** V8 copies shorter texts that are cut out of others. */
-const SHORT_CUT = 13
+/** V8 copies substrings that are shorter than this. */
+const MIN_SLICED_LENGTH = 13
 
-/** Has room for a key of the usual bounds. */
-const space = Buffer.alloc(2048)
+/** Large enough for a key within the default limits. */
+const scratchBuffer = Buffer.alloc(2048)
 
-/** The same text, on its own. */
-export function ownText (text: string): string {
-  if (text.length < SHORT_CUT) return text
-  if (text.length * MOST_BYTES_PER_UNIT > space.length) return Buffer.from(text).toString()
-  return space.toString(undefined, 0, space.write(text))
+/** Returns an equal string that keeps no other string alive. */
+export function detachedText (text: string): string {
+  if (text.length < MIN_SLICED_LENGTH) return text
+  if (text.length * MOST_BYTES_PER_UNIT > scratchBuffer.length) return Buffer.from(text).toString()
+  return scratchBuffer.toString(undefined, 0, scratchBuffer.write(text))
 }

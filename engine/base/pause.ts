@@ -1,4 +1,4 @@
-/** Waits by the timers of a process's ports. */
+/** Sleeps on the injected timers. */
 import type { Timers } from '../ports.js'
 
 export function pause (timers: Timers, forMs: number): Promise<void> {

@@ -1,32 +1,32 @@
 /**
- * Packs items into lists, in order, each of as many as fit.
- * @param maxBytes of each list; an item that is larger goes by itself
+ * Splits items into consecutive batches, each as full as the limits allow.
+ * @param maxBytes the limit per batch. A larger item gets a batch of its own
  */
-export function packed<T> (
+export function packIntoBatches<T> (
   items: readonly T[],
   bytesOf: (item: T) => number,
   { maxBytes, maxItems = Infinity }: { readonly maxBytes: number, readonly maxItems?: number }
 ): Array<{ readonly items: T[], readonly bytes: number }> {
-  const packs: Array<{ readonly items: T[], bytes: number }> = []
+  const batches: Array<{ readonly items: T[], bytes: number }> = []
   for (const item of items) {
     const bytes = bytesOf(item)
-    const last = packs[packs.length - 1]
+    const last = batches[batches.length - 1]
     if (last === undefined || last.items.length >= maxItems || last.bytes + bytes > maxBytes) {
-      packs.push({ items: [item], bytes })
+      batches.push({ items: [item], bytes })
     } else {
       last.items.push(item)
       last.bytes += bytes
     }
   }
-  return packs
+  return batches
 }
 
-/** Cuts a list into pieces of a bounded length, in order; of an empty list there are none. */
-export function piecesOf<T> (items: readonly T[], length: number): T[][] {
+/** Splits a list into consecutive chunks of at most `length` items. An empty list yields none. */
+export function chunksOf<T> (items: readonly T[], length: number): T[][] {
   return listOf(Math.ceil(items.length / length), i => items.slice(i * length, (i + 1) * length))
 }
 
-/** As Array.from with a length, which V8 runs item by item in its runtime. */
+/** Like Array.from({ length }), which is slower because V8 runs it item by item in its runtime. */
 export function listOf<T> (length: number, itemAt: (index: number) => T): T[] {
   const items: T[] = []
   for (let index = 0; index < length; index++) items.push(itemAt(index))

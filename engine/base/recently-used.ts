@@ -1,5 +1,5 @@
-/** Things that are costly to make again, up to a total weight. The latest is kept at any weight. */
-export class RecentlyUsed<K, V> {
+/** An LRU cache with a limit on total weight. The newest item is kept whatever its weight. */
+export class LruCache<K, V> {
   /** The least recently used first. */
   readonly #items = new Map<K, { readonly value: V, readonly weight: number }>()
   #weight = 0
@@ -10,7 +10,7 @@ export class RecentlyUsed<K, V> {
     return this.#items.has(key)
   }
 
-  /** Removes it, so that it is gone if its user fails before `put`. */
+  /** Removes and returns an item, so that it is gone if the caller fails before `put`. */
   take (key: K): V | undefined {
     const item = this.#items.get(key)
     this.#items.delete(key)

@@ -1,9 +1,8 @@
-/** Waits with a limit for a promise that may never settle. */
 import type { Timers } from '../ports.js'
 
 /**
- * @returns whether the promise was resolved or rejected in time; it never throws, and a late
- * rejection is not unhandled
+ * Waits up to `timeoutMs` for a promise. It never rejects, and a late rejection counts as handled.
+ * @returns whether the promise was fulfilled or rejected in time
  */
 export function settledWithin (
   promise: Promise<unknown>,

@@ -1,8 +1,8 @@
 /**
- * State vectors: incarnation id -> next clock. A state vector says exactly which entries a replica
- * has seen. Superseding is a pure function of the entries seen, so equal vectors mean equal logical
- * state. That makes a vector the digest that replicas compare and the position that consumers
- * remember.
+ * State vectors, which map each incarnation id to its next clock. A state vector says exactly which
+ * entries a replica has seen. Which entries are superseded is a pure function of the entries seen,
+ * so equal vectors mean equal logical state. A vector therefore serves both as the digest that
+ * replicas compare and as the position of a consumer.
  */
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
@@ -13,21 +13,27 @@ export type StateVector = ReadonlyMap<number, number>
 
 export const EMPTY_VECTOR: StateVector = new Map()
 
-/** Ids from here on are those of eras, each of many retired incarnations (garbage/eras.ts). */
-export const FIRST_ERA = 2 ** 32
+/**
+ * Ids from this one up denote writer summaries, each of which stands for many retired incarnations
+ * (garbage/eras.ts).
+ */
+export const FIRST_WRITER_SUMMARY = 2 ** 32
 
-export function erasIn (sv: StateVector): Map<number, number> {
-  return new Map([...sv].filter(([id]) => id >= FIRST_ERA))
+export function writerSummariesIn (sv: StateVector): Map<number, number> {
+  return new Map([...sv].filter(([id]) => id >= FIRST_WRITER_SUMMARY))
 }
 
-/** The heights of its eras, the greatest first. */
+/** The heights of the writer summaries in a vector, in descending order. */
 export function heightsOf (sv: StateVector): number[] {
   const heights: number[] = []
-  for (const [id, height] of sv) if (id >= FIRST_ERA) heights.push(height)
+  for (const [id, height] of sv) if (id >= FIRST_WRITER_SUMMARY) heights.push(height)
   return heights.sort((a, b) => b - a)
 }
 
-/** A vector moves up in this order with each era that it gains: that replaces only lower ones. */
+/**
+ * Compares two results of heightsOf lexicographically. A vector rises in this order with each
+ * writer summary that it gains, because a summary replaces only lower ones.
+ */
 export function compareHeights (mine: readonly number[], theirs: readonly number[]): number {
   const at = mine.findIndex((height, i) => height !== theirs[i])
   return at === -1 ? mine.length - theirs.length : (mine[at] as number) - (theirs[at] ?? 0)
@@ -63,8 +69,8 @@ export function meet (a: StateVector, b: StateVector): Map<number, number> {
 }
 
 /**
- * The canonical encoding: one vector has exactly one. The format is Yjs's own: the count, then
- * pairs of id and clock by descending id.
+ * The canonical encoding, in the format of Yjs: the count, and then pairs of id and clock by
+ * descending id. Equal vectors have equal bytes.
  */
 export function encodeStateVector (sv: StateVector): Uint8Array {
   const ids: number[] = []

@@ -1,40 +1,40 @@
 /**
- * Counts events that may come thousands of times a second, and tells their number once a second at
- * most: each of them would drown the log that reports them.
+ * Counts events that may occur thousands of times per second, and reports the count at most once
+ * per second. Reporting each event would flood the log.
  */
 import type { Timer, Timers } from '../ports.js'
 import { intervals } from '../timing.js'
 
-export class Tally {
+export class ThrottledCounter {
   readonly #timers: Timers
-  readonly #tell: (count: number) => void
+  readonly #report: (count: number) => void
   #count = 0
   #timer: Timer | undefined
   #closed = false
 
-  /** @param tell is called with how many there were, within a second of the first of them */
-  constructor (timers: Timers, tell: (count: number) => void) {
+  /** @param report is called with the count, within a second of the first event */
+  constructor (timers: Timers, report: (count: number) => void) {
     this.#timers = timers
-    this.#tell = tell
+    this.#report = report
   }
 
   add (): void {
     if (this.#closed) return
     this.#count++
-    this.#timer ??= this.#timers.after(intervals.tallyMs, () => this.#tellAll())
+    this.#timer ??= this.#timers.after(intervals.tallyMs, () => this.#flush())
   }
 
-  #tellAll (): void {
+  #flush (): void {
     const count = this.#count
     this.#count = 0
     this.#timer = undefined
-    this.#tell(count)
+    this.#report(count)
   }
 
-  /** Tells at once of those that were not told of; later ones do not count. */
+  /** Reports the outstanding count at once, and ignores later events. */
   close (): void {
     this.#closed = true
     this.#timer?.cancel()
-    if (this.#count > 0) this.#tellAll()
+    if (this.#count > 0) this.#flush()
   }
 }

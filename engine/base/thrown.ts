@@ -1,15 +1,15 @@
 /**
- * Things that were thrown. Adapters, listeners and callbacks of a program may throw anything, also
- * what is no Error and has no form as text.
+ * Helpers for inspecting thrown values. The application's adapters, listeners and callbacks may
+ * throw anything, including values that are not Errors and cannot be converted to strings.
  */
 import { describe, shortened } from '../checks/plain.js'
 
-/** An error of a program may quote all that it was given. */
+/** An application's error message may quote its whole input. */
 const MAX_MESSAGE = 1000
 /** A getter can make a chain of causes endless. */
 const MAX_CAUSES = 8
 
-/** Puts a thrown thing in words for messages, of bounded length. Never throws itself. */
+/** Returns a message of bounded length for any thrown value. Never throws. */
 export function messageOf (thrown: unknown): string {
   if (typeof thrown === 'string') return shortened(thrown, MAX_MESSAGE)
   try {
@@ -22,12 +22,12 @@ export function messageOf (thrown: unknown): string {
   }
 }
 
-/** The Error that was thrown, or one that stands for it and has it as its cause. */
+/** Returns the thrown value if it is an Error, and otherwise an Error with it as the cause. */
 export function asError (thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(messageOf(thrown), { cause: thrown })
 }
 
-/** The `code` of an error of Node or of a library; empty where it has none. */
+/** The `code` of an error from Node or a library, or an empty string if it has none. */
 export function errorCodeOf (thrown: unknown): string {
   return isError(thrown) && 'code' in thrown && typeof thrown.code === 'string' ? thrown.code : ''
 }
@@ -40,14 +40,14 @@ function isError (thrown: unknown): thrown is Error {
   }
 }
 
-/** What an error says about trying again, as a MillpondError does; undefined if it says nothing. */
+/** The `retryable` flag of an error such as a MillpondError, or undefined if it has none. */
 export function retryableOf (thrown: unknown): boolean | undefined {
   return isError(thrown) && 'retryable' in thrown && typeof thrown.retryable === 'boolean'
     ? thrown.retryable
     : undefined
 }
 
-/** The thrown thing, and then its chain of causes. */
+/** The thrown value, followed by its chain of causes. */
 export function causesOf (thrown: unknown): unknown[] {
   const chain = [thrown]
   for (let last = thrown; isError(last) && chain.length < MAX_CAUSES; last = last.cause) {
@@ -57,7 +57,7 @@ export function causesOf (thrown: unknown): unknown[] {
   return chain
 }
 
-/** As messageOf, followed by each cause that the message does not quote already. */
+/** Like messageOf, but appends each cause that the message does not already quote. */
 export function messageWithCauses (thrown: unknown): string {
   const messages = causesOf(thrown).map(error =>
     // A failed connection to a host with several addresses has a code and no message.

@@ -9,7 +9,7 @@
  */
 import { MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
 import { encodeCbor } from '../bytes/cbor.js'
-import { roomFor } from './copying.js'
+import { objectWithCapacity } from './copying.js'
 import { describe, isBytes, isPlainObject } from '../checks/plain.js'
 import { LimitError, ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
@@ -28,7 +28,7 @@ export function checkKey (key: unknown, limits: Limits): string {
   return key
 }
 
-/** @throws TypeError, ValueError, LimitError when `id` cannot tell one call from another */
+/** Validates an idempotency id. @throws TypeError, ValueError, LimitError */
 export function checkId (id: unknown, limits: Limits): string {
   if (typeof id !== 'string') throw new TypeError(`an id must be a string, got ${describe(id)}`)
   if (id.length === 0) throw new ValueError('an id must not be empty')
@@ -42,22 +42,24 @@ export function checkId (id: unknown, limits: Limits): string {
  *   that cannot be stored
  */
 export function checkFields (fields: unknown, limits: Limits): Fields {
-  return fieldsOf(checkCells(fields, limits))
+  return fieldsOf(checkFieldLists(fields, limits))
 }
 
-/** The fields of a record as two lists of one length. */
-export interface Cells {
+/** The fields of a record as two parallel lists. */
+export interface FieldLists {
   readonly names: readonly string[]
   readonly values: readonly Value[]
 }
 
-function fieldsOf ({ names, values }: Cells): Fields {
-  const fields = roomFor(names.length)
+function fieldsOf ({ names, values }: FieldLists): Fields {
+  const fields = objectWithCapacity(names.length)
   names.forEach((name, i) => fields[name] = values[i])
   return fields as Fields
 }
 
-/** By its first name, the last list of names. The next record of a feed needs no second check. */
+/**
+ * Recently validated name lists, by first name, so that the next record of a feed skips the check.
+ */
 const checkedNames = new Map<
   string,
   { readonly names: readonly string[], readonly limits: Limits }
@@ -66,22 +68,22 @@ const MOST_CHECKED_LISTS = 64
 const NO_CHECKED_NAMES: readonly string[] = []
 
 /**
- * As checkFields, without an object. Each field is read once: it may have a getter. Records of the
- * same feed share their list.
+ * Like checkFields, but returns lists and builds no object. Each field is read once, because it may
+ * be a getter. Records with the same field names share one `names` list.
  */
-export function checkCells (fields: unknown, limits: Limits): Cells {
+export function checkFieldLists (fields: unknown, limits: Limits): FieldLists {
   if (!isPlainObject(fields)) {
     throw new TypeError(`fields must be a plain object, got ${describe(fields)}`)
   }
-  // Hidden ones do not count: libraries keep their own things so.
-  if (Object.getOwnPropertySymbols(fields).some(isListed, fields)) checkNoSymbols(fields)
+  // Non-enumerable symbols are allowed, because libraries use them for their own data.
+  if (Object.getOwnPropertySymbols(fields).some(isEnumerable, fields)) checkNoSymbols(fields)
   let known = NO_CHECKED_NAMES
   let values: Value[] = []
   let others: string[] | undefined
   let count = 0
   let maxBytes = 0
   for (const name in fields) {
-    // V8 knows this call, and neither it nor the read looks the name up.
+    // V8 optimizes this pattern, so that neither the call nor the read looks up the name.
     const value = Object.prototype.hasOwnProperty.call(fields, name) ? fields[name] : undefined
     if (value === undefined) continue
     const last = count === 0 ? checkedNames.get(name) : undefined
@@ -111,13 +113,13 @@ export function checkCells (fields: unknown, limits: Limits): Cells {
   return { names, values }
 }
 
-function isListed (this: object, name: symbol): boolean {
+function isEnumerable (this: object, name: symbol): boolean {
   return Object.prototype.propertyIsEnumerable.call(this, name)
 }
 
 /**
- * Checked names of fields to unset, of a write that also sets these checked fields. Both stand in
- * one entry.
+ * Validates the names of the fields that a write unsets. The write also sets the validated
+ * `fields`, and both must fit into one entry.
  * @throws TypeError, LimitError, ValueError naming the part that cannot be stored
  */
 export function checkUnset (names: unknown, fields: Fields, limits: Limits): readonly string[] {
@@ -138,15 +140,15 @@ export function checkUnset (names: unknown, fields: Fields, limits: Limits): rea
   return checked
 }
 
-/** An approximate size is at most so many times the exact one: of a small number 9 bytes for 1. */
-const MOST_OVER = 9
+/** The largest ratio of estimated to exact size. A small number counts as 9 bytes and takes 1. */
+const MAX_OVERESTIMATE = 9
 
 /**
- * Fields that are too large by any measure are not encoded: they may be gigabytes.
- * @throws LimitError when they are too large for one entry
+ * Fields whose estimate is far above the limit are not encoded, because they may be gigabytes.
+ * @throws LimitError if the fields are too large for one entry
  */
 function checkBytes (approximate: number, exact: () => number, limits: Limits): void {
-  const isFar = approximate > limits.maxEntryBytes * MOST_OVER
+  const isFar = approximate > limits.maxEntryBytes * MAX_OVERESTIMATE
   const bytes = (isFar ? approximate : exact()) + maxOverheadBytes(limits)
   if (bytes > limits.maxEntryBytes) {
     throw new LimitError(
@@ -156,7 +158,7 @@ function checkBytes (approximate: number, exact: () => number, limits: Limits): 
   }
 }
 
-/** A number of bytes no smaller than the value's encoding, found without encoding it. */
+/** An upper bound on the encoded size of a value, computed without encoding it. */
 export function approximateBytes (value: Value): number {
   if (typeof value === 'string') return value.length * MOST_BYTES_PER_UNIT + 5
   return typeof value !== 'object' || value === null ? 9 : approximateNested(value)
@@ -175,7 +177,7 @@ function approximateNested (value: Value & object): number {
   return bytes
 }
 
-/** As approximateBytes, with the bytes that every text has in UTF-8. */
+/** Like approximateBytes, but measures the exact UTF-8 length of each string. */
 export function measuredBytes (value: Value): number {
   if (typeof value === 'string') return Buffer.byteLength(value) + 5
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) {
@@ -189,17 +191,17 @@ export function measuredBytes (value: Value): number {
   return bytes
 }
 
-/** Short, so that V8 inlines it. */
+/** This function is kept short so that V8 inlines it. */
 function checkValue (value: unknown, path: string, depth: number, limits: Limits): Value {
   if (typeof value === 'string' && value.isWellFormed()) return value
-  // -0 becomes 0, as which it would read back.
+  // -0 becomes 0, because it would be read back as 0.
   if (typeof value === 'number' && Number.isFinite(value)) return value === 0 ? 0 : value
   return typeof value === 'boolean' || value === null
     ? value
     : checkNested(value, path, depth, limits)
 }
 
-/** @param value anything but a good text, number, boolean or null */
+/** @param value anything but a well-formed string, a finite number, a boolean or null */
 function checkNested (value: unknown, path: string, depth: number, limits: Limits): Value {
   switch (typeof value) {
     case 'string':
@@ -247,11 +249,11 @@ function checkNested (value: unknown, path: string, depth: number, limits: Limit
   return Object.freeze(copy)
 }
 
-/** An array travels as its items alone. */
+/** Rejects named properties on an array, because only its items are encoded. */
 function checkNoNames (array: readonly unknown[], path: string): void {
   checkNoSymbols(array)
   const names = Object.keys(array)
-  if (names.length <= array.length) return // with a hole among the items, which is refused
+  if (names.length <= array.length) return // a hole could hide a name, but holes are rejected later
   const name = names[array.length] ?? ''
   throw new ValueError(
     `field ${path} is an array with a property ${describe(name)}, which would be lost; use an ` +
@@ -265,9 +267,7 @@ function checkNoSymbols (fields: object): void {
   }
 }
 
-/**
- * @throws TypeError when `name` is not a string; LimitError, ValueError when it cannot name a field
- */
+/** @throws TypeError if `name` is not a string; LimitError, ValueError if it is an invalid name */
 export function checkName (name: unknown, limits: Limits): string {
   if (typeof name !== 'string') {
     throw new TypeError(`a field name must be a string, got ${describe(name)}`)
@@ -291,8 +291,8 @@ export function checkOneValue (value: unknown, field: string, limits: Limits): V
 }
 
 /**
- * The check on every text that a caller gives and that is stored or sent.
- * @throws LimitError when it is too long; ValueError when it would not read back as it is
+ * Validates a string from a caller that will be stored or sent.
+ * @throws LimitError if it is too long; ValueError if it would not be read back unchanged
  */
 export function checkText (text: string, what: string, maxBytes: number): void {
   if (text.length * MOST_BYTES_PER_UNIT > maxBytes && Buffer.byteLength(text) > maxBytes) {

@@ -1,16 +1,15 @@
 /**
- * A block: a stretch of a shard's log that can be decoded by itself.
+ * A block is a range of a shard's log that can be decoded by itself. It has at most
+ * limits.maxBlockBytes, or a single entry.
  *
- *   block   retired lives, places, update
+ *   block   retired incarnations, positions, update
  *
- * `places` counts from 0 which of its entries are not alone in their records. For all others a
- * poll needs no further block. Blocks are merged all or none: an entry may stand as superseded in
- * one, because of an entry in another.
+ * `positions` lists, counted from 0, the entries whose records have other entries too. For all
+ * others a poll needs no further block. Blocks must be merged all together, because an entry may be
+ * encoded as superseded in one block due to an entry in another.
  *
- * The first block of a fold names the lives that have left the log, with their ends. Where the
- * snapshot is lost, that tells a salvage which entries of older blobs are dead (salvage.ts).
- *
- *   invariants   a block has at most limits.maxBlockBytes, or a single entry
+ * The first block of a compaction lists the incarnations that have left the log, with their ends.
+ * If the snapshot is lost, that shows a salvage which entries of older blobs are dead (salvage.ts).
  */
 import type { StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
@@ -23,13 +22,16 @@ import { encodeEntry } from '../record/entry-bytes.js'
 import type { Entry } from '../record/entry.js'
 import type { Shape } from '../row/shape.js'
 
-/** The most that the numbers of an entry take, with its place and two runs; or of a section. */
+/**
+ * The most bytes for the numbers of an entry, including its position and two runs, or for those of
+ * a section.
+ */
 const HEAD_BYTES = 44
-/** The most that an extra without claims takes, or a lineage. */
+/** The most bytes for an `extra` without field states, or for a lineage. */
 const EXTRA_BYTES = 32
 
-/** The most that a retired life takes. */
-export const LIFE_BYTES = 12
+/** The most bytes for one retired incarnation. */
+export const INCARNATION_BYTES = 12
 
 export interface Block {
   readonly retired: ReadonlyArray<readonly [incarnation: number, end: number]>
@@ -46,18 +48,18 @@ export function cutBlock (
 ): Run[] {
   const runs: Run[] = []
   const shapes = new Set<Shape>()
-  let room = maxBlockBytes - HEAD_BYTES
+  let capacity = maxBlockBytes - HEAD_BYTES
   const open = [...until].filter(([incarnation, end]) => (from.get(incarnation) ?? 0) < end)
   for (const [incarnation, last] of open.sort(([a], [b]) => b - a)) {
-    room -= HEAD_BYTES
-    if (room < 0 && runs.length > 0) break
+    capacity -= HEAD_BYTES
+    if (capacity < 0 && runs.length > 0) break
     const start = from.get(incarnation) ?? 0
     const live: Entry[] = []
     let end = last
     log.eachLive(incarnation, start, entry => {
       if (entry.clock >= last) return false
-      room -= mostBytesOf(entry, shapes)
-      const fits = room >= 0 || runs.length + live.length === 0
+      capacity -= mostBytesOf(entry, shapes)
+      const fits = capacity >= 0 || runs.length + live.length === 0
       if (fits) live.push(entry)
       else end = entry.clock
       return fits
@@ -67,9 +69,12 @@ export function cutBlock (
   return runs
 }
 
-/** @param shapes those of the block so far; it is given that of the entry */
+/**
+ * An upper bound on the bytes that an entry adds to a block.
+ * @param shapes the field layouts of the block so far. That of the entry is added
+ */
 export function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
-  if (entry.hasClaims) return HEAD_BYTES + encodeEntry(entry).length
+  if (entry.hasFieldStates) return HEAD_BYTES + encodeEntry(entry).length
   const { key, bytes, shape, extra, copied } = entry
   const size = HEAD_BYTES + key.length * MOST_BYTES_PER_UNIT + bytes.length +
     (extra === null ? 0 : EXTRA_BYTES) + (copied === null ? 0 : EXTRA_BYTES)
@@ -83,13 +88,16 @@ export function encodeBlock (
   { retired, notAlone }: Omit<Block, 'update'>
 ): Uint8Array {
   const writer = ByteWriter.begin()
-  writer.list(retired, life => life.forEach(number => writer.count(number)))
+  writer.list(retired, incarnation => incarnation.forEach(number => writer.count(number)))
   writer.list(notAlone, place => writer.count(place))
   writer.bare(encodeUpdate(runs))
   return writer.end()
 }
 
-/** The update is checked where it is decoded. @throws RangeError when the bytes end too early */
+/**
+ * The update is validated only when it is decoded.
+ * @throws RangeError if the bytes end too early
+ */
 export function decodeBlock (bytes: Uint8Array): Block {
   const reader = new ByteReader(bytes)
   const retired = reader.list(() => [reader.count(), reader.count()] as const)

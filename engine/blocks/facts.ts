@@ -1,44 +1,44 @@
 /**
- * The facts of a snapshot: the answers for which no block has to be read. A fold gathers them from
- * the entries that it passes. Some of those are superseded before it ends, so times and fields err
- * towards "look into the blocks". The counts of keys and entries are exact, but for the late
- * blocks of a cold fold.
+ * The facts of a snapshot are statistics that answer questions without reading a block. A
+ * compaction collects them from the entries that it writes. Some of those are superseded before it
+ * ends, so the times and fields are conservative. The counts of keys and entries are exact, except
+ * for the late blocks of a cold compaction.
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
 import { nextExpiryIn } from '../fields/claims.js'
-import { changedAt, isMute } from '../garbage/garbage.js'
+import { changedAt, isTombstone } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
 import { isDeleted } from '../record/reading.js'
 import { mostBytesOfRecord } from '../record/record-bytes.js'
 
-export interface FoldFacts {
-  /** Those of deleted records included. */
+export interface ShardFacts {
+  /** Includes the keys of deleted records. */
   keys: number
   liveEntries: number
   /** Records that exist, or have expired. There may be fewer unless `isExact`. */
   records: number
   isExact: boolean
-  /** No record counts more towards limits.maxRecordBytes. */
+  /** An upper bound on what any record counts toward limits.maxRecordBytes. */
   recordBytes: number
-  /** No entry has a greater stamp, or is the unset of a field that expired later. */
+  /** No entry has a greater write time, or unsets a field that expired later. */
   newestStamp: number
   /** No entry has a greater version. */
   newestVersion: number
-  /** A version-time before which no field expires; Infinity when none does. */
+  /** No field expires before this time, in version units. Infinity if none expires. */
   nextExpiry: number
-  /** A version-time before which no tombstone was written; Infinity when there is none. */
+  /** No tombstone was written before this time, in version units. Infinity if there is none. */
   oldestTombstone: number
-  /** No other field has claims. Null where they are more than limits.maxClaimedFields. */
+  /** The fields that may have field states. Null if there are more than limits.maxClaimedFields. */
   claimedFields: readonly string[] | null
 }
 
-/** Stands for Infinity in the bytes. */
+/** Encodes Infinity. */
 const NEVER = Number.MAX_SAFE_INTEGER
 
-export function noFacts (): FoldFacts {
+export function noFacts (): ShardFacts {
   return {
     keys: 0,
     liveEntries: 0,
@@ -56,41 +56,41 @@ export function noFacts (): FoldFacts {
 /** When the values of an entry expire; Infinity for never. */
 export function dueTimeOf ({ extra, shape }: Entry): number {
   if (extra === null) return Infinity
-  return extra.expires > 0 && shape.set > 0 ? extra.expires : nextExpiryIn(extra.claims)
+  return extra.expires > 0 && shape.set > 0 ? extra.expires : nextExpiryIn(extra.fieldStates)
 }
 
-export function noteEntry (facts: FoldFacts, entry: Entry, { maxClaimedFields }: Limits): void {
+export function noteEntry (facts: ShardFacts, entry: Entry, { maxClaimedFields }: Limits): void {
   const { version, extra } = entry
   facts.newestStamp = Math.max(facts.newestStamp, changedAt(entry))
   if (version > facts.newestVersion) facts.newestVersion = version
-  if (isMute(entry)) noteTombstone(facts, entry)
+  if (isTombstone(entry)) noteTombstone(facts, entry)
   if (extra === null) return
   facts.nextExpiry = Math.min(facts.nextExpiry, dueTimeOf(entry))
-  for (const { field } of extra.claims) {
+  for (const { field } of extra.fieldStates) {
     const { claimedFields: known } = facts
     if (known === null || known.includes(field)) continue
     facts.claimedFields = known.length < maxClaimedFields ? [...known, field] : null
   }
 }
 
-/** Notes the record of an entry of the shard, and counts it at its first one. */
-export function noteRecord (facts: FoldFacts, entry: Entry, { index }: Shard): void {
+/** Adds the record of an entry to the facts. The record is counted only at its first entry. */
+export function noteRecord (facts: ShardFacts, entry: Entry, { index }: Shard): void {
   const head = index.headOf(entry)
   if (head === entry && !isDeleted(entry)) facts.records++
   facts.recordBytes = Math.max(facts.recordBytes, mostBytesOfRecord(head))
 }
 
-/** @param isExact whether the shard has stayed as it was while its entries were noted */
-export function withCounts (facts: FoldFacts, shard: Shard, isExact: boolean): FoldFacts {
+/** @param isExact whether the shard stayed unchanged while its entries were noted */
+export function withCounts (facts: ShardFacts, shard: Shard, isExact: boolean): ShardFacts {
   const { index: { size: keys }, liveEntries } = shard
   return { ...facts, keys, liveEntries, isExact, records: isExact ? facts.records : keys }
 }
 
-export function noteTombstone (facts: FoldFacts, { writtenAt }: Entry): void {
+export function noteTombstone (facts: ShardFacts, { writtenAt }: Entry): void {
   facts.oldestTombstone = Math.min(facts.oldestTombstone, writtenAt)
 }
 
-export function writeFacts (writer: ByteWriter, facts: FoldFacts): void {
+export function writeFacts (writer: ByteWriter, facts: ShardFacts): void {
   const { keys, liveEntries, newestVersion, nextExpiry, oldestTombstone, claimedFields } = facts
   for (const count of [keys, liveEntries, newestVersion, nextExpiry, oldestTombstone]) {
     writer.count(Math.min(count, NEVER))
@@ -104,10 +104,10 @@ export function writeFacts (writer: ByteWriter, facts: FoldFacts): void {
 }
 
 /**
- * @param isOld whether they are of a snapshot that ends before `records`
- * @throws RangeError when the bytes end too early
+ * @param isOld whether the facts are in the old format, which ends before `records`
+ * @throws RangeError if the bytes end too early
  */
-export function readFacts (reader: ByteReader, isOld = false): FoldFacts {
+export function readFacts (reader: ByteReader, isOld = false): ShardFacts {
   const keys = reader.count()
   return {
     keys,

@@ -1,26 +1,29 @@
-/** All that a fold asks of a shard. A cold one answers it from its blocks (cold/refold.ts). */
-import { isMute } from '../garbage/garbage.js'
+/**
+ * What a compaction needs from a shard. A shard in memory and a cold shard each have an
+ * implementation.
+ */
+import { isTombstone } from '../garbage/garbage.js'
 import type { ShardLog } from '../log/log.js'
 import type { Entry } from '../record/entry.js'
 import { entriesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
-import { noteRecord, noteTombstone, withCounts, type FoldFacts } from './facts.js'
+import { noteRecord, noteTombstone, withCounts, type ShardFacts } from './facts.js'
 
-export interface FoldSource {
+export interface CompactionSource {
   readonly vectors: Pick<Shard, 'stateVector' | 'liveEntries'>
-  /** The shard that has the floor: a whole one, or the excerpt of a cold one. */
-  readonly owner: Pick<Shard, 'floor' | 'readsPages' | 'loadArchive'>
-  /** With all that is buffered. A fold asks for each entry once. */
+  /** The shard that has the GC horizon: a whole one, or the partial shard of a cold one. */
+  readonly owner: Pick<Shard, 'horizon' | 'readsPages' | 'loadArchive'>
+  /** The log, flushed. A compaction reads each entry once. */
   log(): Pick<ShardLog, 'eachLive'>
-  /** Whether the record of an entry has no other. */
+  /** Whether this is the only entry of its record. */
   isAlone(entry: Entry): boolean
-  /** Notes what the records of these entries add to the facts. */
-  note(facts: FoldFacts, entries: readonly Entry[], isLate: boolean): void
-  /** As withCounts. */
-  counted(facts: FoldFacts, isExact: boolean): FoldFacts
+  /** Adds the records of these entries to the facts. */
+  note(facts: ShardFacts, entries: readonly Entry[], isLate: boolean): void
+  /** Completes the facts with the counts of keys and entries, like `withCounts`. */
+  counted(facts: ShardFacts, isExact: boolean): ShardFacts
 }
 
-export class ResidentSource implements FoldSource {
+export class ResidentSource implements CompactionSource {
   constructor (readonly vectors: Shard) {}
 
   get owner (): Shard {
@@ -35,18 +38,19 @@ export class ResidentSource implements FoldSource {
     return entry.next === null && this.vectors.index.headOf(entry) === entry
   }
 
-  note (facts: FoldFacts, entries: readonly Entry[], isLate: boolean): void {
+  note (facts: ShardFacts, entries: readonly Entry[], isLate: boolean): void {
     for (const entry of entries) noteRecord(facts, entry, this.vectors)
     if (!isLate) return
-    // An entry of an earlier block may have lost its last value to these, and be a tombstone now.
+    // An entry of an earlier block may have lost its last value to these, and so have become a
+    // tombstone.
     for (const key of new Set(entries.filter(each => !this.isAlone(each)).map(each => each.key))) {
       for (const entry of entriesOf(this.vectors.index.get(key))) {
-        if (isMute(entry)) noteTombstone(facts, entry)
+        if (isTombstone(entry)) noteTombstone(facts, entry)
       }
     }
   }
 
-  counted (facts: FoldFacts, isExact: boolean): FoldFacts {
+  counted (facts: ShardFacts, isExact: boolean): ShardFacts {
     return withCounts(facts, this.vectors, isExact)
   }
 }

@@ -24,25 +24,30 @@ import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
 import type { Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
-import { cutBlock, encodeBlock, LIFE_BYTES, type Block } from './block.js'
+import { cutBlock, encodeBlock, INCARNATION_BYTES, type Block } from './block.js'
 import { noFacts, noteEntry } from './facts.js'
-import { ResidentSource, type FoldSource } from './fold-source.js'
+import { ResidentSource, type CompactionSource } from './fold-source.js'
 import { KeyPages } from './key-pages.js'
 import { encodeSnapshot, type BlockStart } from './snapshot.js'
 import { finish, type Steps } from '../steps.js'
 
-export interface FoldStep {
-  /** Of the block, from 0. */
+export interface CompactionStep {
+  /** The number of the block, from 0. */
   readonly index: number
   readonly block: Uint8Array
-  /** With the last block. It has every delta that the shard has emitted or merged so far. */
+  /**
+   * Set with the last block. It includes every delta that the shard has emitted or merged so far.
+   */
   readonly snapshot: Uint8Array | null
 }
 
-/** A shard of up to so many ordinary blocks keeps them: it is quickly loaded whole. */
+/**
+ * A shard of up to this many ordinary blocks keeps that block size, because it is quick to load
+ * whole.
+ */
 const FEW_BLOCKS = 4
 
-/** For the indexed blocks of a shard that is likely to be read from disk. */
+/** The size of the indexed blocks for a shard that is likely to be read from disk. */
 export function coldBlockBytes (storedBytes: number, limits: Limits): number {
   const { maxBlockBytes, maxColdBlockBytes } = limits
   return storedBytes > FEW_BLOCKS * maxBlockBytes
@@ -50,13 +55,15 @@ export function coldBlockBytes (storedBytes: number, limits: Limits): number {
     : maxBlockBytes
 }
 
-/** Fewer compacted tombstones stay in the snapshot, and so in memory. */
+/**
+ * Whether compacted tombstones get their own pages. A few stay in the snapshot, and so in memory.
+ */
 export function isWorthPages (rows: number, { maxTombstonesPerPage }: Limits): boolean {
   return rows > maxTombstonesPerPage / 4
 }
 
-export class ShardFold {
-  readonly #source: FoldSource
+export class ShardCompaction {
+  readonly #source: CompactionSource
   readonly #limits: Limits
   readonly #indexedBytes: number
   /** Where the indexed blocks end. */
@@ -65,7 +72,7 @@ export class ShardFold {
   readonly #facts = noFacts()
   readonly #directory: BlockStart[] = []
   readonly #checksums: number[] = []
-  /** As it was when the fold began. */
+  /** The compacted tombstones as they were when the compaction began. */
   readonly archive: TombstoneArchive
   /** Undefined if the tombstones stay in the snapshot. */
   readonly #tombstones: DirectoryBuilder | undefined
@@ -75,15 +82,15 @@ export class ShardFold {
   #pagesMade = 0
   #blockBytes = 0
 
-  /** @param indexedBytes the most of an indexed block */
-  constructor (shard: Shard | FoldSource, limits: Limits, indexedBytes = limits.maxBlockBytes) {
+  /** @param indexedBytes the largest size of an indexed block */
+  constructor (shard: Shard | CompactionSource, limits: Limits, indexedBytes = limits.maxBlockBytes) {
     this.#indexedBytes = indexedBytes
     this.#source = 'vectors' in shard ? shard : new ResidentSource(shard)
     this.#limits = limits
     this.#began = new Map(this.#source.vectors.stateVector)
     const { owner } = this.#source
-    owner.loadArchive() // its pages end with the snapshot that this one replaces
-    this.archive = owner.floor.archive
+    owner.loadArchive() // Its pages are deleted with the snapshot that this one replaces.
+    this.archive = owner.horizon.archive
     const rows = mostRows(this.archive)
     if (owner.readsPages && isWorthPages(rows, limits)) {
       this.#tombstones = new DirectoryBuilder(rows)
@@ -91,15 +98,15 @@ export class ShardFold {
     }
   }
 
-  /** After the last step, where the snapshot has the tombstones of `archive`. */
+  /** Where the tombstones of `archive` are stored. Valid after the last step. */
   get pages (): TombstonePages | undefined {
     const directory = this.#tombstones?.build()
     const firstBlock = this.#directory.length + this.#pagesMade
     return directory && { ...directory, firstBlock, checksums: this.#checksums, from: 0 }
   }
 
-  /** After the last one, only where more was logged. */
-  step (): FoldStep {
+  /** Writes the next block. After the last step, call it again only if more was logged. */
+  step (): CompactionStep {
     const { stateVector } = this.#source.vectors
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
       ? this.#indexedBlock()
@@ -118,7 +125,7 @@ export class ShardFold {
 
   #indexedBlock (): Uint8Array {
     const retired = this.#directory.length === 0 ? this.#retired() : []
-    const { runs, entries } = this.#cut(this.#began, false, retired.length * LIFE_BYTES)
+    const { runs, entries } = this.#cut(this.#began, false, retired.length * INCARNATION_BYTES)
     const { incarnation = 0, clock = 0 } = runs[0] ?? {}
     this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
     if (!covers(this.#written, this.#began)) {
@@ -133,11 +140,11 @@ export class ShardFold {
     return encodeBlock(runs, { retired, notAlone })
   }
 
-  /** As many as half a block holds. */
+  /** The retired incarnations, as many as fit into half a block. */
   #retired (): Block['retired'] {
-    const { eras, below } = this.#source.owner.floor
-    const lives = [...join(membersOf(eras), below)].filter(([life]) => !this.#began.has(life))
-    return lives.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / LIFE_BYTES))
+    const { eras, below } = this.#source.owner.horizon
+    const incarnations = [...join(membersOf(eras), below)].filter(([incarnation]) => !this.#began.has(incarnation))
+    return incarnations.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / INCARNATION_BYTES))
   }
 
   #keyPage (): Uint8Array | undefined {
@@ -166,8 +173,8 @@ export class ShardFold {
     isLate: boolean,
     takenBytes = 0
   ): { readonly runs: Run[], readonly entries: Entry[] } {
-    const room = this.#limits.maxBlockBytes - takenBytes
-    const maxBlockBytes = isLate ? room : Math.min(room, this.#indexedBytes)
+    const capacity = this.#limits.maxBlockBytes - takenBytes
+    const maxBlockBytes = isLate ? capacity : Math.min(capacity, this.#indexedBytes)
     const runs = cutBlock(this.#source.log(), this.#written, until, { maxBlockBytes })
     for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
     const entries = entriesIn(runs)
@@ -177,10 +184,10 @@ export class ShardFold {
   }
 
   #snapshot (): Uint8Array {
-    const [{ vectors: { stateVector }, owner: { floor } }, { pages }] = [this.#source, this]
+    const [{ vectors: { stateVector }, owner: { horizon } }, { pages }] = [this.#source, this]
     return encodeSnapshot({
       stateVector,
-      floor: { ...floor, archive: pages === undefined ? this.archive : { tables: [], pages } },
+      horizon: { ...horizon, archive: pages === undefined ? this.archive : { tables: [], pages } },
       facts: this.#source.counted(this.#facts, covers(this.#began, stateVector)),
       blockBytes: this.#blockBytes,
       directory: this.#directory,
@@ -190,25 +197,25 @@ export class ShardFold {
   }
 }
 
-export interface FoldedShard {
+export interface CompactedShard {
   readonly snapshot: Uint8Array
   readonly blocks: readonly Uint8Array[]
 }
 
-/** All steps at once. */
-export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
-  return finish(folding(shard, limits))
+/** Compacts a shard at once. */
+export function compactWhole (shard: Shard, limits: Limits): CompactedShard {
+  return finish(compactInSteps(shard, limits))
 }
 
-/** Keeps the blocks until the last step. */
-export function* folding (
+/** Compacts a shard in steps, keeping all blocks in memory until the last one. */
+export function* compactInSteps (
   shard: Shard,
   limits: Limits,
-  fold = new ShardFold(shard, limits)
-): Steps<FoldedShard> {
+  compaction = new ShardCompaction(shard, limits)
+): Steps<CompactedShard> {
   const blocks: Uint8Array[] = []
   for (;;) {
-    const { block, snapshot } = fold.step()
+    const { block, snapshot } = compaction.step()
     blocks.push(block)
     if (snapshot !== null) return { snapshot, blocks }
     yield

@@ -1,22 +1,22 @@
 /**
- * Key pages: a hash table on disk, from a key to its entries in the indexed blocks of a snapshot.
+ * Key pages: an on-disk hash table from a key to its entries in the indexed blocks.
  *
- *   page   (hash of the key, number of the entry), ...       4 bytes each, the low byte first
+ *   page   (hash of the key, number of the entry), ...       4 bytes each, little-endian
  *
- * The hash also chooses the page, so that one page has all entries of a record. A page is not
- * sorted: to look through it takes less time than to read it. Two keys may have one hash.
+ * The hash also selects the page, so one page has all entries of a record. A page is not sorted,
+ * because scanning it is faster than reading it. Hashes may collide.
  */
 import { hash32 } from '../base/hash.js'
 
-/** Not that of routing: the keys of one shard have much of that hash in common. */
+/** Differs from the routing seed, because the keys of one shard share much of that hash. */
 const SEED = 0x6b657973
 const PAIR_BYTES = 8
 
 export class KeyPages {
-  /** Hashes and numbers in turn. With a sign, V8 keeps a hash in the array itself. */
+  /** Hashes and entry numbers, alternating. Hashes are signed so that V8 does not box them. */
   readonly #pages: number[][]
 
-  /** @param entries how many will be added, at most. A page gets about a quarter of a block */
+  /** @param entries the most that will be added. A page gets about a quarter of a block */
   constructor (entries: number, maxBlockBytes: number) {
     const length = Math.max(1, Math.ceil(entries * PAIR_BYTES * 4 / maxBlockBytes))
     this.#pages = Array.from({ length }, () => [])

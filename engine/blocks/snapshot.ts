@@ -3,11 +3,11 @@
  *
  *   snapshot   form, row, bytes of all blocks, directory, number of key pages, checksums,
  *              directory of tombstone pages
- *   row        state vector, floor, facts                          all that a cold shard keeps
+ *   row        state vector, GC horizon, facts                          all that a cold shard keeps
  *   blocks     indexed blocks | key pages | tombstone pages | late blocks, numbered from 0
  *
- * The state and the floor belong together. Without the floor, a state from which tombstones were
- * dropped would look like a state that never had them.
+ * The state and the GC horizon belong together. Without the GC horizon, a state from which
+ * tombstones were dropped would look like a state that never had them.
  */
 import { archiveOf, EMPTY_ARCHIVE, joinArchives } from '../archive/archive.js'
 import { readDirectory, writeDirectory } from '../archive/pages.js'
@@ -15,16 +15,22 @@ import { readTable } from '../archive/table.js'
 import { decodeStateVector, encodeStateVector, type StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
-import { decodeFloor, encodeFloor, NO_FLOOR, type Floor } from '../garbage/floor.js'
-import { decodeSchema10Floor } from '../garbage/schema-10-floor.js'
+import { decodeHorizon, encodeHorizon, NO_HORIZON, type Horizon } from '../garbage/floor.js'
+import { decodeSchema10Horizon } from '../garbage/schema-10-floor.js'
 import type { Limits } from '../limits.js'
-import { readFacts, writeFacts, type FoldFacts } from './facts.js'
+import { readFacts, writeFacts, type ShardFacts } from './facts.js'
 
-/** Raised with every change of a snapshot, a block or a key page. No older snapshot began so. */
+/**
+ * Increase this with every change to the format of a snapshot, a block or a key page. No older
+ * snapshot begins with this byte.
+ */
 const FORM = 5
-/** It has another floor, and no tombstone pages. A file keeps it until the next fold. */
+/**
+ * An older format, with another encoding of the GC horizon and no tombstone pages. A store keeps it
+ * until the next compaction.
+ */
 const UNPAGED_FORM = 4
-/** It also has fewer facts. */
+/** A still older format, which also has fewer facts. */
 const OLD_FORM = 3
 
 /** The dot at which an indexed block begins, and how many entries the blocks before it have. */
@@ -34,21 +40,24 @@ export interface BlockStart {
   readonly entriesBefore: number
 }
 
-/** All that is known of a shard without a look at its entries. */
-export interface ShardRow {
+/** All that is known about a shard without reading its entries. */
+export interface ShardMetadata {
   readonly stateVector: StateVector
-  readonly floor: Floor
-  readonly facts: FoldFacts
+  readonly horizon: Horizon
+  readonly facts: ShardFacts
 }
 
-export interface Snapshot extends ShardRow {
-  /** 0 where it is of the old form. */
+export interface Snapshot extends ShardMetadata {
+  /** 0 in the old format. */
   readonly blockBytes: number
-  /** Of each indexed block. Incarnations descend, and the clocks of each ascend. */
+  /** The start of each indexed block. Incarnations descend, and the clocks of each ascend. */
   readonly directory: readonly BlockStart[]
-  /** 0 where there is one indexed block. */
+  /** 0 if there is only one indexed block. */
   readonly keyPages: number
-  /** Of every block. They tell it from the block that has its number in another snapshot. */
+  /**
+   * The checksum of every block. It also distinguishes a block from the one with the same number in
+   * another snapshot.
+   */
   readonly checksums: readonly number[]
 }
 
@@ -57,33 +66,36 @@ export function isPage (snapshot: Snapshot, index: number): boolean {
   return index >= snapshot.directory.length && index < firstLateBlock(snapshot)
 }
 
-export function firstLateBlock ({ directory, keyPages, floor }: Snapshot): number {
-  return directory.length + keyPages + (floor.archive.pages?.firstHashes.length ?? 0)
+export function firstLateBlock ({ directory, keyPages, horizon }: Snapshot): number {
+  return directory.length + keyPages + (horizon.archive.pages?.firstHashes.length ?? 0)
 }
 
-/** The floor with its tombstone pages in memory, from all blocks. @throws RangeError */
-export function floorWithBlocks ({ floor }: Snapshot, blocks: readonly Uint8Array[]): Floor {
-  const { pages } = floor.archive
-  if (pages === undefined) return floor
+/**
+ * The GC horizon with its tombstone pages loaded, given all blocks.
+ * @throws RangeError
+ */
+export function horizonWithBlocks ({ horizon }: Snapshot, blocks: readonly Uint8Array[]): Horizon {
+  const { pages } = horizon.archive
+  if (pages === undefined) return horizon
   const archive = blocks.slice(pages.firstBlock, pages.firstBlock + pages.firstHashes.length)
     .map(block => archiveOf(readTable(block))).reduce(joinArchives, EMPTY_ARCHIVE)
-  return { ...floor, archive }
+  return { ...horizon, archive }
 }
 
-export function writeShardRow (writer: ByteWriter, { stateVector, floor, facts }: ShardRow): void {
+export function writeShardMetadata (writer: ByteWriter, { stateVector, horizon, facts }: ShardMetadata): void {
   writer.bytes(encodeStateVector(stateVector))
-  if (floor.below.size === 0 && floor.newest === 0) writer.count(0)
-  else writer.bytes(encodeFloor({ ...floor, archive: { tables: floor.archive.tables } }))
+  if (horizon.below.size === 0 && horizon.newest === 0) writer.count(0)
+  else writer.bytes(encodeHorizon({ ...horizon, archive: { tables: horizon.archive.tables } }))
   writeFacts(writer, facts)
 }
 
 /** @throws RangeError */
-export function readShardRow (reader: ByteReader, limits: Limits, form = FORM): ShardRow {
+export function readShardMetadata (reader: ByteReader, limits: Limits, form = FORM): ShardMetadata {
   const stateVector = decodeStateVector(reader.bytes(), limits)
-  const { bytes, from, to } = reader.piece()
-  const decode = form === FORM ? decodeFloor : decodeSchema10Floor
-  const floor = from === to ? NO_FLOOR : decode(bytes.subarray(from, to), limits)
-  return { stateVector, floor, facts: readFacts(reader, form === OLD_FORM) }
+  const { bytes, from, to } = reader.chunk()
+  const decode = form === FORM ? decodeHorizon : decodeSchema10Horizon
+  const horizon = from === to ? NO_HORIZON : decode(bytes.subarray(from, to), limits)
+  return { stateVector, horizon, facts: readFacts(reader, form === OLD_FORM) }
 }
 
 /** Whether it has all facts that a cold shard needs. */
@@ -95,7 +107,7 @@ export function encodeSnapshot (snapshot: Snapshot): Uint8Array {
   const { blockBytes, directory, keyPages, checksums } = snapshot
   const writer = ByteWriter.begin()
   writer.byte(FORM)
-  writeShardRow(writer, snapshot)
+  writeShardMetadata(writer, snapshot)
   writer.count(blockBytes)
   writer.list(directory, ({ incarnation, clock, entriesBefore }) => {
     writer.count(incarnation)
@@ -104,25 +116,25 @@ export function encodeSnapshot (snapshot: Snapshot): Uint8Array {
   })
   writer.count(keyPages)
   writer.list(checksums, checksum => writer.count(checksum))
-  writeDirectory(writer, snapshot.floor.archive.pages)
+  writeDirectory(writer, snapshot.horizon.archive.pages)
   return writer.end()
 }
 
 /**
- * Null when the bytes are no snapshot that this release reads.
- * @param onRow is told where the bytes of the row lie
+ * Returns null if the bytes are not a snapshot that this release can read.
+ * @param onMetadata receives the byte range of the shard metadata
  */
 export function decodeSnapshot (
   bytes: Uint8Array,
   limits: Limits,
-  onRow?: (from: number, to: number) => void
+  onMetadata?: (from: number, to: number) => void
 ): Snapshot | null {
   const reader = new ByteReader(bytes)
   try {
     const form = reader.byte()
     if (form !== OLD_FORM && !isCurrentSnapshot(bytes)) return null
-    const { stateVector, floor: unpaged, facts } = readShardRow(reader, limits, form)
-    onRow?.(1, bytes.length - reader.left)
+    const { stateVector, horizon: unpaged, facts } = readShardMetadata(reader, limits, form)
+    onMetadata?.(1, bytes.length - reader.left)
     const blockBytes = form === OLD_FORM ? 0 : reader.count()
     const directory = reader.list(() => ({
       incarnation: reader.count(),
@@ -133,8 +145,8 @@ export function decodeSnapshot (
     const checksums = reader.list(() => reader.count())
     const paged = form === FORM ? readDirectory(reader) : undefined
     const pages = paged && { ...paged, firstBlock: directory.length + keyPages, checksums, from: 0 }
-    const floor = pages ? { ...unpaged, archive: { ...unpaged.archive, pages } } : unpaged
-    const snapshot = { stateVector, floor, facts, blockBytes, directory, keyPages, checksums }
+    const horizon = pages ? { ...unpaged, archive: { ...unpaged.archive, pages } } : unpaged
+    const snapshot = { stateVector, horizon, facts, blockBytes, directory, keyPages, checksums }
     const isWhole = reader.left === 0 && firstLateBlock(snapshot) <= checksums.length &&
       (keyPages === 0 ? directory.length === 1 : directory.length > 1)
     return isWhole ? snapshot : null

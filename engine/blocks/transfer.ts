@@ -1,63 +1,71 @@
 /**
- * A diff that is too large for one answer travels in blocks, while its shard goes on changing
- * (SPEC R28). The sender remembers nothing: the receiver says how far it is.
+ * Block transfer: sends a diff that is too large for one reply, while the shard keeps changing
+ * (SPEC R28). The sender is stateless, and the receiver states its position in each request.
  *
  *   the pass ------------------------> the rest --------------------> one merge
- *   the log as far as it went at the   all that was logged since,     of all blocks, which the
- *   first answer, in many answers      in one answer                  receiver has kept decoded
+ *   the log as of the first reply,     all that was logged since,     of all blocks, which the
+ *   in many replies                    in one reply                   receiver keeps decoded
  *
- * A rest that takes seconds on a slow link would keep the heartbeats back. There it is cut, and
- * becomes another pass, until several in a row were no shorter than the one before.
+ * On a slow link, a rest that takes seconds would delay the heartbeats. It is then split up and
+ * becomes another pass. The transfer gives up if several passes in a row get no shorter.
  *
- *   invariants   no block is merged without all others: an entry may stand as superseded in one,
- *                because of an entry in another. For each kept entry that the sender has lost
- *                since, the entry that took it away is kept as well, or is yet to come
+ * Invariants:
+ * - The blocks are merged all together, because an entry may be encoded as superseded in one block
+ *   due to an entry in another.
+ * - If the sender has since superseded an entry that the receiver keeps, the superseding entry is
+ *   kept too, or is still to come.
  */
 import { mostRows } from '../archive/archive.js'
 import { covers, join, meet, sameVector, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
-import { spelledOut } from '../garbage/eras.js'
-import { canPatch, type FloorMarks } from '../garbage/floor.js'
+import { expandWriterSummaries } from '../garbage/eras.js'
+import { canPatch, type HorizonBounds } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import type { ShardLog } from '../log/log.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { decodeUpdate, encodeUpdate } from '../log/update.js'
 import type { Entry } from '../record/entry.js'
-import { claimsOf } from '../record/record.js'
+import { fieldStatesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
 import { cutBlock } from './block.js'
 
-/** The least that the numbers of an entry take, or a claim. */
+/** The fewest bytes for the numbers of an entry or a field state. */
 const LEAST_HEAD_BYTES = 3
 
-/** Entries by which a diff is estimated, evenly spread over its clocks. */
+/**
+ * The number of entries from which the size of a diff is estimated. They are spread evenly over its
+ * clocks.
+ */
 const SAMPLES = 256
 
-/** About what an entry, a claim or a run takes in memory beside its bytes. */
+/** The approximate memory overhead of an entry, a field state or a run. */
 const OBJECT_BYTES = 140
 
-/** A pass with more of the one before it than this gains too little on the writers. */
+/** A pass that is larger than this share of the previous one gains too little on the writers. */
 const MOST_PASS_SHARE = 0.9
 
-/** The sender's shard at the moment of an answer. */
+/** The state of the sender's shard at the time of a reply. */
 export interface SenderState {
   /** The id under which it writes. A shard that was dropped and fetched again has another. */
   readonly incarnation: number
   readonly known: StateVector
-  /** Of its floor. */
+  /** The vector of its GC horizon. */
   readonly below: StateVector
   /** The number of its compacted tombstones. */
   readonly purged: number
 }
 
 export interface TransferPosition {
-  /** All that the receiver had seen when it began. Below the floor it is sent everything. */
+  /**
+   * All that the receiver had seen when it began. If this is below the GC horizon, everything is
+   * sent.
+   */
   readonly since: StateVector
-  /** Where its kept blocks end. */
+  /** Where the blocks received so far end. */
   readonly reached: StateVector
   /** Where the pass ends; null for the end of the log. */
   readonly until: StateVector | null
-  /** Whether a rest is cut like a pass. Default: false. */
+  /** Whether the rest is split into several replies, like a pass. Default: false. */
   readonly cutsRest?: boolean | undefined
 }
 
@@ -65,12 +73,12 @@ export interface SentBlocks {
   readonly sender: SenderState
   /** Each is an update. */
   readonly blocks: Uint8Array[]
-  /** Whether the pass was over before them. */
+  /** Whether the pass had ended before these blocks. */
   readonly isRest: boolean
   readonly isLast: boolean
 }
 
-/** The least bytes of the diff above `since`. Above `enough` it is an estimate. */
+/** A lower bound on the bytes of the diff above `since`. Beyond `enough` it is an estimate. */
 export function leastDiffBytes ({ log }: Shard, since: StateVector, enough: number): number {
   let bytes = 0
   for (const incarnation of log.stateVector.keys()) {
@@ -84,12 +92,12 @@ export function leastDiffBytes ({ log }: Shard, since: StateVector, enough: numb
 
 function sampledBytes (log: ShardLog, since: StateVector): number {
   let bytes = 0
-  for (const [life, end] of log.stateVector) {
-    const from = since.get(life) ?? 0
-    const entries = Math.min(log.countLive(life), end - from)
+  for (const [incarnation, end] of log.stateVector) {
+    const from = since.get(incarnation) ?? 0
+    const entries = Math.min(log.countLive(incarnation), end - from)
     const samples = Math.min(entries, Math.ceil(SAMPLES / log.stateVector.size))
     for (let i = 0; i < samples; i++) {
-      log.eachLive(life, from + Math.floor((end - from) * (i + 0.5) / samples), entry => {
+      log.eachLive(incarnation, from + Math.floor((end - from) * (i + 0.5) / samples), entry => {
         bytes += leastBytesOf(entry) * entries / samples
         return false
       })
@@ -99,12 +107,12 @@ function sampledBytes (log: ShardLog, since: StateVector): number {
 }
 
 function leastBytesOf (entry: Entry): number {
-  return entry.key.length + entry.bytes.length + (1 + claimsOf(entry).length) * LEAST_HEAD_BYTES
+  return entry.key.length + entry.bytes.length + (1 + fieldStatesOf(entry).length) * LEAST_HEAD_BYTES
 }
 
 /**
- * The runs of a transfer, before a merge changes their entries.
- * @returns null where they are sure to be more than limits.maxUpdateBytes
+ * Encodes the runs of a transfer as one update. Call it before a merge changes their entries.
+ * @returns null if they certainly exceed limits.maxUpdateBytes
  */
 export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): Uint8Array | null {
   const bytes = entriesIn(runs).reduce((sum, entry) => sum + leastBytesOf(entry), 0)
@@ -112,48 +120,48 @@ export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): 
   return encodeUpdate(runs.toSorted((a, b) => b.incarnation - a.incarnation))
 }
 
-/** Where the next answer begins, and whether it has to have all that is left. */
+/** Where the next reply begins, and whether it must hold everything that is left. */
 export function startOfBlocks (
-  { stateVector: end, floor }: { readonly stateVector: StateVector, readonly floor: FloorMarks },
+  { stateVector: end, horizon }: { readonly stateVector: StateVector, readonly horizon: HorizonBounds },
   { since, reached, until, cutsRest = false }: TransferPosition
 ) {
-  const from = new Map(canPatch(floor, since) ? join(since, reached) : reached)
+  const from = new Map(canPatch(horizon, since) ? join(since, reached) : reached)
   const isRest = covers(from, meet(until ?? end, end))
   return { from, isRest, isOneAnswer: isRest && !cutsRest }
 }
 
 /**
- * The next blocks: until they have limits.maxDiffReplyBytes, or maxUpdateBytes for the rest.
- * @param upTo of an excerpt: how far it has the log. Default: all of it
+ * The next blocks, up to limits.maxDiffReplyBytes, or up to maxUpdateBytes for the rest.
+ * @param upTo how far a partial shard has the log. Default: all of it
  */
 export function sendBlocks (
-  { log, incarnation, known, floor }: Shard,
+  { log, incarnation, known, horizon }: Shard,
   position: TransferPosition,
   limits: Limits,
   upTo?: StateVector
 ): SentBlocks {
   const { from, isRest, isOneAnswer } = startOfBlocks(
-    { stateVector: log.stateVector, floor },
+    { stateVector: log.stateVector, horizon },
     position
   )
   const end = upTo ?? log.stateVector
   const endOfPass = meet(position.until ?? end, end)
   const blocks: Uint8Array[] = []
-  let room = isOneAnswer ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
-  while (room > 0 && !covers(from, end)) {
+  let capacity = isOneAnswer ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
+  while (capacity > 0 && !covers(from, end)) {
     const runs = cutBlock(log, from, covers(from, endOfPass) ? end : endOfPass, limits)
     for (const run of runs) from.set(run.incarnation, run.clock + run.length)
     const block = encodeUpdate(runs)
     blocks.push(block)
-    room -= block.length
+    capacity -= block.length
   }
-  const purged = mostRows(floor.archive)
-  const sender = { incarnation, known: new Map(known), below: floor.below, purged }
+  const purged = mostRows(horizon.archive)
+  const sender = { incarnation, known: new Map(known), below: horizon.below, purged }
   return { sender, blocks, isRest, isLast: covers(from, log.stateVector) }
 }
 
-/** Why a transfer has to begin anew, in words about its sender. */
-export type TransferSetback =
+/** Why a transfer has to restart, phrased with the sender as the subject. */
+export type TransferRestartReason =
   | 'cannot continue a transfer from another node'
   | 'purged tombstones that it had not sent yet'
   | 'has seen tombstones that were purged here'
@@ -164,21 +172,23 @@ export class IncomingDiff implements TransferPosition {
   readonly since: StateVector
   readonly reached = new Map<number, number>()
   until: StateVector | null
-  /** Is set before each question. */
+  /** The caller sets this before each request. */
   cutsRest = false
   readonly #limits: Limits
   readonly #runs: Run[] = []
   #keptBytes = 0
   #blockBytes = 0
-  /** The bytes that had come when this pass began, and those of the pass before. */
+  /** The bytes received when this pass began, and the size of the previous pass. */
   #passFrom = 0
   #lastPassBytes = Infinity
   /** Passes in a row that gained nothing on the writers. */
-  #vainPasses = 0
+  #stalledPasses = 0
   #first: SenderState | undefined
   #last: SenderState | undefined
 
-  /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
+  /**
+   * @param isHasty whether the first reply may be as large as a rest, and so may be the only one
+   */
   constructor (since: StateVector, limits: Limits, isHasty = false) {
     this.since = new Map(since)
     this.until = isHasty ? new Map() : null
@@ -190,28 +200,34 @@ export class IncomingDiff implements TransferPosition {
     return this.#blockBytes
   }
 
-  /** Whether the first pass is over: all that comes now was written while the shard travelled. */
+  /**
+   * Whether the first pass is over, so that everything still to come was written during the
+   * transfer.
+   */
   get isInRest (): boolean {
     return this.#lastPassBytes !== Infinity
   }
 
-  /** How much of the pass has come, from 0 to 1. It goes by clocks, and so is an estimate. */
+  /** The progress of the pass, from 0 to 1. It is estimated from the clocks. */
   get share (): number {
     const { known = new Map<number, number>(), below = known } = this.#first ?? {}
     const since = covers(this.since, below) ? this.since : new Map<number, number>()
-    let [come, all] = [0, 0]
+    let [received, all] = [0, 0]
     for (const [incarnation, end] of known) {
       const from = since.get(incarnation) ?? 0
       const reached = this.reached.get(incarnation) ?? 0
-      if (reached === 0 && (below.get(incarnation) ?? 0) >= end) continue // it may be retired
+      if (reached === 0 && (below.get(incarnation) ?? 0) >= end) continue // It may be retired.
       all += Math.max(0, end - from)
-      come += Math.max(0, Math.min(end, reached) - from)
+      received += Math.max(0, Math.min(end, reached) - from)
     }
-    return all === 0 ? 0 : come / all
+    return all === 0 ? 0 : received / all
   }
 
-  /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
-  hear ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferSetback | null {
+  /**
+   * Checks a reply before its blocks are kept.
+   * @returns null if they may be kept, and otherwise why the transfer has to restart
+   */
+  checkReply ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferRestartReason | null {
     const [first, last] = [this.#first, this.#last]
     this.#last = sender
     if (first === undefined || last === undefined) {
@@ -220,15 +236,15 @@ export class IncomingDiff implements TransferPosition {
       return null
     }
     if (!this.#mayFollow(last, sender)) return 'cannot continue a transfer from another node'
-    // A diff must not turn into a reset half-way. A reset needs no tombstone that the sender had
-    // from the beginning: that one hides nothing that was sent.
+    // A diff must not turn into a full resync halfway. A full resync does not need tombstones that
+    // the sender had from the start, because they hide nothing that was sent.
     const harmless = covers(this.since, first.below) ? this.since : join(first.known, this.reached)
     if (!covers(harmless, sender.below)) return 'purged tombstones that it had not sent yet'
     if (!isRest || isLast) return null
     if (!this.cutsRest) return 'accepted more writes than fit into one reply'
     const passBytes = this.#blockBytes - this.#passFrom
-    this.#vainPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE ? this.#vainPasses + 1 : 0
-    if (this.#vainPasses >= this.#limits.maxVainPasses) {
+    this.#stalledPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE ? this.#stalledPasses + 1 : 0
+    if (this.#stalledPasses >= this.#limits.maxVainPasses) {
       return 'accepts writes as fast as it sends them'
     }
     this.#lastPassBytes = passBytes
@@ -238,9 +254,10 @@ export class IncomingDiff implements TransferPosition {
   }
 
   /**
-   * Another sender may go on where the last one could have become it by merging. The blocks of a
-   * full resync lack the tombstones that the last one had purged, so the next one must have purged
-   * the same. Equal GC horizons alone do not show that: tombstones are not purged in dot order.
+   * Another sender may continue the transfer if the previous one could have reached its state by
+   * merging. The blocks of a full resync lack the tombstones that the previous sender had purged,
+   * so the next one must have purged the same. Equal GC horizons alone do not prove that, because
+   * tombstones are not purged in dot order.
    */
   #mayFollow (last: SenderState, next: SenderState): boolean {
     if (next.incarnation === last.incarnation) return true
@@ -248,11 +265,15 @@ export class IncomingDiff implements TransferPosition {
     return covers(next.known, last.known) && (covers(this.since, last.below) || hasPurgedAlike)
   }
 
-  /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */
+  /**
+   * Decodes and keeps a block.
+   * @throws UpdateRefusedError, NewerReleaseError, LimitError. The transfer cannot be continued
+   *   then
+   */
   keep (block: Uint8Array): void {
     const runs = decodeUpdate(block, this.#limits)
     if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no entries')
-    const objects = entriesIn(runs).reduce((sum, entry) => sum + 1 + claimsOf(entry).length, 0)
+    const objects = entriesIn(runs).reduce((sum, entry) => sum + 1 + fieldStatesOf(entry).length, 0)
     this.#keptBytes += block.length + (runs.length + objects) * OBJECT_BYTES
     this.#blockBytes += block.length
     const { maxTransferBytes } = this.#limits
@@ -273,23 +294,30 @@ export class IncomingDiff implements TransferPosition {
   }
 
   /**
-   * Whether a kept entry may be hidden by a tombstone that the receiver has seen and dropped: it
-   * would not take that one again.
-   * @param known of the sender, with its last blocks
+   * Whether a kept entry may be hidden by a tombstone that the receiver has seen and purged, and so
+   * would not accept again.
+   * @param known what the sender had seen with its last blocks
    */
-  mayRevive (known: StateVector, ofReceiver: FloorMarks): boolean {
-    const dropped = spelledOut(ofReceiver.eras, ofReceiver.below)
+  mayRevive (known: StateVector, ofReceiver: HorizonBounds): boolean {
+    const dropped = expandWriterSummaries(ofReceiver.eras, ofReceiver.below)
     return !covers(this.#first?.known ?? known, meet(known, dropped))
   }
 
-  /** Whether all of the pass has come in another way. @param known of the receiver */
-  isOvertakenBy (known: StateVector): boolean {
+  /**
+   * Whether the receiver has meanwhile obtained the whole pass in another way.
+   * @param known what the receiver has seen
+   */
+  isCoveredBy (known: StateVector): boolean {
     return this.#first !== undefined && covers(known, this.#first.known)
   }
 
-  /** The diff, to be merged once. @param known of the sender, with its last blocks */
+  /**
+   * The diff, which may be merged only once.
+   * @param known what the sender had seen with its last blocks
+   */
   runs (known: StateVector): Run[] {
-    // A life that the sender has retired meanwhile ends in superseded entries, which it never sent.
+    // An incarnation that the sender has retired meanwhile ends in superseded entries, which were
+    // never sent.
     const rests = [...this.reached].map(([incarnation, clock]) => (
       { incarnation, clock, length: (known.get(incarnation) ?? 0) - clock, entries: null }
     ))

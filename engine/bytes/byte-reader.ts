@@ -1,33 +1,35 @@
 /** Reads what ByteWriter wrote, from bytes of anywhere: each read is within them, or throws. */
 const MOST_COUNT_BYTES = 8
-/** Stands in a text for bytes that could not be read. */
+/** The character that UTF-8 decoding substitutes for invalid bytes. */
 const REPLACEMENT = '\ufffd'
 
-/** Node's toString calls these, undocumented. Its checks before them were 7 % of a merge. */
+/** Undocumented methods behind Buffer.toString, whose argument checks took 7 % of a merge. */
 type SlicedBuffer =
   & Buffer
   & Record<'utf8Slice' | 'latin1Slice', (from: number, to: number) => string>
 
 const { utf8Slice } = Buffer.prototype as SlicedBuffer
 
-/** Some of the bytes that were given: from `from` up to, and not including, `to`. */
+/** A range within a buffer. `from` is inclusive and `to` is exclusive. */
 export interface ByteRange {
   readonly bytes: Buffer
   readonly from: number
   readonly to: number
 }
 
-/** Not a copy. */
+/** Returns a Buffer that shares its memory with `bytes`. */
 export function bufferOf (bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-/** A character for each byte. */
+/** Decodes a range to a string with one character for each byte. */
 export function latin1Of ({ bytes, from, to }: ByteRange): string {
   return (bytes as SlicedBuffer).latin1Slice(from, to)
 }
 
-/** For each length up to which a call of the runtime takes longer than a loop: keys, as a rule. */
+/**
+ * A scratch array for each length at which a loop beats a native call. Most keys are this short.
+ */
 const CODES = Array.from({ length: 25 }, (_, length) => Array.from({ length }, () => 0))
 
 function shortAscii (bytes: Uint8Array, from: number, to: number): string | undefined {
@@ -45,16 +47,16 @@ export function textOf (bytes: Uint8Array, from: number, to: number): string {
 
 export class ByteReader {
   readonly #bytes: Buffer
-  readonly #piece: { readonly bytes: Buffer, from: number, to: number }
+  readonly #chunk: { readonly bytes: Buffer, from: number, to: number }
   #view: DataView | undefined
   #at = 0
 
   constructor (bytes: Uint8Array) {
     this.#bytes = bufferOf(bytes)
-    this.#piece = { bytes: this.#bytes, from: 0, to: 0 }
+    this.#chunk = { bytes: this.#bytes, from: 0, to: 0 }
   }
 
-  /** Of all its bytes, for a look at several at once. */
+  /** A view of all the reader's bytes, for reading several bytes at once. */
   get view (): DataView {
     const bytes = this.#bytes
     return this.#view ??= new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -65,19 +67,25 @@ export class ByteReader {
     return this.#bytes.length - this.#at
   }
 
-  /** @param left as it was earlier */
+  /**
+   * Rewinds the reader.
+   * @param left an earlier value of `left`
+   */
   backTo (left: number): void {
     this.#at = this.#bytes.length - left
   }
 
-  /** @throws RangeError at the end of the bytes, as all others */
+  /** @throws RangeError at the end of the bytes, as every read method does */
   byte (): number {
     const byte = this.#bytes[this.#at++]
     if (byte === undefined) throw new RangeError('the data ends too early')
     return byte
   }
 
-  /** @throws RangeError also for a number that is no safe integer, or longer than it has to be */
+  /**
+   * Reads an unsigned varint.
+   * @throws RangeError also if the number is not a safe integer, or not in its shortest encoding
+   */
   count (): number {
     const first = this.#bytes[this.#at]
     if (first === undefined || first > 127) return this.#longCount()
@@ -85,7 +93,7 @@ export class ByteReader {
     return first
   }
 
-  /** Apart, so that V8 inlines the case of one byte. */
+  /** This is a separate method so that V8 inlines the one-byte case. */
   #longCount (): number {
     const bytes = this.#bytes
     const from = this.#at
@@ -118,7 +126,7 @@ export class ByteReader {
     return (first & 1) === 0 ? size : -size - 1
   }
 
-  /** @throws RangeError also where the bytes are no UTF-8: they would be written as others */
+  /** @throws RangeError also for invalid UTF-8, which would not encode back to the same bytes */
   text (): string {
     const from = this.#skip()
     const text = textOf(this.#bytes, from, this.#at)
@@ -130,21 +138,21 @@ export class ByteReader {
     return text
   }
 
-  /** Where such bytes lie, for one that looks at them there. It holds until the next call. */
-  piece (): ByteRange {
-    this.#piece.from = this.#skip()
-    this.#piece.to = this.#at
-    return this.#piece
+  /** Locates the next length-prefixed bytes without copying. The next call reuses the result. */
+  chunk (): ByteRange {
+    this.#chunk.from = this.#skip()
+    this.#chunk.to = this.#at
+    return this.#chunk
   }
 
-  /** Where so many pieces lie together, each behind its length. */
+  /** Skips `count` length-prefixed chunks, and returns the range that they occupy together. */
   pieces (count: number): ByteRange {
     const from = this.#at
     for (let i = 0; i < count; i++) this.#skip()
     return { bytes: this.#bytes, from, to: this.#at }
   }
 
-  /** Not a copy. */
+  /** Reads length-prefixed bytes. The result is a view, not a copy. */
   bytes (): Uint8Array {
     const from = this.#skip()
     return this.#bytes.subarray(from, this.#at)
@@ -155,13 +163,13 @@ export class ByteReader {
     if (length > this.left) {
       throw new RangeError(`expected ${length} items, but only ${this.left} bytes are left`)
     }
-    // Array.from took a sixth of the time in which a start reads its rows.
+    // Array.from took a sixth of the time that a node needs to read its shard metadata at startup.
     const items: T[] = []
     while (items.length < length) items.push(read())
     return items
   }
 
-  /** Goes past a number of bytes and the bytes. @returns where they begin */
+  /** Skips length-prefixed bytes. @returns the offset at which the bytes begin */
   #skip (): number {
     const length = this.count()
     if (length > this.left) {

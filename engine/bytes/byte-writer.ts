@@ -1,85 +1,84 @@
 /**
- * Writes numbers, texts and rows behind each other. The buffers are used again and again; what
- * leaves is a copy. V8 keeps every array of more than 64 bytes outside of its heap, and while it
- * marks a large heap each new one may cost 5 ms.
+ * Writing. Buffers are pooled, and each result is a copy. V8 allocates every typed array above 64
+ * bytes outside its heap, and while it marks a large heap each such allocation may cost 5 ms.
  */
 
-/** The buffer that a writer begins with. */
+/** The initial size of a writer's buffer. */
 export const MIN_SPACE_BYTES = 65_536
-/** A larger buffer is not kept for the next time. */
+/** A writer whose buffer has grown beyond this size is not returned to the pool. */
 const MAX_SPACE_BYTES = 4_194_304
-/** Up to this length a loop is quicker than a call of the runtime. */
+/** Up to this length, a loop is faster than a native call. */
 export const SHORT_TEXT = 32
-/** Of UTF-8, for a character as texts have it. */
+/** The most UTF-8 bytes that one UTF-16 code unit can take. */
 export const MOST_BYTES_PER_UNIT = 3
 const MOST_COUNT_BYTES = 8
 
-/** Node's write calls this, undocumented, after checks that take as long (byte-reader.ts). */
+/** The undocumented method behind Buffer.write, whose argument checks take as long as the write. */
 export type WrittenBuffer =
   & Buffer
   & Record<'latin1Write', (text: string, at: number, length: number) => number>
 
-/** Writers that nobody uses: as many as ever wrote inside each other. */
-const idle: ByteWriter[] = []
+/** The pool of unused writers. It grows to the deepest nesting of writers so far. */
+const idleWriters: ByteWriter[] = []
 
 export class ByteWriter {
-  #space = Buffer.allocUnsafeSlow(MIN_SPACE_BYTES)
+  #buffer = Buffer.allocUnsafeSlow(MIN_SPACE_BYTES)
   #end = 0
 
-  /** A writer for one piece: call end() when it is whole. */
+  /** Takes a writer from the pool. Call end() when everything is written. */
   static begin (): ByteWriter {
-    const writer = idle.pop() ?? new ByteWriter()
+    const writer = idleWriters.pop() ?? new ByteWriter()
     writer.#end = 0
     return writer
   }
 
-  /** The bytes that were written. Another piece may have the writer from then on. */
+  /** Returns a copy of the written bytes, and releases the writer. Do not use it afterwards. */
   end (): Uint8Array {
-    const bytes = copyOf(this.#space, this.#end)
+    const bytes = copyOf(this.#buffer, this.#end)
     this.#free()
     return bytes
   }
 
-  /** As end, with a character for each byte. */
+  /** Like `end`, but returns a string with one character for each byte. */
   endAsText (): string {
-    const text = this.#space.toString('latin1', 0, this.#end)
+    const text = this.#buffer.toString('latin1', 0, this.#end)
     this.#free()
     return text
   }
 
   #free (): void {
-    this.#end = -1 // a second call fails, or two pieces would share the buffer
-    if (this.#space.length <= MAX_SPACE_BYTES) idle.push(this)
+    this.#end = -1 // makes a second call fail, or two users would share the buffer
+    if (this.#buffer.length <= MAX_SPACE_BYTES) idleWriters.push(this)
   }
 
   byte (byte: number): void {
     this.#reserve(1)
-    this.#space[this.#end++] = byte
+    this.#buffer[this.#end++] = byte
   }
 
-  /** A safe integer from 0 up: seven bits in each byte, the low ones first. */
+  /** Writes a non-negative safe integer as a varint: seven bits per byte, low bits first. */
   count (count: number): void {
     this.#reserve(MOST_COUNT_BYTES)
     let left = count
     while (left > 0x7fffffff) {
-      this.#space[this.#end++] = left & 127 | 128
+      this.#buffer[this.#end++] = left & 127 | 128
       left = Math.floor(left / 128)
     }
     while (left > 127) {
-      this.#space[this.#end++] = left & 127 | 128
+      this.#buffer[this.#end++] = left & 127 | 128
       left >>>= 7
     }
-    this.#space[this.#end++] = left
+    this.#buffer[this.#end++] = left
   }
 
   /**
-   * A safe integer: small ones of either sign are short. The sign is the lowest bit of the first
-   * byte. (Of the doubled number, as that is often told, large ones would not be exact.)
+   * Writes a signed safe integer as a varint, with the sign in the lowest bit of the first byte.
+   * The usual zigzag encoding doubles the number first, which is not exact for large ones.
    */
   difference (difference: number): void {
     const sign = difference < 0 ? 1 : 0
     const size = sign === 0 ? difference : -difference - 1
-    const first = (size & 63) * 2 + sign // exact beyond 32 bits too, where `%` calls the runtime
+    const first = (size & 63) * 2 + sign // exact beyond 32 bits too, where `%` is a native call
     if (size < 64) {
       this.byte(first)
       return
@@ -88,19 +87,19 @@ export class ByteWriter {
     this.count(Math.floor(size / 64))
   }
 
-  /** A text in UTF-8, behind its length in bytes. */
+  /** Writes a string as UTF-8, prefixed with its length in bytes. */
   text (text: string): void {
     const { length } = text
     if (length <= SHORT_TEXT) {
       this.#reserve(length + 1)
-      const space = this.#space
+      const buffer = this.#buffer
       let end = this.#end
-      space[end++] = length
+      buffer[end++] = length
       let i = 0
       for (; i < length; i++) {
         const unit = text.charCodeAt(i)
         if (unit > 0x7f) break
-        space[end++] = unit
+        buffer[end++] = unit
       }
       if (i === length) {
         this.#end = end
@@ -109,47 +108,47 @@ export class ByteWriter {
     }
     this.count(Buffer.byteLength(text))
     this.#reserve(length * MOST_BYTES_PER_UNIT)
-    this.#end += this.#space.write(text, this.#end)
+    this.#end += this.#buffer.write(text, this.#end)
   }
 
-  /** Bytes that are held as a text of one character for each, behind their number. */
+  /** Writes bytes that are held as a Latin-1 string, prefixed with their length. */
   row (row: string): void {
     this.count(row.length)
     this.#reserve(row.length)
-    this.#end += (this.#space as WrittenBuffer).latin1Write(row, this.#end, row.length)
+    this.#end += (this.#buffer as WrittenBuffer).latin1Write(row, this.#end, row.length)
   }
 
-  /** Bytes behind their number. */
+  /** Writes bytes, prefixed with their length. */
   bytes (bytes: Uint8Array): void {
     this.count(bytes.length)
     this.bare(bytes)
   }
 
-  /** Items behind their number. Each takes a byte at least. */
+  /** Writes the number of items and then the items. Each item must take at least one byte. */
   list<T> (items: readonly T[], write: (item: T) => void): void {
     this.count(items.length)
     for (const item of items) write(item)
   }
 
-  /** Bytes that lie last, or whose end the reader knows. */
+  /** Writes bytes without a length. They must come last, or the reader must know their length. */
   bare (bytes: Uint8Array): void {
     this.#reserve(bytes.length)
-    this.#space.set(bytes, this.#end)
+    this.#buffer.set(bytes, this.#end)
     this.#end += bytes.length
   }
 
   #reserve (bytes: number): void {
-    if (this.#end + bytes <= this.#space.length) return
-    const larger = Buffer.allocUnsafeSlow(Math.max(this.#space.length * 2, this.#end + bytes))
-    this.#space.copy(larger, 0, 0, this.#end)
-    this.#space = larger
+    if (this.#end + bytes <= this.#buffer.length) return
+    const larger = Buffer.allocUnsafeSlow(Math.max(this.#buffer.length * 2, this.#end + bytes))
+    this.#buffer.copy(larger, 0, 0, this.#end)
+    this.#buffer = larger
   }
 }
 
-function copyOf (space: Buffer, length: number): Uint8Array {
-  // Made of another array, it is not filled with zeros first.
-  if (length > SHORT_TEXT) return new Uint8Array(new Uint8Array(space.buffer, 0, length))
+function copyOf (buffer: Buffer, length: number): Uint8Array {
+  // An array that is constructed from another one is not filled with zeros first.
+  if (length > SHORT_TEXT) return new Uint8Array(new Uint8Array(buffer.buffer, 0, length))
   const bytes = new Uint8Array(length)
-  for (let at = 0; at < length; at++) bytes[at] = space[at] as number
+  for (let at = 0; at < length; at++) bytes[at] = buffer[at] as number
   return bytes
 }

@@ -1,10 +1,9 @@
 /**
- * CBOR: the form in which values travel and rest. Every piece is self-contained. Structures are
- * never shared between messages, because decoding such a message without its predecessors returns
- * garbage instead of failing.
+ * CBOR, the encoding of values in messages and on disk. Each encoded value is self-contained.
+ * Structures are never shared between messages, because decoding such a message without its
+ * predecessors returns garbage instead of failing.
  *
- * decodeCbor promises no shape: forged tags and foreign classes are found by the checks of its
- * callers.
+ * decodeCbor does not validate its result. Callers must check for forged tags and foreign classes.
  */
 import type { Decoder as CborDecoder } from 'cbor-x'
 import * as decoding from 'cbor-x/decode-no-eval'
@@ -47,16 +46,16 @@ export function decodeCbor (bytes: Uint8Array): unknown {
 }
 
 /**
- * Whether the bytes are exactly one value of the plain kind that our writers make: without tags,
- * without indefinite lengths, and without lengths that exceed the bytes. The cost of decoding any
- * other value is not bounded by the number of bytes: five bytes can announce an array of hundreds
- * of megabytes, and shared references unfold without end.
+ * Whether the bytes are exactly one plain value, as Millpond writes them: without tags, indefinite
+ * lengths, or lengths that exceed the input. For any other value, the size of the input does not
+ * bound the cost of decoding. Five bytes can announce an array of hundreds of megabytes, and shared
+ * references can expand without end.
  */
 export function isPlainCbor (bytes: Uint8Array, maxDepth: number): boolean {
   return plainLength(bytes, maxDepth) === bytes.length
 }
 
-/** The plain value that the bytes are, or undefined where they are none. */
+/** Decodes a plain value. Returns undefined if the bytes are not exactly one plain value. */
 export function decodePlain (bytes: Uint8Array, maxDepth: number): unknown {
   if (!isPlainCbor(bytes, maxDepth)) return undefined
   try {
@@ -66,7 +65,7 @@ export function decodePlain (bytes: Uint8Array, maxDepth: number): unknown {
   }
 }
 
-/** The length of the plain value that the bytes begin with, or -1 where there is none. */
+/** The length of the plain value at the start of the bytes, or -1 if there is none. */
 export function plainLength (bytes: Uint8Array, maxDepth: number): number {
   return endOfItem(bytes, 0, maxDepth)
 }

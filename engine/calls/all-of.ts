@@ -1,10 +1,10 @@
-/** Several calls made as one: all have ended before it does. */
+/** Calls that consist of several parts. */
 import { MillpondError, RemoteError } from '../errors.js'
 
 /**
- * Waits for all, and fails when one did: with its error, which must not claim that nothing changed
- * when others did.
- * @param others what was done where a call failed and another did not, for the message
+ * Waits for all parts to settle, and throws the first one's error if any failed. The error does not
+ * claim that nothing changed if another part may have taken effect.
+ * @param others describes, for the message, what the other parts did
  */
 export async function allOf<T> (calls: ReadonlyArray<Promise<T>>, others: string): Promise<T[]> {
   const outcomes = await Promise.allSettled(calls)
@@ -15,19 +15,19 @@ export async function allOf<T> (calls: ReadonlyArray<Promise<T>>, others: string
     return outcomes.map(outcome => (outcome as PromiseFulfilledResult<T>).value)
   }
   const error: unknown = failed.reason
-  const othersStand = outcomes.some(outcome =>
+  const othersMayHaveApplied = outcomes.some(outcome =>
     outcome.status === 'fulfilled' || !(outcome.reason instanceof MillpondError) ||
     outcome.reason.changed !== 'no'
   )
-  throw error instanceof MillpondError && othersStand ? besides(error, others) : error
+  throw error instanceof MillpondError && othersMayHaveApplied ? asPartialFailure(error, others) : error
 }
 
 /**
- * The error of a part of a call, told by the whole of it: it must not claim that nothing changed
- * where another part, or an earlier attempt, may have changed something.
- * @param others which part that is, for the message
+ * Converts the error of one part into the error of the whole call. The result does not claim that
+ * nothing changed, because another part or an earlier attempt may have taken effect.
+ * @param others describes that other part, for the message
  */
-export function besides (error: MillpondError, others: string): MillpondError {
+export function asPartialFailure (error: MillpondError, others: string): MillpondError {
   if (error.changed !== 'no') return error
   return new RemoteError(error.code, `${error.message}; ${others}`, {
     changed: 'maybe',

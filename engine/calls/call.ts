@@ -26,12 +26,12 @@ export const CALL_OPTIONS = ['timeoutMs', 'signal'] as const satisfies ReadonlyA
   keyof CallOptions
 >
 
-const KNOWN: ReadonlySet<string> = new Set(CALL_OPTIONS)
+const KNOWN_CALL_OPTIONS: ReadonlySet<string> = new Set(CALL_OPTIONS)
 
-/** The options of every call that is given none: they need no check. */
+/** The default for calls without options. It needs no validation. */
 export const NONE = Object.freeze({})
 
-/** A call under way. */
+/** A call in progress. */
 export interface Call {
   readonly timeoutMs: number
   /** On the monotonic clock. */
@@ -39,26 +39,26 @@ export interface Call {
   readonly signal: AbortSignal | undefined
 }
 
-/** @throws TypeError naming the option that cannot be */
+/** @throws TypeError naming the invalid option */
 export function checkCall ({ timeoutMs, signal }: CallOptions): void {
   if (timeoutMs !== undefined) assertTimeout(timeoutMs)
   if (signal !== undefined) assertSignal(signal)
 }
 
 /**
- * The same for a call that takes no other options.
- * @param where the call, for the message
- * @throws TypeError naming the option that cannot be, or that no call has
+ * Like checkCall, for a call that takes no other options.
+ * @param where the name of the call, for the message
+ * @throws TypeError naming the invalid or unknown option
  */
 export function checkCallOptions (options: CallOptions, where: string): void {
   if (options === NONE) return
-  assertKnown(options, KNOWN, where)
+  assertKnown(options, KNOWN_CALL_OPTIONS, where)
   checkCall(options)
 }
 
 /**
- * For a call that ends when the writes before it do. It may be the listener of an event, so only
- * what is meant as options is refused.
+ * For calls that only wait for earlier writes. Such a call may be used as an event listener and so
+ * receive any argument. Only a plain object with properties is therefore rejected.
  * @throws TypeError
  */
 export function assertNoOptions (options: unknown, where: string): void {
@@ -70,16 +70,16 @@ export function assertNoOptions (options: unknown, where: string): void {
 }
 
 /**
- * @param usualMs how long it may take where the caller does not say
- * @throws AbortedError when it was ended before it began
+ * @param defaultMs the timeout if the caller gives none
+ * @throws AbortedError if the signal is already aborted
  */
 export function beginCall (
   { timeoutMs, signal }: CallOptions,
-  usualMs: number,
+  defaultMs: number,
   clock: Pick<Clock, 'monotonicMs'>
 ): Call {
   if (signal?.aborted === true) throw abortedBy(signal, 'no')
-  const givenMs = timeoutMs ?? usualMs
+  const givenMs = timeoutMs ?? defaultMs
   return { timeoutMs: givenMs, deadlineMs: clock.monotonicMs() + givenMs, signal }
 }
 
@@ -88,7 +88,7 @@ export function abortedBy (signal: AbortSignal, changed: Changed): AbortedError 
 }
 
 /**
- * Waits for a result, or until the caller ends the call; what still comes is then dropped.
+ * Waits for a result, or rejects when the signal is aborted. A later result is discarded.
  * @param changed whether the call may have changed something
  */
 export async function unlessAborted<T> (
@@ -109,7 +109,7 @@ export async function unlessAborted<T> (
   }
 }
 
-/** Gives these out until the caller ends the call, also between two of them. */
+/** Yields the items, and checks the signal before each one. */
 export function* untilAborted<T> (
   items: Iterable<T>,
   signal: AbortSignal | undefined
@@ -130,7 +130,7 @@ export function assertTimeout (timeoutMs: unknown): void {
 }
 
 /**
- * By its parts, so that a signal of another realm, or of a polyfill, is one too.
+ * Checks by duck typing, to accept signals from another realm or a polyfill.
  * @throws TypeError
  */
 export function assertSignal (value: unknown): asserts value is AbortSignal {

@@ -1,7 +1,6 @@
 /**
- * Calls back when a time is up, for many at once: those that were given the same time end in the
- * order they began, so one timer serves all of them. A write costs no timer of its own, and one
- * link of a list.
+ * Timeouts for many operations at once. Operations with the same timeout expire in the order in
+ * which they began, so one timer serves them all. A write costs one list node and no timer.
  */
 import type { Clock, Timer, Timers } from '../ports.js'
 
@@ -11,8 +10,8 @@ export interface Expiring {
   expire(): void
 }
 
-/** All that were given the same time, in the order in which they end. */
-interface DeadlineLine {
+/** A linked list of the deadlines with one timeout, in order of expiry. */
+interface DeadlineQueue {
   first: Deadline | undefined
   last: Deadline | undefined
   timer: Timer | undefined
@@ -20,34 +19,34 @@ interface DeadlineLine {
 }
 
 class Deadline implements Timer {
-  #line: DeadlineLine | undefined
-  #before: Deadline | undefined
-  #behind: Deadline | undefined
+  #queue: DeadlineQueue | undefined
+  #previous: Deadline | undefined
+  #next: Deadline | undefined
 
-  constructor (line: DeadlineLine, readonly expiring: Expiring) {
-    this.#line = line
-    this.#before = line.last
-    if (line.last === undefined) line.first = this
-    else line.last.#behind = this
-    line.last = this
+  constructor (queue: DeadlineQueue, readonly expiring: Expiring) {
+    this.#queue = queue
+    this.#previous = queue.last
+    if (queue.last === undefined) queue.first = this
+    else queue.last.#next = this
+    queue.last = this
   }
 
   cancel (): void {
-    const line = this.#line
-    if (line === undefined) return
-    if (this.#before === undefined) line.first = this.#behind
-    else this.#before.#behind = this.#behind
-    if (this.#behind === undefined) line.last = this.#before
-    else this.#behind.#before = this.#before
-    this.#line = this.#before = this.#behind = undefined
-    if (line.first === undefined) line.end()
+    const queue = this.#queue
+    if (queue === undefined) return
+    if (this.#previous === undefined) queue.first = this.#next
+    else this.#previous.#next = this.#next
+    if (this.#next === undefined) queue.last = this.#previous
+    else this.#next.#previous = this.#previous
+    this.#queue = this.#previous = this.#next = undefined
+    if (queue.first === undefined) queue.end()
   }
 }
 
 export class Deadlines {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #timers: Timers
-  readonly #lines = new Map<number, DeadlineLine>()
+  readonly #queues = new Map<number, DeadlineQueue>()
 
   constructor (
     { clock, timers }: { readonly clock: Pick<Clock, 'monotonicMs'>, readonly timers: Timers }
@@ -57,8 +56,8 @@ export class Deadlines {
   }
 
   /**
-   * @param expire called once, after so many milliseconds
-   * @returns takes the deadline away; calling it again, or too late, does nothing
+   * @param expire is called once, after `delayMs`
+   * @returns a function that cancels the deadline. Calling it again or after expiry does nothing
    */
   after (delayMs: number, expire: () => void): () => void {
     const deadline = this.watch(delayMs, {
@@ -68,36 +67,38 @@ export class Deadlines {
     return () => deadline.cancel()
   }
 
-  /** As after, for one that has just computed its deadline from `delayMs`. */
+  /** Like `after`, for a caller that has just computed its deadline from `delayMs`. */
   watch (delayMs: number, expiring: Expiring): Timer {
-    return new Deadline(this.#lines.get(delayMs) ?? this.#begin(delayMs), expiring)
+    return new Deadline(this.#queues.get(delayMs) ?? this.#begin(delayMs), expiring)
   }
 
-  #begin (delayMs: number): DeadlineLine {
-    const line: DeadlineLine = {
+  #begin (delayMs: number): DeadlineQueue {
+    const queue: DeadlineQueue = {
       first: undefined,
       last: undefined,
-      timer: this.#timers.after(delayMs, () => this.#due(line)),
+      timer: this.#timers.after(delayMs, () => this.#due(queue)),
       end: () => {
-        line.timer?.cancel()
-        this.#lines.delete(delayMs)
+        queue.timer?.cancel()
+        this.#queues.delete(delayMs)
       }
     }
-    this.#lines.set(delayMs, line)
-    return line
+    this.#queues.set(delayMs, queue)
+    return queue
   }
 
-  /** The first in line may be taken away by now: then the next one is waited for. */
-  #due (line: DeadlineLine): void {
-    line.timer = undefined
+  /**
+   * The deadline that set the timer may have been cancelled. The timer is then set for the next.
+   */
+  #due (queue: DeadlineQueue): void {
+    queue.timer = undefined
     const nowMs = this.#clock.monotonicMs()
-    while (line.first !== undefined) {
-      const { expiring } = line.first
+    while (queue.first !== undefined) {
+      const { expiring } = queue.first
       if (expiring.deadlineMs > nowMs) {
-        line.timer = this.#timers.after(expiring.deadlineMs - nowMs, () => this.#due(line))
+        queue.timer = this.#timers.after(expiring.deadlineMs - nowMs, () => this.#due(queue))
         return
       }
-      line.first.cancel()
+      queue.first.cancel()
       expiring.expire()
     }
   }

@@ -1,12 +1,12 @@
 /**
- * Iterations whose `return()` ends a `next()` that waits. A generator by itself puts `return()` in
- * line behind it, and a consumer of a quiet cache would never end (SPEC K9).
+ * Async iterators whose `return()` interrupts a pending `next()`. A plain generator queues
+ * `return()` behind it, so a consumer of an idle cache would never stop (SPEC K9).
  */
 
 type Iteration<T> = AsyncGenerator<T, void, undefined>
 
-/** @param open makes the iteration, which has to end soon after `returned` is aborted */
-export function endable<T> (open: (returned: AbortSignal) => Iteration<T>): Iteration<T> {
+/** @param open creates the iterator, which must finish soon after `returned` is aborted */
+export function interruptible<T> (open: (returned: AbortSignal) => Iteration<T>): Iteration<T> {
   const returned = new AbortController()
   const iteration = open(returned.signal)
   const end = iteration.return.bind(iteration)
@@ -14,6 +14,6 @@ export function endable<T> (open: (returned: AbortSignal) => Iteration<T>): Iter
     returned.abort()
     return end(result)
   }
-  // An assignment would throw where the prototypes are frozen.
+  // An assignment would throw if the prototypes are frozen.
   return Object.defineProperty(iteration, 'return', { value, writable: true, configurable: true })
 }

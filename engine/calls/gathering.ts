@@ -1,14 +1,15 @@
 /**
- * When things that gather are sent on: at once after quiet, and in batches under load.
+ * An adaptive linger: items are sent at once after an idle period, and in batches under load.
  *
- * The pause after a run follows from the number of things in it. So few things hardly wait. Many
- * make the pause longer, in which more gather, until it is the whole interval. Timers count whole
- * milliseconds, so the fraction of a pause is added to the next one.
+ * The pause after a run grows with the number of items in that run, so a few items hardly wait.
+ * Many items lengthen the pause, in which still more accumulate, until it reaches the full
+ * interval. Timers count whole milliseconds, so the fraction of a pause is carried over to the next
+ * one.
  */
 import type { Ports, Timer } from '../ports.js'
-import { gatherPauseMs } from '../timing.js'
+import { lingerMs } from '../timing.js'
 
-export class Gathering {
+export class Linger {
   readonly #ports: Pick<Ports, 'clock' | 'timers'>
   readonly #intervalMs: number
   readonly #run: () => void
@@ -17,7 +18,7 @@ export class Gathering {
   #count = 0
   #pauseEndsMs = 0
 
-  /** @param intervalMs the longest that a thing waits */
+  /** @param intervalMs the longest that an item waits */
   constructor (ports: Pick<Ports, 'clock' | 'timers'>, intervalMs: number, run: () => void) {
     this.#ports = ports
     this.#intervalMs = intervalMs
@@ -25,7 +26,7 @@ export class Gathering {
     this.#pause()
   }
 
-  /** One more thing waits. All things of one turn of the event loop share their run. */
+  /** Counts one more waiting item. All items of one event loop iteration share a run. */
   add (): void {
     this.#count++
     if (this.#timer !== undefined) return
@@ -34,7 +35,7 @@ export class Gathering {
 
   /** Ends the pause. */
   hurry (): void {
-    if (this.#isHurried) return // or each call would put the run off again
+    if (this.#isHurried) return // otherwise each call would postpone the run again
     this.cancel()
     this.#isHurried = true
     this.#arm(0)
@@ -56,7 +57,7 @@ export class Gathering {
   #pause (): void {
     const nowMs = this.#ports.clock.monotonicMs()
     const owedMs = Math.min(1, Math.max(0, this.#pauseEndsMs - nowMs))
-    const pauseMs = owedMs + gatherPauseMs(this.#intervalMs, this.#count)
+    const pauseMs = owedMs + lingerMs(this.#intervalMs, this.#count)
     this.#pauseEndsMs = nowMs + Math.min(this.#intervalMs, pauseMs)
     this.#count = 0
   }

@@ -1,18 +1,19 @@
-/** Works through items, some at a time. After a failure no further one is begun. */
-
-/** @throws the first failure, once all that were begun have ended */
-export async function inLanes<T> (
+/**
+ * Processes items with bounded concurrency, and starts no further item after a failure.
+ * @throws the first failure, once all started items have finished
+ */
+export async function forEachConcurrently<T> (
   items: Iterable<T>,
-  lanes: number,
+  concurrency: number,
   work: (item: T) => Promise<unknown>
 ): Promise<void> {
   const left = [...items].reverse()
   const failures: unknown[] = []
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (left.length > 0 && failures.length === 0) {
       await work(left.pop() as T).catch((error: unknown) => failures.push(error))
     }
   }
-  await Promise.all(Array.from({ length: Math.min(lanes, left.length) }, lane))
+  await Promise.all(Array.from({ length: Math.min(concurrency, left.length) }, worker))
   if (failures.length > 0) throw failures[0]
 }

@@ -1,23 +1,23 @@
 /**
- * The port through which work tells how long it took. A context has it only where a program has
- * asked for metrics. Without it no clock is read and nothing is made: each place of measuring
- * finds `undefined`, and goes on (SPEC H4).
+ * The port through which operations report their durations. A context has it only if the
+ * application has asked for metrics. Otherwise each measuring site finds `undefined`, reads no
+ * clock and allocates nothing (SPEC H4).
  *
- *   invariants   a meter never throws, calls nothing of the program, and keeps no observation
+ * A meter never throws, never calls application code, and retains no individual observation.
  */
 
 /** One kind of duration. */
 export interface Meter {
-  /** @returns the time for `end` and `until`, in milliseconds */
+  /** @returns the start time to pass to `end` or `until`, in milliseconds */
   begin(): number
   end(begunMs: number): void
-  /** Ends when the work does, also where that fails. @returns the outcome of the work */
+  /** Measures until the work settles, even if it fails. @returns the outcome of the work */
   until<T>(begunMs: number, work: Promise<T>): Promise<T>
-  /** A duration that was measured elsewhere. One below 0 counts as 0: clocks differ. */
+  /** Records a duration measured elsewhere. A negative one, due to clock skew, counts as 0. */
   add(tookMs: number): void
 }
 
-/** The meanings stand in node/observe/histograms.ts. */
+/** node/observe/histograms.ts describes what each meter measures. */
 export interface CacheMeters {
   readonly put: Meter
   readonly get: Meter
@@ -25,15 +25,15 @@ export interface CacheMeters {
   readonly flush: Meter
   readonly storeCommit: Meter
   readonly cursorCommit: Meter
-  /** A delta of a peer was merged. @param stamp the greatest in it */
+  /** Reports that a peer's delta was merged. @param stamp the latest write time in it */
   replicated(stamp: number): void
-  /** A consumer gives these to its program. */
+  /** Reports changes that a consumer hands to the application. */
   delivered(consumerGroup: string, changes: ReadonlyArray<{ readonly version: number }>): void
 }
 
 export interface Metering {
-  /** The same object for each call with one name. */
+  /** Returns the same object for the same cache name. */
   of(cache: string): CacheMeters
-  /** For the answers of a node. @param request as it came off the wire: any value */
+  /** The meter for answering a request. @param request as received, not yet validated */
   answering(request: unknown): Meter
 }

@@ -1,7 +1,7 @@
 /**
- * Listens to a signal that many consumers share, with one listener for all of them. Each with its
- * own would look like a leak: Node warns of too many listeners, and the limit of a signal of the
- * program is not ours to raise.
+ * Many consumers may share one AbortSignal, so they share one listener on it. With a listener each,
+ * Node would warn of a leak, and Millpond must not raise the listener limit of the application's
+ * signal.
  */
 import type { Timers } from '../ports.js'
 
@@ -10,43 +10,43 @@ interface SharedListener {
   readonly listener: () => void
 }
 
-const sharedBy = new WeakMap<AbortSignal, SharedListener>()
+const sharedListeners = new WeakMap<AbortSignal, SharedListener>()
 
 /**
- * Calls when the signal is aborted from now on.
- * @returns stops listening
+ * Registers a callback for a future abort. It is not called if the signal is already aborted.
+ * @returns a function that unregisters it
  */
 export function onAbort (signal: AbortSignal, call: () => void): () => void {
-  const shared = sharedBy.get(signal) ?? listen(signal)
+  const shared = sharedListeners.get(signal) ?? addSharedListener(signal)
   const own = (): void => call() // the same function may be given twice
   shared.calls.add(own)
   return () => {
-    if (shared.calls.delete(own) && shared.calls.size === 0) forget(signal, shared)
+    if (shared.calls.delete(own) && shared.calls.size === 0) removeSharedListener(signal, shared)
   }
 }
 
-function listen (signal: AbortSignal): SharedListener {
+function addSharedListener (signal: AbortSignal): SharedListener {
   const calls = new Set<() => void>()
   const listener = (): void => {
     for (const call of [...calls]) call()
   }
   const shared = { calls, listener }
   signal.addEventListener('abort', listener)
-  sharedBy.set(signal, shared)
+  sharedListeners.set(signal, shared)
   return shared
 }
 
-/** Takes the listener away with its last call. To let go never fails: the call has its outcome. */
-function forget (signal: AbortSignal, { listener }: SharedListener): void {
-  sharedBy.delete(signal)
+/** Removes the shared listener. It must not throw, because the call already has its outcome. */
+function removeSharedListener (signal: AbortSignal, { listener }: SharedListener): void {
+  sharedListeners.delete(signal)
   try {
     signal.removeEventListener('abort', listener)
   } catch {
-    // a signal of the program's own making
+    // The application may have passed its own implementation of a signal.
   }
 }
 
-/** A pause that leaves no timer behind once the signal is aborted. It never rejects. */
+/** Sleeps until the time is up or the signal is aborted. It leaves no timer, and never rejects. */
 export function pauseUnlessAborted (
   timers: Timers,
   forMs: number,

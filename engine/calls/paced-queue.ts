@@ -1,16 +1,16 @@
 /**
- * Calls of a program that wait for a later turn of the event loop (engine/turns.ts), and are let go
- * a few at a time. Each may be one of thousands of loops, and makes its next call when it goes on:
- * woken together, they would keep the turn for as long as all these calls take.
+ * A queue of application calls that wait for a later time slice (engine/turns.ts), and are released
+ * a few at a time. Each may belong to one of thousands of loops, and makes its next call as soon as
+ * it resumes. If all woke together, they would block the event loop until all those calls had run.
  *
- *   invariants   calls go on in the order in which they came, but for those whose time is up
- *                each turn lets at least one slice go
+ * Calls resume in arrival order, except for those whose deadline has passed. Each time slice
+ * releases at least one batch.
  */
 
-/** Calls that share a promise. About ten slices are let go before the work of the first shows. */
-const CALLS_PER_SLICE = 8
+/** Calls that share a promise. About ten batches are released before the first one's work shows. */
+const CALLS_PER_BATCH = 8
 
-class Slice {
+class WaitingBatch {
   calls = 0
   untilMs = Infinity
   wake = (): void => {}
@@ -20,39 +20,39 @@ class Slice {
 }
 
 export class PacedQueue {
-  #slices: Slice[] = []
+  #batches: WaitingBatch[] = []
 
   get isEmpty (): boolean {
-    return this.#slices.length === 0
+    return this.#batches.length === 0
   }
 
-  /** @param untilMs from then on the call is let go whether there is room or not */
+  /** @param untilMs the time from which the call is released even if the time slice is used up */
   wait (untilMs: number): Promise<void> {
-    let slice = this.#slices.at(-1)
-    if (slice === undefined || slice.calls === CALLS_PER_SLICE) {
-      this.#slices.push(slice = new Slice())
+    let batch = this.#batches.at(-1)
+    if (batch === undefined || batch.calls === CALLS_PER_BATCH) {
+      this.#batches.push(batch = new WaitingBatch())
     }
-    slice.calls++
-    slice.untilMs = Math.min(slice.untilMs, untilMs)
-    return slice.woken
+    batch.calls++
+    batch.untilMs = Math.min(batch.untilMs, untilMs)
+    return batch.woken
   }
 
-  /** Lets calls go until the turn is full. Those that come meanwhile wait for a later one. */
-  async letGo (nowMs: number, isFull: () => boolean): Promise<void> {
-    const slices = this.#slices
-    this.#slices = []
+  /** Releases calls until the time slice is used up. New calls wait for a later one. */
+  async releaseWaiting (nowMs: number, isFull: () => boolean): Promise<void> {
+    const batches = this.#batches
+    this.#batches = []
     let woken = 0
-    for (const slice of slices) {
-      slice.wake()
+    for (const batch of batches) {
+      batch.wake()
       woken++
-      await slice.woken // its calls go on first
+      await batch.woken // lets its calls run first
       if (isFull()) break
     }
-    const rest: Slice[] = []
-    for (const slice of slices.slice(woken)) {
-      if (slice.untilMs <= nowMs) slice.wake()
-      else rest.push(slice)
+    const rest: WaitingBatch[] = []
+    for (const batch of batches.slice(woken)) {
+      if (batch.untilMs <= nowMs) batch.wake()
+      else rest.push(batch)
     }
-    this.#slices = rest.concat(this.#slices)
+    this.#batches = rest.concat(this.#batches)
   }
 }

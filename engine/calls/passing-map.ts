@@ -1,12 +1,12 @@
 /**
- * A long-living map of large values that stay for milliseconds, such as requests with their puts.
+ * A long-lived map for large values that stay only for milliseconds, such as write requests.
  *
- * V8 replaces the table of a Map after a few deletes, and leaves the values in the old table. Once
- * the Map is old, so is each of its tables, and a scavenge takes all that they name for alive. The
- * values then stay until the whole heap is collected. Here a table names only boxes, which are
- * emptied.
+ * V8 replaces the hash table of a Map after a few deletes, and leaves the values in the old table.
+ * Once the Map is in the old generation, so are its tables, and a scavenge treats everything in
+ * them as alive. The values then survive until a full collection. Here the tables hold only boxes,
+ * which are emptied on delete.
  */
-export class PassingMap<K, V> {
+export class TransientValueMap<K, V> {
   readonly #boxes = new Map<K, { value: V | undefined }>()
 
   get size (): number {

@@ -1,6 +1,6 @@
-/** Lets so many works run at once. The others begin in the order in which they came. */
+/** Limits how many tasks run at once. Waiting tasks start in arrival order. */
 export class Semaphore {
-  /** Its caller bounds them. */
+  /** The caller must bound the length of this queue. */
   readonly #waiting: Array<() => void> = []
   #free: number
 
@@ -8,7 +8,7 @@ export class Semaphore {
     this.#free = most
   }
 
-  /** @throws what the work throws */
+  /** @throws whatever `work` throws */
   async run<T> (work: () => Promise<T>): Promise<T> {
     if (this.#free > 0) this.#free--
     else await new Promise<void>(resolve => this.#waiting.push(resolve))

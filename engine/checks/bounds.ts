@@ -1,10 +1,10 @@
-/** Bounds as values (limits.ts): those of a configuration, and those that an adapter keeps. */
+/** Checks of the limits (limits.ts) that are passed to an adapter. */
 import { describe } from './plain.js'
 
 /**
- * As assertLimits, for an adapter, which is handed its limits and keeps some of them.
- * @param names of bounds that are whole numbers
- * @throws TypeError naming the bound that cannot be
+ * Like assertLimits, but checks only the limits that an adapter enforces.
+ * @param names the limits to check, which must be positive integers
+ * @throws TypeError naming the invalid limit
  */
 export function assertBounds (given: unknown, names: readonly string[]): void {
   if (typeof given !== 'object' || given === null) {
@@ -13,7 +13,7 @@ export function assertBounds (given: unknown, names: readonly string[]): void {
   for (const name of names) {
     const bound = (given as { readonly [name: string]: unknown })[name]
     if (Number.isSafeInteger(bound) && (bound as number) >= 1) continue
-    const told = typeof bound === 'number' ? bound : describe(bound)
-    throw new TypeError(`limits.${name} is ${told}; use a whole number from 1 up`)
+    const shown = typeof bound === 'number' ? bound : describe(bound)
+    throw new TypeError(`limits.${name} is ${shown}; use a whole number from 1 up`)
   }
 }

@@ -1,22 +1,22 @@
-/** Checks that decoders make on parts of a message, or of a blob, from outside. */
+/** Type guards for the decoded parts of untrusted messages and stored blobs. */
 import type { Limits } from '../limits.js'
 
-/** A finite number that reads back as it is: -0 does not. */
+/** A finite number other than -0, which would be read back as 0. */
 export function isNumber (value: unknown): value is number {
   return typeof value === 'number' && Number.isFinite(value) && !Object.is(value, -0)
 }
 
-/** A safe integer from 0 up. */
+/** A non-negative safe integer. */
 export function isCount (value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0
 }
 
-/** The id of an incarnation: a number of 32 bits, not 0. */
+/** An incarnation id: a non-zero 32-bit number. */
 export function isIncarnation (value: unknown): value is number {
   return isCount(value) && value > 0 && value <= 0xffffffff
 }
 
-/** The name of a field. */
+/** A valid field name. */
 export function isName (value: unknown, limits: Limits): value is string {
   return typeof value === 'string' && value.length > 0 &&
     value.length <= limits.maxFieldNameBytes && value !== '__proto__'

@@ -1,15 +1,15 @@
 /**
- * Refuses what no call reads. An option that is misspelt or made up would otherwise be left out
- * without a word: a consumer would run without its rate, a node without its disk.
+ * Rejection of unknown options. A misspelled option would otherwise be ignored silently, so that a
+ * consumer would run without its rate limit, or a node without its disk.
  */
-import { describe, isBare, shortened } from './plain.js'
+import { describe, isClassless, shortened } from './plain.js'
 
 /**
- * Costs a look-up per option that is given, so that a write can afford it. An option that is
- * undefined is left out, as the calls read it. A Date, a Map or a promise names no option, and is
- * refused, as an instance of a class that has none of them.
- * @param where the call, for the message
- * @throws TypeError naming the option and the known ones
+ * Rejects unknown options. It costs one lookup per given option, which is cheap enough for writes.
+ * An option that is undefined counts as absent. A Date, a Map, a promise or any other class
+ * instance is rejected unless it has a known option.
+ * @param where the name of the call, for the message
+ * @throws TypeError naming the unknown option and the known ones
  */
 export function assertKnown (options: unknown, known: ReadonlySet<string>, where: string): void {
   if (typeof options !== 'object' || options === null || Array.isArray(options)) {
@@ -24,15 +24,15 @@ export function assertKnown (options: unknown, known: ReadonlySet<string>, where
       `${shortened(name)} is not an option of ${where}; ${knownNames(name, known)}`
     )
   }
-  if (isNamed || isBare(options) || namesOne(options, known)) return
+  if (isNamed || isClassless(options) || hasKnownOption(options, known)) return
   throw new TypeError(
     `the options of ${where} must be an object with named options, got ${describe(options)}`
   )
 }
 
 /**
- * The options as they are now, inherited ones and accessors included: for calls that use them again
- * later, when their caller may have changed them.
+ * Copies the known options, including inherited ones and accessors. This is for calls that use
+ * their options later, when the caller may have changed the object.
  */
 export function readOptions<T extends object> (options: T, known: ReadonlySet<string>): T {
   const given = options as { readonly [name: string]: unknown }
@@ -41,17 +41,17 @@ export function readOptions<T extends object> (options: T, known: ReadonlySet<st
   ) as T
 }
 
-/** Whether an instance of a class has one of them as an accessor, which no loop lists. */
-function namesOne (options: object, known: ReadonlySet<string>): boolean {
+/** Whether the object has a known option. This also finds accessors, which `for...in` skips. */
+function hasKnownOption (options: object, known: ReadonlySet<string>): boolean {
   for (const name of known) if (name in options) return true
   return false
 }
 
-/** The names that can stand in place of an unknown one, the likeliest first. */
+/** Lists the valid names for an error message. A close match for `name` comes first. */
 export function knownNames (name: string, known: Iterable<string>): string {
   const names = [...known]
   if (names.length === 0) return 'it has none'
-  const distances = new Map(names.map(other => [other, distance(name, other)]))
+  const distances = new Map(names.map(other => [other, editDistance(name, other)]))
   const nearest = names.reduce((a, b) =>
     (distances.get(b) ?? Infinity) < (distances.get(a) ?? Infinity) ? b : a
   )
@@ -60,8 +60,8 @@ export function knownNames (name: string, known: Iterable<string>): string {
     ((isNear ? [nearest, ...names.filter(other => other !== nearest)] : names).join(', '))
 }
 
-/** How many letters to write, leave out or exchange to get from one name to the other. */
-function distance (a: string, b: string): number {
+/** The Levenshtein distance, ignoring case. */
+function editDistance (a: string, b: string): number {
   const from = a.slice(0, 100).toLowerCase()
   const to = b.toLowerCase()
   let row = Array.from({ length: to.length + 1 }, (_, i) => i)

@@ -1,4 +1,4 @@
-/** The grammar of the names that are a token of a subject: of clusters, caches and nodes. */
+/** Names of clusters, caches and nodes. Each must be valid as one token of a NATS subject. */
 
 export const MAX_NAME_CHARS = 64
 

@@ -2,7 +2,7 @@
  * Plain objects, and values in words for messages: shared by every check on what a caller passes.
  */
 
-/** Whether a value is an object without a class, as literals and decoded data are. */
+/** Whether a value is an object without a class, such as a literal or decoded data. */
 export function isPlainObject (value: unknown): value is Record<string, unknown> {
   if (typeof value !== 'object' || value === null) return false
   const prototype = prototypeOf(value)
@@ -10,24 +10,26 @@ export function isPlainObject (value: unknown): value is Record<string, unknown>
 }
 
 /**
- * Whether an object can be one of options that names none of them: a literal, of another realm too,
- * and not a Date, a Map, a promise or an instance of a class, whose contents are no properties.
+ * Whether an object is a literal, possibly from another realm, and so can be an empty options
+ * object. A Date, a Map, a promise or another class instance is not.
  */
-export function isBare (value: object): boolean {
+export function isClassless (value: object): boolean {
   for (let of = prototypeOf(value); of !== null; of = prototypeOf(of)) {
-    // The last one is that of all objects.
+    // The last prototype in the chain is the Object.prototype of the object's realm.
     if (of === undefined) return false
     if (prototypeOf(of) !== null && Object.hasOwn(of, 'constructor')) return false
   }
   return true
 }
 
-/** Whether a value is bytes. Every use of an object that only looks like them would throw. */
+/**
+ * Whether a value is a real Uint8Array. Any use of an object that only imitates one would throw.
+ */
 export function isBytes (value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && value instanceof Uint8Array
 }
 
-/** Undefined where it cannot be read: a proxy that was revoked has none. */
+/** Returns undefined if the prototype cannot be read, as with a revoked proxy. */
 function prototypeOf (value: object): object | null | undefined {
   try {
     return Object.getPrototypeOf(value) as object | null
@@ -36,26 +38,26 @@ function prototypeOf (value: object): object | null | undefined {
   }
 }
 
-/** The most of a text that a message quotes: a text may have megabytes. */
+/** The most characters that a message quotes from a string, which may be megabytes long. */
 const MAX_QUOTED = 40
-/** A bigint between these has fewer digits: to write a larger one down may take minutes. */
+/** Only a bigint of smaller magnitude is printed. Printing a huge one can take minutes. */
 const MOST_DIGITS = 10n ** BigInt(MAX_QUOTED)
 
-/** A value in words, for messages: short, and it never throws, however odd the value is. */
+/** Describes any value briefly for an error message. Never throws. */
 export function describe (value: unknown): string {
   try {
-    return inWords(value)
+    return describeOrThrow(value)
   } catch {
     return 'a value that cannot be printed'
   }
 }
 
-/** The beginning of a text, for messages. */
+/** Truncates a string for an error message. */
 export function shortened (text: string, most = MAX_QUOTED): string {
   return text.length > most ? `${text.slice(0, most)}…` : text
 }
 
-function inWords (value: unknown): string {
+function describeOrThrow (value: unknown): string {
   switch (typeof value) {
     case 'string':
       return JSON.stringify(shortened(value))
@@ -74,7 +76,7 @@ function inWords (value: unknown): string {
   }
   if (value === null) return 'null'
   if (Array.isArray(value)) return 'an array'
-  if (value instanceof Date) return `a Date (${dateInWords(value)})`
+  if (value instanceof Date) return `a Date (${describeDate(value)})`
   const name: unknown = value.constructor?.name
   return typeof name === 'string' && name !== ''
     ? `a ${shortened(name)}`
@@ -85,12 +87,12 @@ function namedAs (what: string, name: unknown): string {
   return typeof name === 'string' && name !== '' ? `${what} ${shortened(name)}` : what
 }
 
-function dateInWords (date: Date): string {
+function describeDate (date: Date): string {
   const ms = Date.prototype.getTime.call(date)
   return Number.isNaN(ms) ? 'invalid' : Date.prototype.toISOString.call(date)
 }
 
-/** Not by `instanceof`: a program may have replaced the global Promise. */
-export function isPromised (value: unknown): value is Promise<unknown> {
+/** Avoids `instanceof`, because the application may have replaced the global Promise. */
+export function isThenable (value: unknown): value is Promise<unknown> {
   return typeof (value as { then?: unknown } | null | undefined)?.then === 'function'
 }

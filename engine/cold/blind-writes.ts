@@ -1,9 +1,10 @@
 /**
- * Writes and updates that go into the tail of a cold shard without a look at its records (SPEC
- * S16). Superseding needs no look: it happens whenever the entries meet. A look is needed where a
- * shard would refuse something, date it anew, or write something because of it.
+ * Blind writes: writes and updates that are appended to the delta log of a cold shard without
+ * reading its records (SPEC S16). Superseding needs no read, because it happens whenever the
+ * entries are merged. A read is needed only if the shard might refuse a write, have it restamped,
+ * or write something in response.
  */
-import type { FloorMarks } from '../garbage/floor.js'
+import type { HorizonBounds } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { MillpondError } from '../errors.js'
 import { EMPTY_VECTOR, type StateVector } from '../base/state-vector.js'
@@ -14,27 +15,27 @@ import { entriesIn, type Run } from '../log/run.js'
 import { isClearing, type Write } from '../write/write.js'
 import { bytesOfRow } from '../record/entry-size.js'
 import { decodeUpdate } from '../log/update.js'
-import { endInRow, type ColdRow } from './shard-row.js'
+import { endInMetadata, type ColdMetadata } from './shard-row.js'
 import { entryOfWrite } from '../write/buffered-fields.js'
 
 /** Blind writes to one shard that are logged together. */
 export class BlindWrites {
-  readonly #row: ColdRow
+  readonly #row: ColdMetadata
   readonly #entries: Entry[] = []
   #newestVersion: number
   #recordBytes: number
 
-  constructor (row: ColdRow) {
+  constructor (row: ColdMetadata) {
     this.#row = row
     this.#newestVersion = row.facts.newestVersion
     this.#recordBytes = row.facts.recordBytes
   }
 
-  /** Whether a write can follow them without a look at its record. */
+  /** Whether a write can be added without reading its record. */
   takes (write: Write, limits: Limits): boolean {
-    const [{ version, operations, row }, { floor, facts: { claimedFields } }] = [write, this.#row]
+    const [{ version, operations, row }, { horizon, facts: { claimedFields } }] = [write, this.#row]
     if (operations !== undefined || claimedFields === null) return false
-    if (version <= this.#newestVersion || version <= floor.newest) return false
+    if (version <= this.#newestVersion || version <= horizon.newest) return false
     if (isClearing(write)) return claimedFields.length === 0
     return !claimedFields.some(field => row.shape.has(field)) &&
       this.#recordBytes + bytesOfRow(row) <= limits.maxRecordBytes
@@ -46,23 +47,27 @@ export class BlindWrites {
     this.#recordBytes += bytesOfRow(write.row)
   }
 
-  /** Gives them their dots. @param row as it is now */
-  deltas (row: ColdRow, incarnation: number, { maxDeltaBytes }: Limits): Uint8Array[] {
-    const [entries, clock] = [this.#entries, endInRow(row, incarnation)]
+  /**
+   * Assigns the dots, and encodes the writes.
+   * @param row the current metadata of the shard
+   */
+  deltas (row: ColdMetadata, incarnation: number, { maxDeltaBytes }: Limits): Uint8Array[] {
+    const [entries, clock] = [this.#entries, endInMetadata(row, incarnation)]
     entries.forEach((entry, i) => entry.setDot(incarnation, clock + i))
     return deltasOf({ incarnation, clock, length: entries.length, entries }, maxDeltaBytes)
   }
 }
 
 /**
- * The runs of an update that a row can follow.
- * @returns null for one that takes the whole shard: it changes the floor, has copies that the floor
- *   may trim (merge/late-copies.ts), or is refused there by name
+ * Decodes an update that can be applied to the shard metadata alone.
+ * @returns null if it needs the whole shard: it changes the GC horizon, has copies that may have to
+ *   be trimmed (merge/late-copies.ts), or is invalid, so that the shard has to refuse it with a
+ *   reason
  */
-export function plainRuns (floor: FloorMarks, update: Uint8Array, limits: Limits): Run[] | null {
+export function plainRuns (horizon: HorizonBounds, update: Uint8Array, limits: Limits): Run[] | null {
   try {
     const runs = decodeUpdate(update, limits)
-    return floor.below.size > 0 && hasCopies(runs) ? null : runs
+    return horizon.below.size > 0 && hasCopies(runs) ? null : runs
   } catch (error) {
     if (error instanceof MillpondError) return null
     throw error
@@ -70,37 +75,41 @@ export function plainRuns (floor: FloorMarks, update: Uint8Array, limits: Limits
 }
 
 /**
- * A delta from another region is a plain update once its premise is seen, which a row can tell.
- * Any other is given back whole: eras and copies (SPEC E29) take the whole shard.
+ * Splits a delta from another region into its causal dependency, which the metadata can check, and
+ * a plain update. Writer summaries and copies (SPEC E29) need the whole shard, so they are returned
+ * unsplit.
  */
 export function plainParts (
   delta: Uint8Array,
   limits: Limits
-): { readonly premise: StateVector, readonly update: Uint8Array } {
+): { readonly dependency: StateVector, readonly update: Uint8Array } {
   try {
-    const { premise, update } = partsOfDelta(delta, limits)
+    const { dependency, update } = partsOfDelta(delta, limits)
     if (update !== null && (update === delta || !hasCopies(decodeUpdate(update, limits)))) {
-      return { premise, update }
+      return { dependency, update }
     }
   } catch (error) {
     if (!(error instanceof MillpondError)) throw error
   }
-  return { premise: EMPTY_VECTOR, update: delta }
+  return { dependency: EMPTY_VECTOR, update: delta }
 }
 
 function hasCopies (runs: readonly Run[]): boolean {
   return entriesIn(runs).some(({ copied }) => copied !== null)
 }
 
-/** @param fresh as freshRuns gives them */
+/**
+ * Whether these runs can be merged without reading any record.
+ * @param fresh the result of `freshRuns`
+ */
 export function isBlindMerge (
-  { stateVector, floor }: ColdRow,
+  { stateVector, horizon }: ColdMetadata,
   fresh: readonly Run[],
   { limits, incarnation }: { limits: Limits, incarnation: number }
 ): boolean {
-  const lives = new Set(fresh.map(run => run.incarnation))
-  if (lives.has(incarnation) || stateVector.size + lives.size >= limits.maxIncarnationsPerShard) {
+  const incarnations = new Set(fresh.map(run => run.incarnation))
+  if (incarnations.has(incarnation) || stateVector.size + incarnations.size >= limits.maxIncarnationsPerShard) {
     return false
   }
-  return entriesIn(fresh).every(({ version, hasClaims }) => !hasClaims && version > floor.newest)
+  return entriesIn(fresh).every(({ version, hasFieldStates }) => !hasFieldStates && version > horizon.newest)
 }

@@ -1,39 +1,47 @@
-/** The blocks that one excerpt reads of a snapshot: each once, and checked. */
+/**
+ * Reading the blocks for one partial shard. Each block is read once, and checked against its
+ * checksum.
+ */
 import { decodeBlock, type Block } from '../blocks/block.js'
 import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
 import type { Snapshot } from '../blocks/snapshot.js'
 import { StoreError } from '../errors.js'
 import { checksum32 } from '../base/hash.js'
-import { piecesOf } from '../base/pieces.js'
+import { chunksOf } from '../base/pieces.js'
 import { decodeEntries } from '../log/update.js'
 import { entriesInPage, pageOfKey } from '../blocks/key-pages.js'
 
-/** Their key pages are read side by side. */
+/** The key pages of this many keys are read in parallel. */
 const KEYS_AT_ONCE = 8
-/** Keys cannot end early as a page of changes does, so they have the looks of several. */
-const PAGES_OF_LOOKS = 4
+/**
+ * A lookup of keys cannot end early as a page of changes can, so it may read as many blocks as this
+ * many pages.
+ */
+const KEY_READ_FACTOR = 4
 
 export interface BlockSource {
-  /** Null for a shard that was never folded. */
+  /** Null for a shard that was never compacted. */
   readonly snapshot: Snapshot | null
-  /** As Store.readBlock, for one shard. */
+  /** `Store.readBlock` for this shard. */
   readonly read: (index: number) => Promise<Uint8Array | undefined>
   readonly limits: Limits
-  /** Does a piece of work in a turn that has room for it. */
-  readonly inTurn: <T>(piece: () => T) => Promise<T>
+  /** Runs a chunk of work in a time slice that has budget left. */
+  readonly inTurn: <T>(chunk: () => T) => Promise<T>
 }
 
-/** The store does not give what it was given. Nothing changed. */
+/** The store returned something other than what was written. Nothing changed. */
 export class DamageError extends StoreError {
   constructor (message: string) {
     super(message, undefined, { changed: 'no' })
   }
 }
 
-/** Up to this stored size, one excerpt may read all blocks of a shard, even half-empty ones. */
+/**
+ * Up to this stored size, one partial shard may read all blocks of a shard, even half-empty ones.
+ */
 export function mostBytesForAnyKeys (limits: Limits): number {
-  return PAGES_OF_LOOKS * limits.maxBlockLooksPerPage * limits.maxColdBlockBytes / 2
+  return KEY_READ_FACTOR * limits.maxBlockLooksPerPage * limits.maxColdBlockBytes / 2
 }
 
 /** @throws DamageError, StoreError */
@@ -53,14 +61,17 @@ export class BlockReads {
   readonly #source: BlockSource
   readonly #read = new Map<number, Promise<Uint8Array>>()
   readonly #keys = new Set<string>()
-  /** By block, the places of the entries that may have one of the keys; null for all. */
+  /**
+   * By block, the positions of the entries that may have one of the keys. Null means that all are
+   * searched.
+   */
   readonly #places = new Map<number, Set<number> | null>()
 
   constructor (source: BlockSource) {
     this.#source = source
   }
 
-  /** How many blocks and key pages it has asked for. */
+  /** How many blocks and key pages it has requested. */
   get looks (): number {
     return this.#read.size
   }
@@ -73,7 +84,10 @@ export class BlockReads {
     return this.#keys.has(key)
   }
 
-  /** Finds out where a record lies. @returns false where it has too many entries or blocks */
+  /**
+   * Locates a record, and starts reading its blocks.
+   * @returns false if it has too many entries or blocks
+   */
   async want (key: string): Promise<boolean> {
     const { snapshot, limits } = this.#source
     this.#keys.add(key)
@@ -86,29 +100,29 @@ export class BlockReads {
     const page = await this.#once(directory.length + pageOfKey(key, keyPages))
     const entries = await this.#source.inTurn(() => entriesInPage(page, key))
     if (entries.length > limits.maxExcerptItems) return false
-    const mostLooks = this.looks + limits.maxBlockLooksPerPage
+    const mostReads = this.looks + limits.maxBlockLooksPerPage
     for (const entry of entries) {
       const index = directory.findLastIndex(({ entriesBefore }) => entriesBefore <= entry)
       const places = this.#places.get(index) ?? new Set()
       this.#places.set(index, places.add(entry - (directory[index]?.entriesBefore ?? 0)))
-      this.#once(index).catch(() => {}) // it fails again where the block is needed
-      if (this.looks > mostLooks) return false
+      this.#once(index).catch(() => {}) // The error surfaces again when the block is needed.
+      if (this.looks > mostReads) return false
     }
     return true
   }
 
-  /** @returns false where the records are too many or too large for an excerpt */
+  /** @returns false if the records are too many or too large for a partial shard */
   async wantAll (keys: readonly string[]): Promise<boolean> {
     const { maxBlockLooksPerPage, maxExcerptItems } = this.#source.limits
     if (keys.length > maxExcerptItems) return false
-    for (const some of piecesOf(keys, KEYS_AT_ONCE)) {
+    for (const some of chunksOf(keys, KEYS_AT_ONCE)) {
       const fit = await Promise.all(some.map(key => this.want(key)))
-      if (fit.includes(false) || this.looks > PAGES_OF_LOOKS * maxBlockLooksPerPage) return false
+      if (fit.includes(false) || this.looks > KEY_READ_FACTOR * maxBlockLooksPerPage) return false
     }
     return true
   }
 
-  /** A block that no key page covers may have entries of the wanted records. */
+  /** Adds a block that no key page covers to those that are searched for the wanted records. */
   search (index: number): void {
     this.#places.set(index, null)
   }

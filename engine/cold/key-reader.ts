@@ -1,22 +1,22 @@
 /**
- * Finds single records of a stored shard without its delta log in memory (SPEC S10). That log can
- * be half as large as the shard, so the logs of all cold shards would not fit.
+ * Point reads, which find single records without holding the delta log in memory (SPEC S10). That
+ * log can be half as large as the shard, so the logs of all cold shards would not fit.
  *
- *   KeyReader   lasts as long as the snapshot. It knows in which blocks a key may be
- *   KeyRecords  lasts for one read. It adds the entries of the deltas to those of the blocks
+ *   KeyReader    lasts as long as the snapshot. It knows in which blocks a key may be
+ *   KeyRecords   lasts for one read. It adds the entries of the deltas to those of the blocks
  */
 import { hashOfKey, keyHashesIn } from './key-hashes.js'
 import type { StateVector } from '../base/state-vector.js'
 import { firstLateBlock } from '../blocks/snapshot.js'
-import type { Floor } from '../garbage/floor.js'
+import type { Horizon } from '../garbage/floor.js'
 import { decodeEntries } from '../log/update.js'
 import { limitsOfStored } from '../merge/merging.js'
 import type { Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
 import { BlockReads, type BlockSource } from './block-reads.js'
 import { blocksOf } from './passes.js'
-import { endInRow, NO_SHARD_ROW } from './shard-row.js'
-import { fillExcerpt, isSmallRecord, type ExcerptSource, type Selection } from './excerpt.js'
+import { endInMetadata, EMPTY_METADATA } from './shard-row.js'
+import { fillPartialShard, isSmallRecord, type PartialShardSource, type Selection } from './excerpt.js'
 
 /** Each call that reads throws DamageError for a block that is missing, damaged or replaced. */
 export class KeyReader {
@@ -31,12 +31,15 @@ export class KeyReader {
     return new KeyReader(source, lateKeys)
   }
 
-  /** Without the snapshot. */
+  /** Its memory use, excluding the snapshot. */
   get bytes (): number {
     return this.lateKeys.reduce((sum, { byteLength }) => sum + byteLength, 0)
   }
 
-  /** The entries of these records in all blocks. @returns null where they take too many reads */
+  /**
+   * The entries of these records in all blocks.
+   * @returns null if they would take too many reads
+   */
   async entriesOf (keys: readonly string[]): Promise<Entry[] | null> {
     const reads = new BlockReads(this.source)
     if (!await reads.wantAll(keys)) return null
@@ -50,7 +53,7 @@ export class KeyReader {
   }
 }
 
-export class KeyRecords implements ExcerptSource {
+export class KeyRecords implements PartialShardSource {
   /** By key, and then by dot, because a delta may be given twice. */
   readonly #logged: ReadonlyMap<string, Map<string, Entry>>
 
@@ -67,18 +70,21 @@ export class KeyRecords implements ExcerptSource {
     return this.vectorNow()
   }
 
-  /** Takes a delta of the log. Those without any of the keys may be left out. */
+  /** Adds a delta of the log. Deltas without any of the keys may be skipped. */
   append (update: Uint8Array): void {
     const { snapshot, limits } = this.source
     const isWanted = (_: number, key: () => string): boolean => this.#logged.has(key())
     for (const entry of decodeEntries(update, limitsOfStored(limits), isWanted)) {
       const { key, incarnation, clock } = entry
-      if (clock < endInRow(snapshot ?? NO_SHARD_ROW, incarnation)) continue
+      if (clock < endInMetadata(snapshot ?? EMPTY_METADATA, incarnation)) continue
       this.#logged.get(key)?.getOrInsert(`${incarnation} ${clock}`, entry)
     }
   }
 
-  /** @param stored as KeyReader.entriesOf. @returns null where a record is too large */
+  /**
+   * @param stored the result of `KeyReader.entriesOf`
+   * @returns null if a record is too large
+   */
   select (stored: readonly Entry[]): Selection | null {
     const records = new Map(Array.from(this.#logged.keys(), key => [key, [] as Entry[]]))
     for (const entry of stored) records.get(entry.key)?.push(entry)
@@ -91,8 +97,8 @@ export class KeyRecords implements ExcerptSource {
     return [...stored, ...this.#logged.get(key)?.values() ?? []]
   }
 
-  makeExcerpt (empty: Shard, { records }: Selection, floor: Floor): void {
+  makeExcerpt (empty: Shard, { records }: Selection, horizon: Horizon): void {
     const entries = [...records].flatMap(([key, stored]) => this.#entriesOf(key, stored))
-    fillExcerpt(empty, entries, this.stateVector, floor)
+    fillPartialShard(empty, entries, this.stateVector, horizon)
   }
 }

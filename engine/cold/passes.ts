@@ -1,8 +1,8 @@
 /**
- * Passes over all blocks of a stored shard, with a few of them in memory at a time. They find the
- * records that no key names: those that are due, or are next in the order of keys.
+ * Scans over all blocks of a stored shard, with only a few in memory at a time. They find records
+ * whose keys are not known in advance: those that are due, or that are next in key order.
  *
- * Each throws DamageError for a block that is missing, damaged or replaced.
+ * Each scan throws DamageError for a block that is missing, damaged or replaced.
  */
 import { checkedBlock, type BlockSource } from './block-reads.js'
 import type { Entry } from '../record/entry.js'
@@ -12,17 +12,17 @@ import { decodeEntries } from '../log/update.js'
 import { heapOfEntry, heapOfKey } from './heap-bytes.js'
 import { firstLateBlock, isPage } from '../blocks/snapshot.js'
 
-/** Blocks that the store reads while one is used: each wait takes a turn of a busy node. */
+/** Blocks that are read ahead, because on a busy node each wait costs a turn of the event loop. */
 const BLOCKS_AHEAD = 4
 
-/** Whole records as they lie in the indexed blocks of one snapshot. */
-export interface Gathered {
-  /** Of that snapshot. */
+/** Whole records, as read from the indexed blocks of one snapshot. */
+export interface ScannedRecords {
+  /** Identifies that snapshot. */
   readonly checksums: readonly number[]
   readonly records: { get(key: string): readonly Entry[] | undefined }
 }
 
-/** @param part `all` checks the pages too */
+/** @param part 'all' also verifies the key and tombstone pages */
 export async function* blocksOf (
   source: BlockSource,
   part: 'indexed' | 'late' | 'all'
@@ -36,7 +36,7 @@ export async function* blocksOf (
   for (let index = from; index < to; index++) {
     while (reads.length <= BLOCKS_AHEAD && index + reads.length < to) {
       const read = checkedBlock(source, index + reads.length)
-      read.catch(() => {}) // it is awaited in its turn
+      read.catch(() => {}) // It is awaited below.
       reads.push(read)
     }
     const block = await reads.shift() as Uint8Array
@@ -55,10 +55,10 @@ export async function eachStored (
   }
 }
 
-export async function gatherKeys (
+export async function scanForKeys (
   source: BlockSource,
   keys: Pick<ReadonlySet<string>, 'has'>
-): Promise<Gathered> {
+): Promise<ScannedRecords> {
   const found = new OrderedMap<Entry[]>()
   await eachStored(source, 'indexed', entry => {
     if (keys.has(entry.key)) addTo(found, entry.key).push(entry)
@@ -72,35 +72,35 @@ function addTo (records: OrderedMap<Entry[]>, key: string): Entry[] {
   return entries
 }
 
-/** The records with the first keys above one key, as many as fit. One at least does. */
+/** The records with the first keys above `after`: as many as fit, and at least one. */
 export class KeyRange {
   readonly records = new OrderedMap<Entry[]>()
-  /** The last key, where more follow it. */
+  /** The last key, if more follow. */
   last: string | null = null
-  #room: number
+  #capacity: number
 
   constructor (readonly after: string | null, mostBytes: number) {
-    this.#room = mostBytes
+    this.#capacity = mostBytes
   }
 
   includes (key: string): boolean {
     return (this.last === null || key <= this.last) && (this.after === null || key > this.after)
   }
 
-  /** @param entry of the indexed blocks; left out for a key of the tail */
+  /** @param entry an entry of the indexed blocks. Omit it for a key from the delta log */
   offer (key: string, entry?: Entry): void {
     if (!this.includes(key)) return
     const entries = addTo(this.records, key)
     if (entry === undefined) return
-    this.#room -= heapOfEntry(entry) + (entries.push(entry) === 1 ? heapOfKey(key) : 0)
-    while (this.#room < 0 && this.records.size > 1) this.#dropLast()
+    this.#capacity -= heapOfEntry(entry) + (entries.push(entry) === 1 ? heapOfKey(key) : 0)
+    while (this.#capacity < 0 && this.records.size > 1) this.#dropLast()
   }
 
   #dropLast (): void {
     const key = this.records.lastKey as string
     const entries = this.records.get(key) ?? []
-    for (const entry of entries) this.#room += heapOfEntry(entry)
-    if (entries.length > 0) this.#room += heapOfKey(key)
+    for (const entry of entries) this.#capacity += heapOfEntry(entry)
+    if (entries.length > 0) this.#capacity += heapOfKey(key)
     this.records.delete(key)
     this.last = this.records.lastKey as string
   }

@@ -1,62 +1,62 @@
 /**
- * The source of a fold that makes new blocks from the old ones of a cold shard. Only the touched
- * records are in memory, as an excerpt: those of the tail, and those with a tombstone that may go.
- * The entries of all others pass through as they are.
+ * Compacting a cold shard, which makes new blocks from the old ones. Only the touched records are
+ * in memory, as a partial shard: those in the delta log, and those with a tombstone that may be
+ * purged. All other entries pass through unchanged.
  *
  *   old blocks --untouched entries--> queue --+
- *   excerpt ----------------------------------+--in dot order--> indexed blocks
- *   deltas that come meanwhile --------------------------------> late blocks
+ *   partial shard ----------------------------+--in dot order--> indexed blocks
+ *   deltas that arrive meanwhile ------------------------------> late blocks
  *
- *   invariants   the fold never takes the end of the queue for the end of the log
+ * The compaction must never mistake the end of the queue for the end of the log.
  */
 import { mostBytesOf, type Block } from '../blocks/block.js'
 import type { Entry } from '../record/entry.js'
-import type { FoldFacts } from '../blocks/facts.js'
+import type { ShardFacts } from '../blocks/facts.js'
 import type { Limits } from '../limits.js'
-import { ResidentSource, type FoldSource } from '../blocks/fold-source.js'
+import { ResidentSource, type CompactionSource } from '../blocks/fold-source.js'
 import type { Run } from '../log/run.js'
 import type { Shape } from '../row/shape.js'
 import type { Shard } from '../shard.js'
 import type { Steps } from '../steps.js'
 import { bytesOfEntry } from '../record/entry-size.js'
-import { claimsOf } from '../record/record.js'
+import { fieldStatesOf } from '../record/record.js'
 import { decodeEntries } from '../log/update.js'
 import { hash53 } from '../base/hash.js'
 import { isDeleted } from '../record/reading.js'
-import { isMute } from '../garbage/garbage.js'
+import { isTombstone } from '../garbage/garbage.js'
 import { kindOf } from '../fields/lookup.js'
 import { mostBytesOfRecord } from '../record/record-bytes.js'
 
-/** Hashes of keys are counted a list at a time. */
+/** Key hashes are spread over this many lists, and counted one list per step. */
 const HASH_LISTS = 256
 
 interface Queued {
   readonly entry: Entry
-  /** No more than it takes of a block's room. */
+  /** A lower bound on the block capacity that the entry uses. */
   readonly bytes: number
 }
 
-export class Refold implements FoldSource {
+export class ColdCompactionSource implements CompactionSource {
   readonly vectors
-  readonly #excerpt: Shard
+  readonly #partialShard: Shard
   readonly #resident: ResidentSource
-  readonly #old: FoldFacts
+  readonly #old: ShardFacts
   readonly #limits: Limits
   readonly #queue: Queued[] = []
   readonly #late = new Map<number, Entry[]>()
   /** Untouched entries whose records have others. */
   readonly #notAlone = new Set<Entry>()
-  /** Of their keys; negative where the entry shows nothing. */
+  /** The key hashes of those entries, negated for a tombstone. */
   readonly #hashes = Array.from({ length: HASH_LISTS }, (): number[] => [])
-  /** Beside those of the excerpt. */
+  /** The counts in addition to those of the partial shard. */
   readonly #more = { keys: 0, liveEntries: 0, records: 0, lateBytes: 0, isExact: true }
   #queuedBytes = 0
   #isRead = false
 
-  /** @param old of the last snapshot */
-  constructor (excerpt: Shard, old: FoldFacts, limits: Limits) {
-    const { stateVector, liveEntries } = this.#excerpt = excerpt
-    this.#resident = new ResidentSource(excerpt)
+  /** @param old the facts of the previous snapshot */
+  constructor (partialShard: Shard, old: ShardFacts, limits: Limits) {
+    const { stateVector, liveEntries } = this.#partialShard = partialShard
+    this.#resident = new ResidentSource(partialShard)
     this.#old = old
     this.#limits = limits
     this.vectors = {
@@ -66,11 +66,11 @@ export class Refold implements FoldSource {
   }
 
   get owner (): Shard {
-    return this.#excerpt
+    return this.#partialShard
   }
 
-  /** Whether the next step of the fold needs another of the old blocks. */
-  get isHungry (): boolean {
+  /** Whether the next step of the compaction needs another old block. */
+  get needsBlock (): boolean {
     return !this.#isRead &&
       (this.#queuedBytes <= this.#limits.maxBlockBytes || this.#queue.length < 2)
   }
@@ -93,12 +93,12 @@ export class Refold implements FoldSource {
   #takeSibling (entry: Entry): void {
     const hash = hash53(entry.key)
     this.#notAlone.add(entry)
-    this.#hashes[hash % HASH_LISTS]?.push(isMute(entry) ? -hash : hash)
-    // Only its whole record tells whether a removal leaves something of the field.
-    if (claimsOf(entry).some(claim => kindOf(claim).isMute(claim))) this.#more.isExact = false
+    this.#hashes[hash % HASH_LISTS]?.push(isTombstone(entry) ? -hash : hash)
+    // Only the whole record shows whether a removal leaves anything of the field.
+    if (fieldStatesOf(entry).some(fieldState => kindOf(fieldState).isMute(fieldState))) this.#more.isExact = false
   }
 
-  /** There is no further block. */
+  /** Call this after the last old block. It finishes the counts. */
   *ending (): Steps {
     for (const hashes of this.#hashes.splice(0).filter(({ length }) => length > 0)) {
       this.#more.keys += new Set(hashes.map(Math.abs)).size
@@ -108,7 +108,7 @@ export class Refold implements FoldSource {
     this.#isRead = true
   }
 
-  /** Takes the new runs of a delta that has come after those of the excerpt. */
+  /** Adds the new runs of a delta that arrived after the partial shard was made. */
   append (fresh: readonly Run[]): void {
     for (const { incarnation, clock, length, entries } of fresh) {
       const late = this.#late.get(incarnation) ?? []
@@ -122,22 +122,25 @@ export class Refold implements FoldSource {
     return this
   }
 
-  eachLive (life: number, from: number, visit: (entry: Entry) => boolean): void {
+  eachLive (incarnation: number, from: number, visit: (entry: Entry) => boolean): void {
     const walk = { goesOn: true }
-    this.#excerpt.log.eachLive(
-      life,
+    this.#partialShard.log.eachLive(
+      incarnation,
       from,
-      own => walk.goesOn = this.#pass(life, own.clock, visit) && visit(own)
+      own => walk.goesOn = this.#pass(incarnation, own.clock, visit) && visit(own)
     )
-    if (!walk.goesOn || !this.#pass(life, Infinity, visit)) return
-    const late = this.#late.get(life) ?? []
+    if (!walk.goesOn || !this.#pass(incarnation, Infinity, visit)) return
+    const late = this.#late.get(incarnation) ?? []
     while (late[0] !== undefined && visit(late[0])) late.shift()
   }
 
-  /** @returns whether all queued entries of the life below a clock were taken */
-  #pass (life: number, below: number, visit: (entry: Entry) => boolean): boolean {
+  /**
+   * Visits the queued entries of an incarnation below a clock.
+   * @returns whether the visitor accepted all of them
+   */
+  #pass (incarnation: number, below: number, visit: (entry: Entry) => boolean): boolean {
     for (let next; (next = this.#queue[0]) !== undefined; this.#queue.shift()) {
-      if (next.entry.incarnation !== life || next.entry.clock >= below) return true
+      if (next.entry.incarnation !== incarnation || next.entry.clock >= below) return true
       if (!visit(next.entry)) return false
       this.#queuedBytes -= next.bytes
     }
@@ -150,10 +153,10 @@ export class Refold implements FoldSource {
   }
 
   #isOwn ({ key }: Entry): boolean {
-    return this.#excerpt.index.get(key) !== undefined
+    return this.#partialShard.index.get(key) !== undefined
   }
 
-  note (facts: FoldFacts, entries: readonly Entry[], isLate: boolean): void {
+  note (facts: ShardFacts, entries: readonly Entry[], isLate: boolean): void {
     if (isLate) return entries.forEach(entry => this.#noteLate(entry))
     this.#resident.note(facts, entries.filter(entry => this.#isOwn(entry)), false)
     for (const entry of entries.filter(each => !this.#isOwn(each))) {
@@ -162,20 +165,20 @@ export class Refold implements FoldSource {
     }
   }
 
-  /** As in rowAfter. */
+  /** Counts an upper bound, like `metadataAfter`. */
   #noteLate (entry: Entry): void {
     this.#more.keys++
     this.#more.liveEntries++
     this.#more.lateBytes += bytesOfEntry(entry)
-    if (!isMute(entry)) this.#more.records++
+    if (!isTombstone(entry)) this.#more.records++
   }
 
-  counted (facts: FoldFacts, isExact: boolean): FoldFacts {
+  counted (facts: ShardFacts, isExact: boolean): ShardFacts {
     const more = this.#more
     return {
       ...facts,
-      keys: this.#excerpt.index.size + more.keys,
-      liveEntries: this.#excerpt.liveEntries + more.liveEntries,
+      keys: this.#partialShard.index.size + more.keys,
+      liveEntries: this.#partialShard.liveEntries + more.liveEntries,
       records: facts.records + more.records,
       recordBytes: facts.recordBytes + more.lateBytes,
       isExact: isExact && more.isExact

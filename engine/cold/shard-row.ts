@@ -5,47 +5,50 @@
 import { EMPTY_VECTOR, covers, join, type StateVector } from '../base/state-vector.js'
 import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
-import { NO_FLOOR, endBelow, marksOf, type Floor, type FloorMarks } from '../garbage/floor.js'
+import { NO_HORIZON, endBelow, horizonBoundsOf, type Horizon, type HorizonBounds } from '../garbage/floor.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { Shard } from '../shard.js'
-import type { ShardRow } from '../blocks/snapshot.js'
+import type { ShardMetadata } from '../blocks/snapshot.js'
 import type { Steps } from '../steps.js'
-import { isMute } from '../garbage/garbage.js'
+import { isTombstone } from '../garbage/garbage.js'
 import { noFacts, noteEntry, noteRecord, withCounts } from '../blocks/facts.js'
 import { bytesOfEntry } from '../record/entry-size.js'
 
-export const NO_SHARD_ROW: ShardRow = {
+export const EMPTY_METADATA: ShardMetadata = {
   stateVector: EMPTY_VECTOR,
-  floor: NO_FLOOR,
+  horizon: NO_HORIZON,
   facts: noFacts()
 }
 
-/** A row as it stays in memory. Its graves may be thousands: only the snapshot has them. */
-export type ColdRow = Omit<ShardRow, 'floor'> & { readonly floor: FloorMarks }
+/**
+ * The metadata as it is kept in memory. It omits the compacted tombstones, which may be thousands.
+ * Only the snapshot has them.
+ */
+export type ColdMetadata = Omit<ShardMetadata, 'horizon'> & { readonly horizon: HorizonBounds }
 
-type RowVectors = Pick<ColdRow, 'stateVector' | 'floor'>
+type MetadataVectors = Pick<ColdMetadata, 'stateVector' | 'horizon'>
 
-/** The whole floor of a cold shard. No update of a tail changes it. */
-export function floorWith ({ floor }: RowVectors, snapshot: ShardRow | null): Floor {
-  return floor === NO_FLOOR ? NO_FLOOR : { ...snapshot?.floor ?? NO_FLOOR, ...marksOf(floor) }
+/** The whole GC horizon of a cold shard. Updates in the delta log never change it. */
+export function horizonWith ({ horizon }: MetadataVectors, snapshot: ShardMetadata | null): Horizon {
+  return horizon === NO_HORIZON ? NO_HORIZON : { ...snapshot?.horizon ?? NO_HORIZON, ...horizonBoundsOf(horizon) }
 }
 
 /** The next clock of an incarnation, also of a retired one. */
-export function endInRow ({ stateVector, floor }: RowVectors, incarnation: number): number {
-  return stateVector.get(incarnation) ?? endBelow(floor, incarnation)
+export function endInMetadata ({ stateVector, horizon }: MetadataVectors, incarnation: number): number {
+  return stateVector.get(incarnation) ?? endBelow(horizon, incarnation)
 }
 
-/** As Shard.known. */
-export function knownInRow ({ stateVector, floor }: RowVectors): StateVector {
-  return floor.below.size === 0 ? stateVector : join(stateVector, floor.below)
+/** The state vector including retired incarnations, like `Shard.known`. */
+export function knownInMetadata ({ stateVector, horizon }: MetadataVectors): StateVector {
+  return horizon.below.size === 0 ? stateVector : join(stateVector, horizon.below)
 }
 
-/** The parts of an update that are new; null where it lies behind a gap. */
-export function freshRuns (row: RowVectors, runs: readonly Run[]): Run[] | null {
+/** The parts of an update that are new, or null if there is a gap before it. */
+export function freshRuns (metadata: MetadataVectors, runs: readonly Run[]): Run[] | null {
   const fresh: Run[] = []
   let last: Run | undefined
   for (const run of runs) {
-    const end = endInRow(row, run.incarnation)
+    const end = endInMetadata(metadata, run.incarnation)
     if (run.incarnation !== last?.incarnation && run.clock > end) return null
     const part = runFrom(last = run, end)
     if (part !== null) fresh.push(part)
@@ -53,28 +56,32 @@ export function freshRuns (row: RowVectors, runs: readonly Run[]): Run[] | null 
   return fresh
 }
 
-/** The row with an update of its tail. Those of one tail may come in any order. */
-export function rowAfter (row: ColdRow, runs: readonly Run[], limits: Limits): ColdRow {
-  const stateVector = new Map(row.stateVector)
-  const facts = Object.assign(noFacts(), row.facts) // a spread of it takes several times as long
+/**
+ * The metadata after an update of the delta log. The updates of one log may be applied in any
+ * order.
+ */
+export function metadataAfter (metadata: ColdMetadata, runs: readonly Run[], limits: Limits): ColdMetadata {
+  const stateVector = new Map(metadata.stateVector)
+  // A spread would take several times as long.
+  const facts = Object.assign(noFacts(), metadata.facts)
   facts.isExact = false
   for (const { incarnation, clock, length, entries } of runs) {
-    if (clock + length > endInRow(row, incarnation)) stateVector.set(incarnation, clock + length)
+    if (clock + length > endInMetadata(metadata, incarnation)) stateVector.set(incarnation, clock + length)
     for (const entry of entries ?? []) {
       noteEntry(facts, entry, limits)
       facts.recordBytes += bytesOfEntry(entry)
       facts.keys++
       facts.liveEntries++
-      if (!isMute(entry)) facts.records++
+      if (!isTombstone(entry)) facts.records++
     }
   }
-  return { stateVector, floor: row.floor, facts }
+  return { stateVector, horizon: metadata.horizon, facts }
 }
 
-/** The row of a shard as it is at the last step. It may change between them. */
-export function* rowOfShard (shard: Shard, limits: Limits): Steps<ShardRow> {
+/** Computes the metadata of a shard as of the last step. The shard may change between steps. */
+export function* metadataOfShard (shard: Shard, limits: Limits): Steps<ShardMetadata> {
   const facts = noFacts()
-  const [began, { floor }] = [new Map(shard.stateVector), shard]
+  const [began, { horizon }] = [new Map(shard.stateVector), shard]
   const note = (entry: Entry): boolean => {
     noteEntry(facts, entry, limits)
     noteRecord(facts, entry, shard)
@@ -82,7 +89,7 @@ export function* rowOfShard (shard: Shard, limits: Limits): Steps<ShardRow> {
   }
   yield* shard.walking(note)
   const stateVector = new Map(shard.stateVector)
-  for (const life of stateVector.keys()) shard.log.eachLive(life, began.get(life) ?? 0, note)
-  const isExact = covers(began, stateVector) && floor === shard.floor
-  return { stateVector, floor: shard.floor, facts: withCounts(facts, shard, isExact) }
+  for (const incarnation of stateVector.keys()) shard.log.eachLive(incarnation, began.get(incarnation) ?? 0, note)
+  const isExact = covers(began, stateVector) && horizon === shard.horizon
+  return { stateVector, horizon: shard.horizon, facts: withCounts(facts, shard, isExact) }
 }

@@ -1,46 +1,49 @@
 /**
- * Makes excerpts of a stored shard without loading it (SPEC S10), for pages of its log or its keys.
+ * Range reads, which make partial shards for pages of the log or of the keys (SPEC S10). They have
+ * two phases:
  *
- *   select   waits for the store: the entries of some records in the indexed blocks
- *   make     at once: merges them with the tail as it is by then
+ *   select   asynchronous: reads the entries of some records from the indexed blocks
+ *   make     synchronous: merges them with the delta log as it is by then
  *
- * Late blocks and deltas have no key pages. Their entries are kept in memory.
+ * Late blocks and deltas have no key pages, so their entries are kept in memory.
  */
 import { BlockReads, type BlockSource } from './block-reads.js'
 import type { Entry } from '../record/entry.js'
-import { NO_FLOOR, type Floor } from '../garbage/floor.js'
-import { UNHEARD, admit, entriesOf, type Index } from '../record/record.js'
+import { NO_HORIZON, type Horizon } from '../garbage/floor.js'
+import { NO_SINKS, admit, entriesOf, type Index } from '../record/record.js'
 import { LargeMap } from '../large-map.js'
 import type { Shard } from '../shard.js'
 import type { StateVector } from '../base/state-vector.js'
-import { eachStored, type Gathered } from './passes.js'
+import { eachStored, type ScannedRecords } from './passes.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
 import { freshRuns } from './shard-row.js'
 import { heapOfEntry, heapOfKey } from './heap-bytes.js'
 import { limitsOfStored } from '../merge/merging.js'
-import { fillExcerpt, isSmallRecord, type ExcerptSource, type Selection } from './excerpt.js'
+import { fillPartialShard, isSmallRecord, type PartialShardSource, type Selection } from './excerpt.js'
 
 /** Entries of one incarnation, ascending. */
-interface EntryStretch {
+interface EntryRange {
   readonly entries: readonly Entry[]
-  /** Those whose records have further entries in the indexed blocks; null for the tail. */
+  /**
+   * The entries whose records have further entries in the indexed blocks. Null for the delta log.
+   */
   readonly others: ReadonlySet<Entry | undefined> | null
 }
 
 /** Each call that reads throws DamageError for a block that is missing, damaged or replaced. */
-export class SnapshotReader implements ExcerptSource {
-  /** About what the tail takes in memory. */
+export class SnapshotReader implements PartialShardSource {
+  /** The approximate memory use of the delta log. */
   bytes = 0
   readonly #source: BlockSource
   readonly #ends: Map<number, number>
-  readonly #tail: Index
+  readonly #deltaLog: Index
   /** The same entries by incarnation, with those that were superseded. */
-  readonly #tailLog = new Map<number, Entry[]>()
+  readonly #deltasByIncarnation = new Map<number, Entry[]>()
 
   private constructor (source: BlockSource) {
     this.#source = source
     this.#ends = new Map(source.snapshot?.stateVector)
-    this.#tail = new LargeMap(source.limits.maxKeysPerTable)
+    this.#deltaLog = new LargeMap(source.limits.maxKeysPerTable)
   }
 
   /** Reads the late blocks. */
@@ -59,12 +62,12 @@ export class SnapshotReader implements ExcerptSource {
   }
 
   /**
-   * Takes the next update of the tail. One behind a gap changes nothing, as in a shard.
+   * Adds the next update of the delta log. As in a shard, an update after a gap changes nothing.
    * @throws UpdateRefusedError
    */
   append (update: Uint8Array): void {
     const { snapshot, limits } = this.#source
-    const seen = { stateVector: this.#ends, floor: snapshot?.floor ?? NO_FLOOR }
+    const seen = { stateVector: this.#ends, horizon: snapshot?.horizon ?? NO_HORIZON }
     const runs = decodeUpdate(update, limitsOfStored(limits))
     for (const { incarnation, clock, length, entries } of freshRuns(seen, runs) ?? []) {
       this.#ends.set(incarnation, clock + length)
@@ -73,35 +76,35 @@ export class SnapshotReader implements ExcerptSource {
   }
 
   #keep (entry: Entry): void {
-    const log = this.#tailLog.get(entry.incarnation)
-    if (log === undefined) this.#tailLog.set(entry.incarnation, [entry])
+    const log = this.#deltasByIncarnation.get(entry.incarnation)
+    if (log === undefined) this.#deltasByIncarnation.set(entry.incarnation, [entry])
     else log.push(entry)
     this.bytes += heapOfEntry(entry) + heapOfKey(entry.key)
-    admit(this.#tail, entry, UNHEARD)
+    admit(this.#deltaLog, entry, NO_SINKS)
   }
 
   /** The entries of late blocks and deltas, those that come meanwhile included. */
-  *tailAbove (since: StateVector): Generator<Entry, void> {
-    for (const [life, log] of this.#tailLog) {
-      const from = since.get(life) ?? 0
+  *deltaLogAbove (since: StateVector): Generator<Entry, void> {
+    for (const [incarnation, log] of this.#deltasByIncarnation) {
+      const from = since.get(incarnation) ?? 0
       let at = from === 0 ? 0 : log.findLastIndex(({ clock }) => clock < from) + 1
       while (at < log.length) yield log[at++] as Entry
     }
   }
 
-  /** Whether they are of its snapshot. */
-  mayUse ({ checksums }: Pick<Gathered, 'checksums'>): boolean {
+  /** Whether these records were read from this reader's snapshot. */
+  mayUse ({ checksums }: Pick<ScannedRecords, 'checksums'>): boolean {
     const own = this.#source.snapshot?.checksums ?? []
     return own.length === checksums.length && own.every((each, i) => each === checksums[i])
   }
 
-  /** As selectKeys, without a read. */
-  selectGathered (keys: readonly string[], gathered: Gathered): Selection | null {
+  /** Like `selectKeys`, from records that were already read. */
+  selectScanned (keys: readonly string[], gathered: ScannedRecords): Selection | null {
     const records = new Map(keys.map(key => [key, gathered.records.get(key) ?? []]))
     return this.mayUse(gathered) && this.#areSmall(records) ? { records } : null
   }
 
-  /** @returns null where the records are too many or too large for an excerpt */
+  /** @returns null if the records are too many or too large for a partial shard */
   async selectKeys (keys: readonly string[]): Promise<Selection | null> {
     const reads = new BlockReads(this.#source)
     if (!await reads.wantAll(keys)) return null
@@ -110,10 +113,10 @@ export class SnapshotReader implements ExcerptSource {
   }
 
   /**
-   * The first records that have an entry above `since`. Each incarnation has its share of them, and
-   * one at least. The selection ends early after limits.maxBlockLooksPerPage.
-   * @param isForPeer whether a record may lack entries that take nothing from these
-   * @returns null as selectKeys
+   * Selects the first records that have an entry above `since`. Each incarnation gets its share of
+   * them, and at least one. The selection ends early after limits.maxBlockLooksPerPage reads.
+   * @param isForPeer if true, a record may lack entries that supersede nothing of the selected ones
+   * @returns null if the records are too many or too large for a partial shard
    */
   async selectAbove (
     since: StateVector,
@@ -123,17 +126,17 @@ export class SnapshotReader implements ExcerptSource {
     const reads = new BlockReads(this.#source)
     const records = new Map<string, Entry[]>()
     const until = new Map(this.#ends)
-    const lives = [...until].filter(([life, end]) => (since.get(life) ?? 0) < end)
-    for (const [place, [life]] of lives.entries()) {
-      const [before, share] = [records.size, isForPeer ? 1 : (place + 1) / lives.length]
+    const incarnations = [...until].filter(([incarnation, end]) => (since.get(incarnation) ?? 0) < end)
+    for (const [place, [incarnation]] of incarnations.entries()) {
+      const [before, share] = [records.size, isForPeer ? 1 : (place + 1) / incarnations.length]
       const isFull = (): boolean =>
         records.size > before &&
         (records.size >= most * share ||
           reads.looks >= this.#source.limits.maxBlockLooksPerPage * share)
-      walk: for await (const { entries, others } of this.#above(life, since, reads)) {
+      walk: for await (const { entries, others } of this.#above(incarnation, since, reads)) {
         for (const entry of entries) {
           if (!records.has(entry.key) && isFull()) {
-            until.set(life, entry.clock)
+            until.set(incarnation, entry.clock)
             break walk
           }
           const stored = records.get(entry.key) ?? []
@@ -145,8 +148,9 @@ export class SnapshotReader implements ExcerptSource {
           } else if (others !== null) stored.push(entry)
         }
       }
-      // A slow reader has to come to the records that change all the time (engine/changes.ts).
-      const latest = this.#tailLog.get(life)?.at(-1)?.key
+      // Include the latest record, so that a slow reader reaches records that change constantly
+      // (engine/changes.ts).
+      const latest = this.#deltasByIncarnation.get(incarnation)?.at(-1)?.key
       if (isForPeer || latest === undefined || records.has(latest)) continue
       records.set(latest, [])
       if (!await reads.want(latest)) return null
@@ -154,35 +158,38 @@ export class SnapshotReader implements ExcerptSource {
     return await this.#complete(records, reads) ? { records, until } : null
   }
 
-  /** Whether its key has to be looked up. A peer only needs to know what is left of the entry. */
-  #needsRecord (entry: Entry, others: EntryStretch['others'], isForPeer: boolean): boolean {
-    const { key, version, hasClaims } = entry
+  /**
+   * Whether the entry's whole record has to be read. A peer only needs to know what is left of the
+   * entry itself.
+   */
+  #needsRecord (entry: Entry, others: EntryRange['others'], isForPeer: boolean): boolean {
+    const { key, version, hasFieldStates } = entry
     if (others !== null) {
-      return others.has(entry) && (!isForPeer || (hasClaims && this.#tail.get(key) !== undefined))
+      return others.has(entry) && (!isForPeer || (hasFieldStates && this.#deltaLog.get(key) !== undefined))
     }
-    return !isForPeer || hasClaims || version <= (this.#source.snapshot?.facts.newestVersion ?? 0)
+    return !isForPeer || hasFieldStates || version <= (this.#source.snapshot?.facts.newestVersion ?? 0)
   }
 
   async *#above (
-    life: number,
+    writer: number,
     since: StateVector,
     reads: BlockReads
-  ): AsyncGenerator<EntryStretch> {
+  ): AsyncGenerator<EntryRange> {
     const { snapshot, limits, inTurn } = this.#source
-    const from = since.get(life) ?? 0
-    const isAbove = (entry: Entry): boolean => entry.incarnation === life && entry.clock >= from
-    const directory = from < (snapshot?.stateVector.get(life) ?? 0) ? snapshot?.directory ?? [] : []
+    const from = since.get(writer) ?? 0
+    const isAbove = (entry: Entry): boolean => entry.incarnation === writer && entry.clock >= from
+    const directory = from < (snapshot?.stateVector.get(writer) ?? 0) ? snapshot?.directory ?? [] : []
     const first = directory.findLastIndex(({ incarnation, clock }) =>
-      incarnation > life || (incarnation === life && clock <= from)
+      incarnation > writer || (incarnation === writer && clock <= from)
     )
-    for (let index = first; (directory[index]?.incarnation ?? 0) >= life; index++) {
+    for (let index = first; (directory[index]?.incarnation ?? 0) >= writer; index++) {
       const { update, notAlone } = await reads.block(index)
       const entries = await inTurn(() => decodeEntries(update, limits))
       const others = new Set(notAlone.map(place => entries[place]))
       yield { entries: entries.filter(isAbove), others }
     }
-    const tail = this.#tailLog.get(life) ?? []
-    const above = tail.slice(tail.findLastIndex(entry => !isAbove(entry)) + 1)
+    const deltaLog = this.#deltasByIncarnation.get(writer) ?? []
+    const above = deltaLog.slice(deltaLog.findLastIndex(entry => !isAbove(entry)) + 1)
     yield { entries: above.filter(({ live }) => live), others: null }
   }
 
@@ -199,12 +206,12 @@ export class SnapshotReader implements ExcerptSource {
   }
 
   #entriesOf (key: string, stored: readonly Entry[]): readonly Entry[] {
-    const later = this.#tail.get(key)
+    const later = this.#deltaLog.get(key)
     return later === undefined ? stored : stored.concat(entriesOf(later))
   }
 
-  makeExcerpt (empty: Shard, { records }: Selection, floor: Floor): void {
+  makeExcerpt (empty: Shard, { records }: Selection, horizon: Horizon): void {
     const entries = [...records].flatMap(([key, stored]) => this.#entriesOf(key, stored))
-    fillExcerpt(empty, entries, this.#ends, floor)
+    fillPartialShard(empty, entries, this.#ends, horizon)
   }
 }

@@ -1,8 +1,8 @@
 /**
  * How a shard drops tombstones that no replica and no consumer needs any more, and incarnations
- * that own nothing live. Its floor is raised above all that it drops. See garbage.ts.
+ * that own nothing live. Its GC horizon is raised above all that it drops. See garbage.ts.
  */
-import { joinFloors, NO_FLOOR } from '../garbage/floor.js'
+import { joinHorizons, NO_HORIZON } from '../garbage/floor.js'
 import { writtenAt, idleCheck, isStable, mayBePurged,
   type CollectOptions } from '../garbage/garbage.js'
 import type { Entry } from '../record/entry.js'
@@ -11,24 +11,25 @@ import type { StateVector } from '../base/state-vector.js'
 import { weightOfEntry } from '../log/walking.js'
 import type { Steps } from '../steps.js'
 import { flush } from '../write/flushing.js'
-import { dropBuried, encodeBurial, type Burial } from './burials.js'
-import { survey, type Survey } from './survey.js'
+import { dropPurged, encodePurge, type Purge } from './burials.js'
+import { findPurgeable, type PurgeCandidates } from './survey.js'
 
-export interface Collected extends Pick<Survey, 'liveBytes'> {
+export interface GcResult extends Pick<PurgeCandidates, 'liveBytes'> {
   readonly dropped: number
 }
 
 /**
- * Drops tombstones. The shard may change between two steps, and the rest may be left out.
- * @param onBurial takes the bytes that a store needs of a step
+ * Purges tombstones in steps. The shard may change between two steps, and the caller may stop
+ * early.
+ * @param onPurge receives the purge record of each step, for the store
  */
 export function* collectTombstones (
   state: ShardState,
   options: CollectOptions,
-  onBurial?: (bytes: Uint8Array) => void
-): Steps<Collected> {
+  onPurge?: (bytes: Uint8Array) => void
+): Steps<GcResult> {
   flush(state)
-  const { found, liveBytes } = yield* survey(state, options)
+  const { found, liveBytes } = yield* findPurgeable(state, options)
   let [dropped, forced] = [0, 0]
   try {
     for (let at = 0; at < found.length;) {
@@ -43,9 +44,9 @@ export function* collectTombstones (
         if (mayBePurged(entry, options, now)) some.push(entry)
       }
       if (some.length === 0) continue
-      const burial = dropTombstones(state, some, options)
-      onBurial?.(encodeBurial(burial))
-      dropped += burial.size
+      const purge = dropTombstones(state, some, options)
+      onPurge?.(encodePurge(purge))
+      dropped += purge.size
       forced += some.filter(entry => !isStable(entry, options)).length
     }
   } finally {
@@ -55,22 +56,26 @@ export function* collectTombstones (
   return { dropped, liveBytes }
 }
 
-/** @param dropped entries that are idle */
+/** @param dropped tombstones that passed `idleCheck` */
 export function dropTombstones (
   state: ShardState,
   dropped: readonly Entry[],
   options: CollectOptions
-): Burial {
+): Purge {
   const now = state.now()
-  // A replica that has not seen a tombstone needs its grave, however long the tombstone has waited.
-  const buriedAt = (entry: Entry): number =>
+  // A replica that has not seen a tombstone needs its compacted form, however old the tombstone is.
+  // So its retention starts now.
+  const purgedAt = (entry: Entry): number =>
     Math.max(writtenAt(entry, now), isStable(entry, options) ? 0 : now)
-  const burial = new Map(dropped.map(entry => [entry, buriedAt(entry)]))
-  dropBuried(state, burial)
-  return burial
+  const purge = new Map(dropped.map(entry => [entry, purgedAt(entry)]))
+  dropPurged(state, purge)
+  return purge
 }
 
-/** Takes incarnations that own nothing live out of the state vector. @returns their ids */
+/**
+ * Removes incarnations without live entries from the state vector.
+ * @returns their ids
+ */
 export function retireIncarnations (
   state: ShardState,
   stable: StateVector,
@@ -84,8 +89,8 @@ export function retireIncarnations (
     retired.push(incarnation)
   }
   if (retired.length === 0) return retired
-  state.floor = joinFloors(state.floor, {
-    ...NO_FLOOR,
+  state.horizon = joinHorizons(state.horizon, {
+    ...NO_HORIZON,
     below: new Map(retired.map(incarnation => [incarnation, log.end(incarnation)]))
   }, state.limits)
   state.forget(retired)

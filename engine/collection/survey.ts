@@ -1,24 +1,25 @@
-/** Finds the tombstones that a shard may drop, in steps. The shard may change between them. */
 import { eachLogged } from '../log/walking.js'
-import { claimsOf } from '../record/crowds.js'
-import { bytesOfClaims, bytesOfOperations } from '../record/entry-size.js'
+import { fieldStatesOf } from '../record/crowds.js'
+import { bytesOfFieldStates, bytesOfOperations } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 import type { Steps } from '../steps.js'
 import { idleCheck, mayBePurged, type CollectOptions } from '../garbage/garbage.js'
 import { PART_HEADER_BYTES } from '../table/parts.js'
 
-/** About what the numbers of an entry, or a claim, take in a block. */
+/** The approximate bytes that the numbers of an entry or a field state take in a block. */
 const ITEM_BYTES = 12
 
-export interface Survey {
-  /** Each object may have become another entry since. */
+export interface PurgeCandidates {
+  /**
+   * The tombstones that may be purged. Each object may since have been reused for another entry.
+   */
   readonly found: readonly Entry[]
-  /** About what the other entries would take in a snapshot. */
+  /** The approximate size of the other entries in a snapshot. */
   readonly liveBytes: number
 }
 
-export function* survey (state: ShardState, options: CollectOptions): Steps<Survey> {
+export function* findPurgeable (state: ShardState, options: CollectOptions): Steps<PurgeCandidates> {
   const { log, table, limits } = state
   const now = state.now()
   const isIdle = idleCheck(table, options.before, now)
@@ -34,13 +35,13 @@ export function* survey (state: ShardState, options: CollectOptions): Steps<Surv
 }
 
 function storedBytesOf (entry: Entry): number {
-  const claims = claimsOf(entry)
-  return entry.key.length + entry.bytes.length + bytesOfClaims(claims) + bytesOfOperations(claims) +
-    (1 + claims.length) * ITEM_BYTES
+  const fieldStates = fieldStatesOf(entry)
+  return entry.key.length + entry.bytes.length + bytesOfFieldStates(fieldStates) + bytesOfOperations(fieldStates) +
+    (1 + fieldStates.length) * ITEM_BYTES
 }
 
-/** Whether a logged tombstone is idle. */
-export function* hasIdle (state: ShardState, before: number): Steps<boolean> {
+/** Whether the log has a tombstone that is old enough to be purged. */
+export function* hasPurgeable (state: ShardState, before: number): Steps<boolean> {
   const isIdle = idleCheck(state.table, before, state.now())
   let isFound = false
   yield* eachLogged(state.log, state.limits, entry => {

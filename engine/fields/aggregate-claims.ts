@@ -1,20 +1,23 @@
 /**
- * The state of a counter, maximum or minimum is a set of dated operations, in claims of rows:
+ * The state of a counter, maximum or minimum is a set of timestamped operations. They are stored as
+ * rows in field states of three forms:
  *
- *   batch     the operations that a replica took between two flushes
- *   summary   stands for the batches of one incarnation in a range of its clock (summaries.ts)
- *   ids       the identities of summarized increments. It shows nothing, so it is purged like a
+ *   batch     the operations that a replica accepted between two flushes
+ *   summary   replaces the batches of one incarnation within a range of its clock
+ *   ids       the identities of summarized increments. It has no value, so it is purged like a
  *             tombstone, and the identities move to the archive on disk
  *
- * A claim loses rows as an entry loses fields: each replica removes them by itself, when the claim
- * meets a reset, an expiry, a summary or another copy of an increment.
+ * A field state loses rows as an entry loses fields. Each replica removes them on its own, when it
+ * merges the state with a field clear, an expiry, a summary or a duplicate of an increment.
  *
- *   invariants   which rows are left depends only on the set of entries admitted
- *                no two rows of a counter have the same identity
- *                only a summary from clock 0 has spans, so summaries that overlap can be cut apart
+ * Invariants:
+ * - The remaining rows depend only on the set of admitted entries.
+ * - No two rows of a counter have the same identity.
+ * - Only a summary that starts at clock 0 has spans (rows that combine several operations), so
+ *   overlapping summaries can be separated.
  */
-import { contestBest } from './deciding.js'
-import type { DottedClaim } from './kind.js'
+import { decideWinner } from './deciding.js'
+import type { DottedFieldState } from './kind.js'
 import { hashOfIdentity, isRemembered, isSameIdentity, packRows, unpackRows, type Identity,
   type OperationRow } from './operation-rows.js'
 
@@ -23,7 +26,7 @@ export type AggregateName = 'counter' | 'max' | 'min'
 export const FORMS = ['batch', 'summary', 'ids'] as const
 
 /** The batches that an incarnation logged from clock `from` up to, and not including, `to`. */
-export interface Covered {
+export interface CoveredRange {
   readonly of: number
   readonly from: number
   readonly to: number
@@ -31,42 +34,44 @@ export interface Covered {
   readonly revision: number
 }
 
-/** The parts of a claim that do not follow from its rows. */
+/** The properties of a field state that cannot be derived from its rows. */
 export interface AggregateHead<K extends AggregateName = AggregateName> {
   readonly kind: K
   readonly field: string
   readonly form: typeof FORMS[number]
   of: number
   clock: number
-  /** Only of a summary. */
-  readonly covers: Covered | undefined
-  /** A version-time. Until then it is not compacted (batch), or would not shrink (summary). */
+  /** Only a summary has this. */
+  readonly covers: CoveredRange | undefined
+  /** Before this time, a batch is not compacted, and compacting a summary would not shrink it. */
   readonly keepUntil: number
 }
 
-export interface AggregateClaim<K extends AggregateName = AggregateName>
-  extends AggregateHead<K>, DottedClaim
+export interface AggregateState<K extends AggregateName = AggregateName>
+  extends AggregateHead<K>, DottedFieldState
 {
   readonly kind: K
-  /** A reset of a greater version ends a row. 0 if all rows have ended. */
+  /** A field clear with a greater version ends at least one row. 0 if all rows have ended. */
   readonly epoch: number
   readonly rows: string
   readonly count: number
-  /** Of the rows that have not ended; undefined for none. */
+  /** The combined value of the rows that have not ended, or undefined if there are none. */
   readonly value: number | undefined
-  /** The date of their latest operation. */
+  /** The timestamp of the latest operation in those rows. */
   readonly last: number
-  /** When the first of them expires; Infinity for never. */
+  /** The earliest expiry among those rows, or Infinity. */
   readonly nextExpiry: number
-  /** How many rows have an identity, and a filter of 30 bits over these. */
+  /** The number of rows with an identity. `identityBits` is a 30-bit Bloom filter of them. */
   readonly identities: number
   readonly identityBits: number
-  /** The hash of the last of these, so that a single row need not be unpacked for it. */
+  /** The hash of the last identity, so that a single row need not be unpacked to get it. */
   readonly lastHash: number
 }
 
-/** Ends the increments that expire up to its epoch, so that consumers hear of it. */
-export interface ExpiryClaim {
+/**
+ * Ends the increments that expire up to its epoch, so that consumers see the expiry as a change.
+ */
+export interface ExpiryState {
   readonly kind: 'expiry'
   readonly field: string
   readonly epoch: number
@@ -77,17 +82,17 @@ export function combine (kind: AggregateName, a: number | undefined, b: number):
   return kind === 'counter' ? a + b : kind === 'max' ? Math.max(a, b) : Math.min(a, b)
 }
 
-export function isAggregate (claim: { readonly kind: string }): claim is AggregateClaim {
-  return claim.kind === 'counter' || claim.kind === 'max' || claim.kind === 'min'
+export function isAggregate (fieldState: { readonly kind: string }): fieldState is AggregateState {
+  return fieldState.kind === 'counter' || fieldState.kind === 'max' || fieldState.kind === 'min'
 }
 
-/** An import adds this to the incarnations that summaries name, which sets them apart. */
+/** An import adds this offset to the incarnation ids in summaries, to keep them apart. */
 export const IMPORTED = 2 ** 32
 
-/** For a value that came without its operations: from schema 10, or from an export of it. */
-export const WITHOUT_OPERATIONS: Covered = { of: IMPORTED, from: 0, to: 0, revision: 0 }
+/** The range of a value that came without its operations, from schema 10 or an export of it. */
+export const WITHOUT_OPERATIONS: CoveredRange = { of: IMPORTED, from: 0, to: 0, revision: 0 }
 
-export function isImported ({ covers }: AggregateClaim): boolean {
+export function isImported ({ covers }: AggregateState): boolean {
   return covers !== undefined && covers.of >= IMPORTED
 }
 
@@ -95,7 +100,7 @@ export function aggregateOf<K extends AggregateName> (
   { kind, field, form, of, clock, covers, keepUntil }: AggregateHead<K>,
   unpacked: readonly OperationRow[],
   rows = packRows(unpacked)
-): AggregateClaim<K> {
+): AggregateState<K> {
   let value: number | undefined
   let epoch = Infinity
   let last = 0
@@ -134,12 +139,12 @@ export function aggregateOf<K extends AggregateName> (
   }
 }
 
-/** The claim that remembers these identities. It gets its dot when it is logged. */
+/** Builds the field state that remembers these identities. It gets its dot when it is logged. */
 export function idsOf (
   field: string,
   incarnation: number,
   rows: readonly Identity[]
-): AggregateClaim<'counter'> {
+): AggregateState<'counter'> {
   return aggregateOf(
     { ...headOf('counter', field, incarnation), form: 'ids' },
     rows.map(({ identity, writer, sequence }) => ({
@@ -157,7 +162,7 @@ export function idsOf (
   )
 }
 
-/** Of a batch that is about to be buffered. */
+/** The head of a new batch that is about to enter the write buffer. */
 export function headOf<K extends AggregateName> (
   kind: K,
   field: string,
@@ -171,22 +176,22 @@ function bitOf (hash: number): number {
   return 1 << (hash >>> 8) % 30
 }
 
-export function rowsOf ({ rows }: AggregateClaim): OperationRow[] {
+export function rowsOf ({ rows }: AggregateState): OperationRow[] {
   return unpackRows(rows)
 }
 
-export function findRow (claim: AggregateClaim, identity: Identity): OperationRow | undefined {
-  if ((claim.identityBits & bitOf(hashOfIdentity(identity))) === 0) return undefined
-  return rowsOf(claim).find(row => isSameIdentity(row, identity))
+export function findRow (fieldState: AggregateState, identity: Identity): OperationRow | undefined {
+  if ((fieldState.identityBits & bitOf(hashOfIdentity(identity))) === 0) return undefined
+  return rowsOf(fieldState).find(row => isSameIdentity(row, identity))
 }
 
-/** Two claims of one entry, field and form as one. The rows of `a` are not unpacked. */
-export function joined (a: AggregateClaim, b: AggregateClaim): AggregateClaim {
+/** Concatenates two states of the same entry, field and form, without unpacking the rows of `a`. */
+export function joinAggregates (a: AggregateState, b: AggregateState): AggregateState {
   let { value } = a
-  // Row by row, as a decoder adds them: the sum of fractions depends on the order.
+  // Add row by row, as a decoder does, because a floating-point sum depends on the order.
   if (b.count === 1) value = b.value === undefined ? value : combine(a.kind, value, b.value)
   else for (const row of rowsOf(b)) if (!row.isEnded) value = combine(a.kind, value, row.value)
-  const bothShow = a.value !== undefined && b.value !== undefined
+  const bothHaveValues = a.value !== undefined && b.value !== undefined
   return {
     kind: a.kind,
     field: a.field,
@@ -195,7 +200,7 @@ export function joined (a: AggregateClaim, b: AggregateClaim): AggregateClaim {
     clock: a.clock,
     covers: undefined,
     keepUntil: Math.max(a.keepUntil, b.keepUntil),
-    epoch: bothShow ? Math.min(a.epoch, b.epoch) : a.epoch + b.epoch,
+    epoch: bothHaveValues ? Math.min(a.epoch, b.epoch) : a.epoch + b.epoch,
     rows: a.rows + b.rows,
     count: a.count + b.count,
     value,
@@ -207,12 +212,12 @@ export function joined (a: AggregateClaim, b: AggregateClaim): AggregateClaim {
   }
 }
 
-/** @param now the version-time by which increments expire. With 0 none does */
-export function valueAt (claim: AggregateClaim, now: number): number | undefined {
-  if (claim.nextExpiry > now) return claim.value
+/** @param now the time for deciding which increments have expired. With 0, none has */
+export function valueAt (fieldState: AggregateState, now: number): number | undefined {
+  if (fieldState.nextExpiry > now) return fieldState.value
   let value: number | undefined
-  for (const row of rowsOf(claim)) {
-    if (!row.isEnded && !hasExpired(row, now)) value = combine(claim.kind, value, row.value)
+  for (const row of rowsOf(fieldState)) {
+    if (!row.isEnded && !hasExpired(row, now)) value = combine(fieldState.kind, value, row.value)
   }
   return value
 }
@@ -221,109 +226,112 @@ export function hasExpired ({ expires }: OperationRow, now: number): boolean {
   return expires > 0 && expires <= now
 }
 
-/** A span of which a reset of this version could end only a part. */
-export function spanAround (claim: AggregateClaim, version: number): OperationRow | undefined {
-  if (claim.covers?.from !== 0 || claim.last < version) return undefined
-  return rowsOf(claim).find(({ first, last }) => first < version && version <= last)
+/** Finds a span that a field clear with this version would cut in two. */
+export function spanAround (fieldState: AggregateState, version: number): OperationRow | undefined {
+  if (fieldState.covers?.from !== 0 || fieldState.last < version) return undefined
+  return rowsOf(fieldState).find(({ first, last }) => first < version && version <= last)
 }
 
 /**
- * The functions below give what is left of a claim: the same object if it loses nothing, and
- * undefined if it loses all.
+ * What remains of a field state: the same object if it loses nothing, and undefined if it loses
+ * everything.
  */
-type Rest = AggregateClaim | undefined
+type Remainder = AggregateState | undefined
 
-export function afterReset (claim: AggregateClaim, version: number): Rest {
-  if (claim.value === undefined || claim.epoch >= version) return claim
-  return changed(claim, row => row.last < version ? ended(row) : row)
+export function afterFieldClear (fieldState: AggregateState, version: number): Remainder {
+  if (fieldState.value === undefined || fieldState.epoch >= version) return fieldState
+  return mapRows(fieldState, row => row.last < version ? endedRow(row) : row)
 }
 
-export function afterExpiry (claim: AggregateClaim, until: number): Rest {
-  if (claim.nextExpiry > until) return claim
-  return changed(claim, row => hasExpired(row, until) ? ended(row) : row)
+export function afterExpiry (fieldState: AggregateState, until: number): Remainder {
+  if (fieldState.nextExpiry > until) return fieldState
+  return mapRows(fieldState, row => hasExpired(row, until) ? endedRow(row) : row)
 }
 
-/** @param isLater whether the entry of `claim` is later than that of `other` */
-export function afterMeeting (
-  claim: AggregateClaim,
-  other: AggregateClaim,
+/** @param isLater whether the entry of `fieldState` is later than that of `other` */
+export function afterMerge (
+  fieldState: AggregateState,
+  other: AggregateState,
   isLater: boolean
-): Rest {
-  if (isUndatedExtreme(claim) && isUndatedExtreme(other)) {
-    const lead = (claim.value as number) - (other.value as number)
-    const better = claim.kind === 'max' ? lead : -lead
-    return contestBest(better, claim.epoch - other.epoch, isLater) < 0 ? undefined : claim
+): Remainder {
+  if (isLegacyExtreme(fieldState) && isLegacyExtreme(other)) {
+    const lead = (fieldState.value as number) - (other.value as number)
+    const better = fieldState.kind === 'max' ? lead : -lead
+    return decideWinner(better, fieldState.epoch - other.epoch, isLater) < 0 ? undefined : fieldState
   }
-  if (other.covers !== undefined) return afterSummary(claim, other.covers, isLater)
-  if (claim.form === 'summary') return claim
-  if (claim.of === other.of && claim.clock === other.clock && claim.form === other.form) {
-    // One is a copy that writer compaction made, unless they are about to be joined.
-    if (claim.clock !== Infinity) return isLater ? claim : undefined
+  if (other.covers !== undefined) return afterSummary(fieldState, other.covers, isLater)
+  if (fieldState.form === 'summary') return fieldState
+  if (fieldState.of === other.of && fieldState.clock === other.clock && fieldState.form === other.form) {
+    // One is a copy made by writer compaction, unless both are pending and about to be joined.
+    if (fieldState.clock !== Infinity) return isLater ? fieldState : undefined
   }
-  if ((claim.identityBits & other.identityBits) === 0) return claim
+  if ((fieldState.identityBits & other.identityBits) === 0) return fieldState
   const theirs = Map.groupBy(rowsOf(other), ({ sequence }) => sequence)
-  // Of the copies of an increment the earliest counts, so a delete that ends one ends all. Next
-  // comes one that is remembered: a replica that is away may have only the other.
+  // Among duplicates of an increment the earliest wins, so a delete that ends one ends all. At
+  // equal times, a remembered identity wins, because an absent replica may have only the other.
   const wins = (row: OperationRow, copy: OperationRow): boolean =>
-    (Number(claim.form === 'ids') - Number(other.form === 'ids') || copy.first - row.first ||
+    (Number(fieldState.form === 'ids') - Number(other.form === 'ids') || copy.first - row.first ||
       Number(isRemembered(row)) - Number(isRemembered(copy)) ||
-      claim.of - other.of || (claim.clock === other.clock ? 0 : claim.clock - other.clock) ||
+      fieldState.of - other.of || (fieldState.clock === other.clock ? 0 : fieldState.clock - other.clock) ||
       (isLater ? 1 : -1)) > 0
-  return changed(claim, row => {
+  return mapRows(fieldState, row => {
     const copy = theirs.get(row.sequence)?.find(each => isSameIdentity(each, row))
     return copy === undefined || wins(row, copy) ? row : undefined
   })
 }
 
-/** These take each other's place as they did in schema 10, or migrated replicas would differ. */
-function isUndatedExtreme ({ kind, covers }: AggregateClaim): boolean {
+/** These states supersede each other as in schema 10. Otherwise migrated replicas would diverge. */
+function isLegacyExtreme ({ kind, covers }: AggregateState): boolean {
   return kind !== 'counter' && covers?.of === IMPORTED && covers.revision === 0
 }
 
-function afterSummary (claim: AggregateClaim, theirs: Covered, isLater: boolean): Rest {
-  const { covers: own } = claim
+function afterSummary (fieldState: AggregateState, theirs: CoveredRange, isLater: boolean): Remainder {
+  const { covers: own } = fieldState
   const isCovered = (clock: number): boolean => theirs.from <= clock && clock < theirs.to
   if (own === undefined) {
-    const isSummarized = claim.form === 'batch' && claim.of === theirs.of && isCovered(claim.clock)
-    return isSummarized ? undefined : claim
+    const isSummarized = fieldState.form === 'batch' && fieldState.of === theirs.of && isCovered(fieldState.clock)
+    return isSummarized ? undefined : fieldState
   }
-  if (own.of !== theirs.of) return claim
-  const reachOf = ({ from, to }: Covered): number => from === 0 ? to : -1
+  if (own.of !== theirs.of) return fieldState
+  const reachOf = ({ from, to }: CoveredRange): number => from === 0 ? to : -1
   const lead = reachOf(own) - reachOf(theirs) || own.revision - theirs.revision
-  if (lead > 0 || (lead === 0 && isLater)) return claim
+  if (lead > 0 || (lead === 0 && isLater)) return fieldState
   if (theirs.from <= own.from && own.to <= theirs.to) return undefined
-  if (own.to <= theirs.from || theirs.to <= own.from) return claim
-  return changed(claim, row => isCovered(row.clock) ? undefined : row)
+  if (own.to <= theirs.from || theirs.to <= own.from) return fieldState
+  return mapRows(fieldState, row => isCovered(row.clock) ? undefined : row)
 }
 
-/** @param other the same claim, as another replica or another copy of its entry has it */
-export function within (claim: AggregateClaim, other: AggregateClaim): Rest {
-  if (claim.rows === other.rows) return claim
+/**
+ * Keeps only the rows that `other` has too, and ends those that have ended there.
+ * @param other the same field state on another replica, or in another copy of its entry
+ */
+export function intersectAggregates (fieldState: AggregateState, other: AggregateState): Remainder {
+  if (fieldState.rows === other.rows) return fieldState
   const nameOf = (
     { identity, writer, sequence, first, last, value, expires, clock }: OperationRow
   ) => (identity === 'none' ? [first, last, value, expires, clock] : [writer, sequence]).join()
   const theirs = new Map(rowsOf(other).map(row => [nameOf(row), row]))
-  return changed(claim, row => {
+  return mapRows(fieldState, row => {
     const same = theirs.get(nameOf(row))
-    return same?.isEnded === true ? ended(row) : same && row
+    return same?.isEnded === true ? endedRow(row) : same && row
   })
 }
 
-function ended (row: OperationRow): OperationRow | undefined {
+function endedRow (row: OperationRow): OperationRow | undefined {
   if (row.isEnded) return row
   return isRemembered(row) ? { ...row, value: 0, expires: 0, isEnded: true } : undefined
 }
 
-function changed (
-  claim: AggregateClaim,
+function mapRows (
+  fieldState: AggregateState,
   change: (row: OperationRow) => OperationRow | undefined
-): Rest {
+): Remainder {
   const left: OperationRow[] = []
   let isSame = true
-  for (const row of rowsOf(claim)) {
+  for (const row of rowsOf(fieldState)) {
     const rest = change(row)
     if (rest !== undefined) left.push(rest)
     isSame &&= rest === row
   }
-  return isSame ? claim : left.length === 0 ? undefined : aggregateOf(claim, left)
+  return isSame ? fieldState : left.length === 0 ? undefined : aggregateOf(fieldState, left)
 }

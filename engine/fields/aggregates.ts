@@ -5,11 +5,11 @@
 import { bufferOf } from '../bytes/byte-reader.js'
 import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { LimitError, MillpondError } from '../errors.js'
-import { afterExpiry, afterMeeting, aggregateOf, combine, findRow, FORMS, headOf, valueAt,
-  WITHOUT_OPERATIONS, type AggregateClaim, type AggregateName, type Covered,
-  type ExpiryClaim } from './aggregate-claims.js'
+import { afterExpiry, afterMerge, aggregateOf, combine, findRow, FORMS, headOf, valueAt,
+  WITHOUT_OPERATIONS, type AggregateState, type AggregateName, type CoveredRange,
+  type ExpiryState } from './aggregate-claims.js'
 import { copyCounts, numberOf } from './arguments.js'
-import type { ClaimOrigin, ClaimRest, ClaimTuple, Dot, FieldKindCells } from './kind.js'
+import type { OperationOrigin, FieldStateRest, FieldStateTuple, Dot, FieldKindDefinition } from './kind.js'
 import { isRemembered, plainRow, readRows, type Identity,
   type OperationRow } from './operation-rows.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
@@ -18,27 +18,27 @@ export interface Increment {
   readonly kind: 'increment'
   readonly field: string
   readonly by: number
-  /** Its event time, and its expiry, as version-times. */
+  /** The event time and the expiry time, in microseconds. */
   readonly at?: number
   readonly expires?: number
-  /** The program gave it an id. */
+  /** Set if the application gave the increment an id. */
   readonly once?: true
-  /** The hash of its source and partition. The sequence number of its write is its offset. */
+  /** The hash of the source and partition. The sequence number of the write is then the offset. */
   readonly partition?: number
-  /** Without an id or a position: the version-time at which the library stops retrying it. */
+  /** When Millpond stops retrying an increment that has neither an id nor a position. */
   readonly retryUntil?: number
-  /** An earlier attempt may have counted. */
+  /** Set if an earlier attempt may have been applied. */
   readonly isRetry?: true
 }
 
 export interface CounterKind {
-  readonly claim: AggregateClaim<'counter'> | ExpiryClaim
+  readonly claim: AggregateState<'counter'> | ExpiryState
   readonly operation: Increment
   readonly value: number
 }
 
 export interface ExtremeKind<K extends 'max' | 'min'> {
-  readonly claim: AggregateClaim<K>
+  readonly claim: AggregateState<K>
   readonly operation: {
     readonly kind: K,
     readonly field: string,
@@ -48,8 +48,8 @@ export interface ExtremeKind<K extends 'max' | 'min'> {
   readonly value: number
 }
 
-/** The codes of schema 10, which are only read. */
-const RELEASED = { max: 3, min: 4, total: 8, once: 9 } as const
+/** The codes of schema 10, which are read but never written. */
+const SCHEMA_10_CODES = { max: 3, min: 4, total: 8, once: 9 } as const
 
 const NO_IDENTITY: Identity = { identity: 'none', writer: 0, sequence: 0 }
 
@@ -57,36 +57,36 @@ type Mutable<T> = { -readonly [name in keyof T]: T[name] }
 
 const COUNTS_OF_INCREMENT = ['at', 'expires', 'partition', 'retryUntil'] as const
 
-const shared = {
+const sharedMethods = {
   read,
   isMute,
   staysUntil: () => 0,
-  isThere: (claims: ReadonlyArray<AggregateClaim | ExpiryClaim>, now: number) =>
-    claims.some(claim => claim.kind !== 'expiry' && valueAt(claim, now) !== undefined),
+  isThere: (fieldStates: ReadonlyArray<AggregateState | ExpiryState>, now: number) =>
+    fieldStates.some(fieldState => fieldState.kind !== 'expiry' && valueAt(fieldState, now) !== undefined),
   partOf: () => undefined,
-  nameOf: (claim: AggregateClaim | ExpiryClaim) =>
-    claim.kind === 'expiry' ? '' : `${claim.form} ${claim.covers?.of ?? ''}`,
+  nameOf: (fieldState: AggregateState | ExpiryState) =>
+    fieldState.kind === 'expiry' ? '' : `${fieldState.form} ${fieldState.covers?.of ?? ''}`,
   sizeOf: () => 0
 } as const
 
-export const counter: FieldKindCells<CounterKind> = {
-  ...shared,
-  codes: { counter: [10, RELEASED.total, RELEASED.once], expiry: [13] },
+export const counter: FieldKindDefinition<CounterKind> = {
+  ...sharedMethods,
+  codes: { counter: [10, SCHEMA_10_CODES.total, SCHEMA_10_CODES.once], expiry: [13] },
   operations: ['increment'],
 
-  // A reset that ends an expiry is dated after it, and so after the increments that expired.
-  meet: (claim, other, isLater) => {
-    if (claim.kind === 'expiry') {
-      const lead = other.kind === 'expiry' ? claim.epoch - other.epoch : 1
-      return lead > 0 || (lead === 0 && isLater) ? claim : undefined
+  // A field clear that ends an expiry is later than it, and so later than the expired increments.
+  meet: (fieldState, other, isLater) => {
+    if (fieldState.kind === 'expiry') {
+      const lead = other.kind === 'expiry' ? fieldState.epoch - other.epoch : 1
+      return lead > 0 || (lead === 0 && isLater) ? fieldState : undefined
     }
     const rest = other.kind === 'expiry'
-      ? afterExpiry(claim, other.epoch)
-      : afterMeeting(claim, other, isLater)
-    return rest as typeof claim | undefined
+      ? afterExpiry(fieldState, other.epoch)
+      : afterMerge(fieldState, other, isLater)
+    return rest as typeof fieldState | undefined
   },
 
-  encode: claim => claim.kind === 'expiry' ? [0] : encode(claim),
+  encode: fieldState => fieldState.kind === 'expiry' ? [0] : encode(fieldState),
 
   decode: (kind, tuple, dot) => {
     if (kind === 'counter') return decode(kind, tuple, dot)
@@ -109,11 +109,12 @@ export const counter: FieldKindCells<CounterKind> = {
     if (increment.isRetry === true && isLate(retryUntil, origin)) throw retryTooLate(field)
     const head = headOf('counter', field, incarnation, Math.max(now, retryUntil) + margin)
     const identity = identityOf(increment, origin)
-    for (const claim of identity.identity === 'none' ? [] : before) {
-      const known = claim.kind === 'expiry' ? undefined : findRow(claim, identity)
-      if (claim.kind === 'expiry' || known === undefined) continue
-      // Replicas can only confirm an entry. All of them have what was summarized.
-      const needsCopy = origin.needsConfirming && claim.form === 'batch' && claim.clock !== Infinity
+    for (const fieldState of identity.identity === 'none' ? [] : before) {
+      const known = fieldState.kind === 'expiry' ? undefined : findRow(fieldState, identity)
+      if (fieldState.kind === 'expiry' || known === undefined) continue
+      // Replicas can confirm only entries, so log a copy. All of them already have what is
+      // summarized.
+      const needsCopy = origin.needsConfirming && fieldState.form === 'batch' && fieldState.clock !== Infinity
       return needsCopy
         ? [aggregateOf(head, [isRemembered(known) ? known : { ...known, ...identity }])]
         : []
@@ -129,24 +130,24 @@ export const counter: FieldKindCells<CounterKind> = {
   }
 }
 
-export const max = extreme('max', [11, RELEASED.max])
-export const min = extreme('min', [12, RELEASED.min])
+export const max = extreme('max', [11, SCHEMA_10_CODES.max])
+export const min = extreme('min', [12, SCHEMA_10_CODES.min])
 
 function extreme<K extends 'max' | 'min'> (
   name: K,
   codes: readonly [number, number]
-): FieldKindCells<ExtremeKind<K>> {
-  type Cells = FieldKindCells<ExtremeKind<K>>
+): FieldKindDefinition<ExtremeKind<K>> {
+  type Definition = FieldKindDefinition<ExtremeKind<K>>
   return {
-    ...shared,
-    codes: { [name]: codes } as unknown as Cells['codes'],
+    ...sharedMethods,
+    codes: { [name]: codes } as unknown as Definition['codes'],
     operations: [name],
-    meet: afterMeeting as Cells['meet'],
+    meet: afterMerge as Definition['meet'],
     encode,
     decode,
     check: (kind, field, raw) =>
       copyCounts(raw, ['at'], { kind, field, value: numberOf(raw['value'], field) }),
-    // One that is not the best is kept too: it may be after a delete that has not arrived yet.
+    // Keep even a value that is not the best: it may be the best after a delete that is on its way.
     make: ({ kind, field, value, at }, _before, _epoch, origin) => {
       const row = rowOf(at, value, origin)
       const head = headOf(kind, field, origin.incarnation, origin.now)
@@ -158,7 +159,7 @@ function extreme<K extends 'max' | 'min'> (
 function rowOf (
   at: number | undefined,
   value: number,
-  { version }: ClaimOrigin,
+  { version }: OperationOrigin,
   expires = 0,
   { identity, writer, sequence } = NO_IDENTITY
 ): OperationRow {
@@ -179,12 +180,12 @@ function rowOf (
 }
 
 /**
- * The replica that took another attempt may come back after days. So the identity of a retry is
- * remembered like an id, and so is that of a first attempt which arrives after its call has ended.
+ * The replica that accepted another attempt may return days later. So the identity of a retry is
+ * remembered like an id, as is that of a first attempt that arrives after its call has ended.
  */
 export function identityOf (
   { once, partition, retryUntil, isRetry }: Increment,
-  origin: ClaimOrigin
+  origin: OperationOrigin
 ): Identity {
   const { writer, sequence } = origin
   if (partition !== undefined) return { identity: 'position', writer: partition, sequence }
@@ -194,7 +195,7 @@ export function identityOf (
 }
 
 /** Whether another attempt may have been compacted by now. */
-function isLate (retryUntil: number, { now, limits }: ClaimOrigin): boolean {
+function isLate (retryUntil: number, { now, limits }: OperationOrigin): boolean {
   return now > retryUntil + limits.retryMarginMs * VERSION_UNITS_PER_MS / 2
 }
 
@@ -207,24 +208,24 @@ function retryTooLate (field: string): MillpondError {
 }
 
 function read (
-  claims: ReadonlyArray<AggregateClaim | ExpiryClaim>,
+  fieldStates: ReadonlyArray<AggregateState | ExpiryState>,
   now: number
 ): number | undefined {
   let all: number | undefined
-  for (const claim of claims) {
-    if (claim.kind === 'expiry') continue
-    const value = valueAt(claim, now)
-    if (value !== undefined) all = combine(claim.kind, all, value)
+  for (const fieldState of fieldStates) {
+    if (fieldState.kind === 'expiry') continue
+    const value = valueAt(fieldState, now)
+    if (value !== undefined) all = combine(fieldState.kind, all, value)
   }
   return all
 }
 
-function isMute (claim: AggregateClaim | ExpiryClaim): boolean {
-  return claim.kind === 'expiry' || claim.value === undefined
+function isMute (fieldState: AggregateState | ExpiryState): boolean {
+  return fieldState.kind === 'expiry' || fieldState.value === undefined
 }
 
-/** [form, rows, keepUntil], and of a summary also [incarnation, from, to, revision] */
-function encode ({ form, rows, keepUntil, covers }: AggregateClaim): ClaimRest {
+/** Encodes [form, rows, keepUntil], and for a summary also [incarnation, from, to, revision]. */
+function encode ({ form, rows, keepUntil, covers }: AggregateState): FieldStateRest {
   return [
     FORMS.indexOf(form),
     new Uint8Array(Buffer.from(rows, 'latin1')),
@@ -235,23 +236,23 @@ function encode ({ form, rows, keepUntil, covers }: AggregateClaim): ClaimRest {
 
 function decode<K extends AggregateName> (
   kind: K,
-  tuple: ClaimTuple,
+  tuple: FieldStateTuple,
   dot: Dot
-): AggregateClaim<K> | null {
+): AggregateState<K> | null {
   const [code, field, epoch, formNumber, bytes, keepUntil, ...range] = tuple
-  if (code <= RELEASED.once) return decodeReleased(kind, tuple, dot)
+  if (code <= SCHEMA_10_CODES.once) return decodeSchema10(kind, tuple, dot)
   const form = isCount(formNumber) ? FORMS[formNumber] : undefined
   const covers = form === 'summary' ? coveredIn(range) : undefined
   if (form === undefined || !(bytes instanceof Uint8Array) || !isCount(keepUntil)) return null
   if (covers === null || (covers === undefined && range.length > 0)) return null
-  const rows = rowsIn(bytes)
+  const rows = decodeRowsOrNone(bytes)
   if (rows.length === 0 || !rows.every(row => fits(row, form, covers))) return null
   const head = { kind, field, form, of: dot.of, clock: dot.clock, covers, keepUntil }
-  const claim = aggregateOf(head, rows, bufferOf(bytes).toString('latin1'))
-  return claim.epoch === epoch && Number.isFinite(claim.value ?? 0) ? claim : null
+  const fieldState = aggregateOf(head, rows, bufferOf(bytes).toString('latin1'))
+  return fieldState.epoch === epoch && Number.isFinite(fieldState.value ?? 0) ? fieldState : null
 }
 
-function coveredIn (range: readonly unknown[]): Covered | null {
+function coveredIn (range: readonly unknown[]): CoveredRange | null {
   const [of, from, to, revision] = range
   return range.length === 4 && isCount(of) && of > 0 && isCount(from) && isCount(to) &&
       isCount(revision) && from <= to
@@ -259,8 +260,8 @@ function coveredIn (range: readonly unknown[]): Covered | null {
     : null
 }
 
-/** None if the bytes are malformed. */
-function rowsIn (bytes: Uint8Array): OperationRow[] {
+/** Returns no rows if the bytes are malformed. */
+function decodeRowsOrNone (bytes: Uint8Array): OperationRow[] {
   try {
     return readRows(bytes)
   } catch (error) {
@@ -269,30 +270,30 @@ function rowsIn (bytes: Uint8Array): OperationRow[] {
   }
 }
 
-function fits (row: OperationRow, form: AggregateClaim['form'], covers?: Covered): boolean {
+function fits (row: OperationRow, form: AggregateState['form'], covers?: CoveredRange): boolean {
   if (covers === undefined) return row.first === row.last && (form === 'batch' || row.isEnded)
   return row.identity === 'none' && !row.isEnded &&
     (covers.from === 0 || (covers.from <= row.clock && row.clock < covers.to))
 }
 
 /**
- * Schema 10 knew no dates of operations. Each becomes one that is dated at its epoch, so the same
- * resets end it as before. The total of an incarnation becomes a summary.
+ * Schema 10 stored no timestamps for operations. Each operation gets its epoch as its timestamp, so
+ * the same field clears end it as before. The total of an incarnation becomes a summary.
  */
-function decodeReleased<K extends AggregateName> (
+function decodeSchema10<K extends AggregateName> (
   kind: K,
-  [code, field, epoch, value, ...rest]: ClaimTuple,
+  [code, field, epoch, value, ...rest]: FieldStateTuple,
   { of, clock }: Dot
-): AggregateClaim<K> | null {
+): AggregateState<K> | null {
   if (!isNumber(value)) return null
   const [head, row] = [{ ...headOf(kind, field, of), clock }, plainRow(epoch, value)]
-  if (code === RELEASED.total) {
+  if (code === SCHEMA_10_CODES.total) {
     const [to] = rest
     if (rest.length !== 1 || !isCount(to)) return null
     const covers = { of, from: 0, to, revision: clock }
     return aggregateOf({ ...head, form: 'summary', covers }, [row])
   }
-  if (code !== RELEASED.once) {
+  if (code !== SCHEMA_10_CODES.once) {
     const summary = { ...head, form: 'summary', covers: WITHOUT_OPERATIONS } as const
     return rest.length === 0 ? aggregateOf(summary, [row]) : null
   }

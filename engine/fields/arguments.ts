@@ -1,4 +1,4 @@
-/** Checks of arguments that several kinds of fields take. */
+/** Argument checks that several field kinds share. */
 import { isCount } from '../checks/decoded-values.js'
 import { ValueError } from '../errors.js'
 import { describe } from '../checks/plain.js'
@@ -15,8 +15,8 @@ export function numberOf (value: unknown, field: string): number {
 }
 
 /**
- * Gives a checked operation those of these members that the raw one has.
- * @throws TypeError for one that is no safe integer from 0 up
+ * Copies the named optional integers from a raw operation to the validated one.
+ * @throws TypeError if one is not a non-negative safe integer
  */
 export function copyCounts<Name extends string, T extends object> (
   raw: { readonly [name: string]: unknown },

@@ -1,127 +1,129 @@
 /**
- * Claims: what an entry says about a field that is more than a register (a counter, set, maximum,
- * minimum or a register ordered by the numbers of its source). Like a register, a claim lives until
- * a later one takes its place. How two claims stand to each other depends on their kind: see the
- * cells of each kind (kind.ts) and the registry (kinds.ts).
+ * The rules that apply to the states of all field kinds.
  *
- * A reset (a delete, a replacement, an unset, or a register written to the field) must end the
- * same claims on every replica. So each claim carries an `epoch`, and a reset ends what has an
- * epoch less than its version. That is the date of the operation. Two claims never end each other
- * for their epochs alone.
+ * A field state is what an entry stores about a field that is not a plain register. Like a
+ * register, it lives until a later one supersedes it. How two states merge depends on their kind.
  *
- *   invariants   the live claims of a field have epochs no older than the record's clear and than
- *                the field's register; which claims live depends only on the set of entries
- *                admitted
+ * A field clear is a delete, a replacement, an unset, or a register written to the field. It must
+ * end the same states on every replica. Each state therefore carries an `epoch`, the timestamp of
+ * its operation, and a field clear ends the states whose epoch is less than its version. Two states
+ * never end each other because of their epochs alone.
+ *
+ * Invariants:
+ * - No live state of a field has an epoch older than the record's clear or the field's register.
+ * - Which states are live depends only on the set of admitted entries.
  */
-import { afterReset, isAggregate, joined, within } from './aggregate-claims.js'
-import type { Claim, FieldKind } from './kinds.js'
+import { afterFieldClear, isAggregate, joinAggregates, intersectAggregates } from './aggregate-claims.js'
+import type { FieldState, FieldKind } from './kinds.js'
 import { kindOf, type Kind } from './lookup.js'
 import { groupedBy } from '../base/grouped.js'
 import type { Value } from '../base/values.js'
 
-export const NO_CLAIMS: readonly Claim[] = Object.freeze([])
+export const NO_FIELD_STATES: readonly FieldState[] = Object.freeze([])
 
-/** Whether two claims are about one field, and use it as one kind. */
-export function areComparable (a: Claim, b: Claim): boolean {
+/** Whether two field states belong to the same field and the same kind. */
+export function areComparable (a: FieldState, b: FieldState): boolean {
   return a.field === b.field && (a.kind === b.kind || kindOf(a) === kindOf(b))
 }
 
 /**
- * What is left of a claim once it has met another. Claims of different kinds both live: writers
- * used the field in different ways by mistake, which is settled where the field is read.
- * @param isLater whether the entry of `claim` is later than that of `other`
+ * What remains of a field state after merging with another. States of different kinds both survive.
+ * They arise if writers use a field inconsistently, and the conflict is resolved on read.
+ * @param isLater whether the entry of `fieldState` is later than that of `other`
  */
-export function leftBy (claim: Claim, other: Claim, isLater: boolean): Claim | undefined {
-  return areComparable(claim, other) ? kindOf(claim).meet(claim, other, isLater) : claim
+export function remainderAfterMerge (fieldState: FieldState, other: FieldState, isLater: boolean): FieldState | undefined {
+  return areComparable(fieldState, other) ? kindOf(fieldState).meet(fieldState, other, isLater) : fieldState
 }
 
-/** Whether a clear of this version, or a register of the field, ends the claim or a part of it. */
-export function isEndedBy (claim: Claim, version: number): boolean {
-  return claim.epoch < version && (!isAggregate(claim) || claim.value !== undefined)
+/** Whether a field clear with this version ends all or part of the field state. */
+export function isEndedBy (fieldState: FieldState, version: number): boolean {
+  return fieldState.epoch < version && (!isAggregate(fieldState) || fieldState.value !== undefined)
 }
 
-/** What such a reset leaves of the claim. */
-export function leftByReset (claim: Claim, version: number): Claim | undefined {
-  if (isAggregate(claim)) return afterReset(claim, version)
-  return claim.epoch < version ? undefined : claim
+/** What remains of the field state after a field clear with this version. */
+export function remainderAfterClear (fieldState: FieldState, version: number): FieldState | undefined {
+  if (isAggregate(fieldState)) return afterFieldClear(fieldState, version)
+  return fieldState.epoch < version ? undefined : fieldState
 }
 
-/** As much of a claim as another replica, or another copy of its entry, has too. */
-export function leftWithin (claim: Claim, same: Claim | undefined): Claim | undefined {
+/** The part of a field state that another replica, or another copy of its entry, has too. */
+export function intersectFieldStates (fieldState: FieldState, same: FieldState | undefined): FieldState | undefined {
   if (same === undefined) return undefined
-  return isAggregate(claim) && isAggregate(same) ? within(claim, same) : claim
+  return isAggregate(fieldState) && isAggregate(same) ? intersectAggregates(fieldState, same) : fieldState
 }
 
-/** @returns the same list where nothing changes */
-export function changeClaims (
-  claims: readonly Claim[],
-  change: (claim: Claim) => Claim | undefined
-): readonly Claim[] {
-  let left: Claim[] | undefined
-  claims.forEach((claim, i) => {
-    const rest = change(claim)
-    if (rest !== claim) left ??= claims.slice(0, i)
+/** Maps the states, and drops those mapped to undefined. @returns the same list if none changes */
+export function changeFieldStates (
+  fieldStates: readonly FieldState[],
+  change: (fieldState: FieldState) => FieldState | undefined
+): readonly FieldState[] {
+  let left: FieldState[] | undefined
+  fieldStates.forEach((fieldState, i) => {
+    const rest = change(fieldState)
+    if (rest !== fieldState) left ??= fieldStates.slice(0, i)
     if (rest !== undefined) left?.push(rest)
   })
-  return left ?? claims
+  return left ?? fieldStates
 }
 
-/** Adds a claim to those of one entry, which has one batch for each field. */
-export function addTo (claims: Claim[], claim: Claim): void {
-  if (isAggregate(claim) && claim.covers === undefined) {
-    for (const [i, other] of claims.entries()) {
-      if (!isAggregate(other) || other.form !== claim.form || !areComparable(claim, other)) continue
-      claims[i] = joined(other, claim)
+/**
+ * Adds a field state to those of an entry. An entry has one batch per field, so batches are joined.
+ */
+export function addFieldState (fieldStates: FieldState[], fieldState: FieldState): void {
+  if (isAggregate(fieldState) && fieldState.covers === undefined) {
+    for (const [i, other] of fieldStates.entries()) {
+      if (!isAggregate(other) || other.form !== fieldState.form || !areComparable(fieldState, other)) continue
+      fieldStates[i] = joinAggregates(other, fieldState)
       return
     }
   }
-  claims.push(claim)
+  fieldStates.push(fieldState)
 }
 
-/** When the first operation in these claims expires; Infinity for never. */
-export function nextExpiryIn (claims: readonly Claim[]): number {
+/** The earliest expiry of an operation in these field states, or Infinity. */
+export function nextExpiryIn (fieldStates: readonly FieldState[]): number {
   let next = Infinity
-  for (const claim of claims) if (isAggregate(claim)) next = Math.min(next, claim.nextExpiry)
+  for (const fieldState of fieldStates) if (isAggregate(fieldState)) next = Math.min(next, fieldState.nextExpiry)
   return next
 }
 
-/** The outcome of the live claims about one field. */
-export interface Claimed {
+/** The result of reading the live states of one field. */
+export interface FieldValue {
   readonly kind: FieldKind
-  /** Undefined when there is none (left). */
+  /** Undefined if the field has no value. */
   readonly value: Value | undefined
 }
 
-/** The kind and value of each field that live claims are about. */
-export function valuesOf (claims: readonly Claim[], now = 0): Map<string, Claimed> {
-  const values = new Map<string, Claimed>()
-  for (const [field, sameField] of groupedBy(claims, claim => claim.field)) {
-    const { kind, claims: read } = readAs(sameField, now)
+/** The kind and value of each field that these live states belong to. */
+export function valuesOf (fieldStates: readonly FieldState[], now = 0): Map<string, FieldValue> {
+  const values = new Map<string, FieldValue>()
+  for (const [field, sameField] of groupedBy(fieldStates, fieldState => fieldState.field)) {
+    const { kind, fieldStates: read } = readAs(sameField, now)
     values.set(field, { kind: kind.name, value: kind.read(read, now) })
   }
   return values
 }
 
-/** The kind that the claims about one field are read as; undefined where there is no value. */
-export function kindThere (claims: readonly Claim[], now: number): FieldKind | undefined {
-  if (claims.length === 0) return undefined
-  const { kind, claims: read } = readAs(claims, now)
+/** The kind as which the states of one field are read, or undefined if the field has no value. */
+export function visibleKindOf (fieldStates: readonly FieldState[], now: number): FieldKind | undefined {
+  if (fieldStates.length === 0) return undefined
+  const { kind, fieldStates: read } = readAs(fieldStates, now)
   return kind.isThere(read, now) ? kind.name : undefined
 }
 
 /**
- * Of the kinds that writers used a field as, the first one in the order of reading that has a
- * value: one that was emptied hides no other. Where none has, the first.
- * @param claims about one field, at least one
+ * Picks the kind to read if writers used a field as several kinds. It is the first kind in registry
+ * order that has a value, so an emptied kind hides no other. If none has a value, it is the first.
+ * @param fieldStates at least one state, all of the same field
  */
 function readAs (
-  claims: readonly Claim[],
+  fieldStates: readonly FieldState[],
   now: number
-): { readonly kind: Kind, readonly claims: readonly Claim[] } {
-  const first = kindOf(claims[0] as Claim)
-  if (claims.every(claim => kindOf(claim) === first)) return { kind: first, claims }
-  const kinds = [...new Set(claims.map(kindOf))].sort((a, b) => a.rank - b.rank)
-    .map(kind => ({ kind, claims: claims.filter(claim => kindOf(claim) === kind) }))
-  return kinds.find(({ kind, claims: ofKind }) => kind.isThere(ofKind, now)) ??
+): { readonly kind: Kind, readonly fieldStates: readonly FieldState[] } {
+  const first = kindOf(fieldStates[0] as FieldState)
+  if (fieldStates.every(fieldState => kindOf(fieldState) === first)) return { kind: first, fieldStates }
+  const kinds = [...new Set(fieldStates.map(kindOf))].sort((a, b) => a.rank - b.rank)
+    .map(kind => ({ kind, fieldStates: fieldStates.filter(fieldState => kindOf(fieldState) === kind) }))
+  return kinds.find(({ kind, fieldStates: ofKind }) => kind.isThere(ofKind, now)) ??
     kinds[0] as typeof kinds[0] & object
 }

@@ -1,27 +1,28 @@
 /**
- * How a document is stored: as Yjs updates, in claims (SPEC E34). Nothing here needs Yjs.
+ * The stored form of a document: Yjs updates in field states (SPEC E34). This part does not load
+ * Yjs.
  *
- * The updates that one replica accepts in one generation of a document are a series, numbered from
- * 1. Numbers are not dots, so they survive splits, exports and the compaction of writers.
+ * The updates that one replica accepts in one generation of a document form a series, numbered from
+ * 1. The numbers are not dots, so they survive splits, exports and writer compaction.
  *
- *   update   the updates `first` to `last` of a series, as one. It replaces those in that range.
- *            A large one is cut into parts, and counts once all of them are there
- *   merged   says that the series up to `last` is in a snapshot, and replaces it
+ *   update   the updates `first` to `last` of a series, combined. It replaces those in that
+ *            range. A large one is cut into parts, and counts once all parts have arrived
+ *   merged   says that the series up to `last` is in a snapshot, and replaces that range
  *
- * A snapshot is an update with the whole document. It is logged before the `merged` claims that go
- * with it, so no replica drops an update before it has the snapshot.
+ * A snapshot is an update that contains the whole document. It is logged before its `merged`
+ * states, so no replica drops an update before it has the snapshot.
  */
-import type { ClaimBase } from './kind.js'
+import type { FieldStateBase } from './kind.js'
 
-interface SeriesClaim extends ClaimBase {
-  /** The incarnation of the replica. With `epoch`, the generation, it names the series. */
+interface SeriesFieldState extends FieldStateBase {
+  /** The incarnation of the replica. It identifies the series, with `epoch` as the generation. */
   readonly origin: number
   readonly last: number
-  /** Of a snapshot and its `merged` claims: above that of all earlier ones. Otherwise 0. */
+  /** In a snapshot and its `merged` states, greater than in all earlier snapshots. Otherwise 0. */
   readonly round: number
 }
 
-export interface UpdateClaim extends SeriesClaim {
+export interface UpdateState extends SeriesFieldState {
   readonly kind: 'update'
   readonly first: number
   readonly part: number
@@ -29,14 +30,14 @@ export interface UpdateClaim extends SeriesClaim {
   readonly bytes: Uint8Array
 }
 
-export interface MergedClaim extends SeriesClaim {
+export interface MergedState extends SeriesFieldState {
   readonly kind: 'merged'
 }
 
-export type DocumentClaim = UpdateClaim | MergedClaim
+export type DocumentState = UpdateState | MergedState
 
 /** All parts of an update, in order. */
-export type StoredUpdate = readonly [UpdateClaim, ...UpdateClaim[]]
+export type StoredUpdate = readonly [UpdateState, ...UpdateState[]]
 
 export interface Series {
   readonly epoch: number
@@ -45,59 +46,59 @@ export interface Series {
   readonly updates: readonly StoredUpdate[]
   /** The number up to which no update is missing. */
   readonly complete: number
-  /** The greatest number in use, also by an update of which parts are missing. */
+  /** The greatest number in use, including updates with missing parts. */
   readonly last: number
 }
 
-export function isDocumentClaim (claim: ClaimBase): claim is DocumentClaim {
-  return claim.kind === 'update' || claim.kind === 'merged'
+export function isDocumentState (fieldState: FieldStateBase): fieldState is DocumentState {
+  return fieldState.kind === 'update' || fieldState.kind === 'merged'
 }
 
 export function seriesName ({ epoch, origin }: Pick<Series, 'epoch' | 'origin'>): string {
   return `${epoch} ${origin}`
 }
 
-/** Whether `other` has all that `claim` has, and is not the same claim again. */
-export function isReplaced (claim: DocumentClaim, other: DocumentClaim): boolean {
-  if (claim.origin !== other.origin || claim.epoch !== other.epoch) return false
+/** Whether `other` contains all of `fieldState`, and is not merely a duplicate of it. */
+export function isReplaced (fieldState: DocumentState, other: DocumentState): boolean {
+  if (fieldState.origin !== other.origin || fieldState.epoch !== other.epoch) return false
   if (other.kind === 'merged') {
-    return claim.kind === 'merged' && claim.last === other.last
-      ? claim.round < other.round
-      : claim.last <= other.last
+    return fieldState.kind === 'merged' && fieldState.last === other.last
+      ? fieldState.round < other.round
+      : fieldState.last <= other.last
   }
-  return claim.kind === 'update' && other.first <= claim.first && claim.last <= other.last &&
-    other.last - other.first > claim.last - claim.first
+  return fieldState.kind === 'update' && other.first <= fieldState.first && fieldState.last <= other.last &&
+    other.last - other.first > fieldState.last - fieldState.first
 }
 
-export function isSame (a: DocumentClaim, b: DocumentClaim): boolean {
+export function isSame (a: DocumentState, b: DocumentState): boolean {
   if (a.last !== b.last || a.origin !== b.origin || a.epoch !== b.epoch) return false
   return a.kind === 'merged' || b.kind === 'merged'
     ? a.kind === b.kind && a.round === b.round
     : a.first === b.first && a.part === b.part
 }
 
-/** @returns them in an order that is the same on every replica */
-export function seriesOf (claims: readonly DocumentClaim[]): Series[] {
-  const sorted = claims.toSorted((a, b) =>
+/** @returns the series, in an order that is the same on every replica */
+export function seriesOf (fieldStates: readonly DocumentState[]): Series[] {
+  const sorted = fieldStates.toSorted((a, b) =>
     a.epoch - b.epoch || a.origin - b.origin || a.last - b.last ||
     (a.kind === 'update' && b.kind === 'update' ? a.part - b.part : 0)
   )
   const all: Array<{ -readonly [K in keyof Series]: Series[K] } & { updates: StoredUpdate[] }> = []
-  for (const [at, claim] of sorted.entries()) {
-    const { epoch, origin, last } = claim
+  for (const [at, fieldState] of sorted.entries()) {
+    const { epoch, origin, last } = fieldState
     let series = all.at(-1)
     if (series?.epoch !== epoch || series.origin !== origin) {
       all.push(series = { epoch, origin, updates: [], complete: 0, last })
     }
     series.last = last
-    if (claim.kind === 'merged') series.complete = last
-    else if (claim.part === 0) {
-      const parts = sorted.slice(at, at + claim.parts)
-      const isWhole = parts.length === claim.parts &&
-        parts.every((it, part) => isSame(it, part === 0 ? claim : { ...claim, part }))
+    if (fieldState.kind === 'merged') series.complete = last
+    else if (fieldState.part === 0) {
+      const parts = sorted.slice(at, at + fieldState.parts)
+      const isWhole = parts.length === fieldState.parts &&
+        parts.every((it, part) => isSame(it, part === 0 ? fieldState : { ...fieldState, part }))
       if (!isWhole) continue
       series.updates.push(parts as unknown as StoredUpdate)
-      if (claim.first <= series.complete + 1) series.complete = last
+      if (fieldState.first <= series.complete + 1) series.complete = last
     }
   }
   return all
@@ -112,6 +113,6 @@ export function bytesOfUpdate (parts: StoredUpdate): Uint8Array {
  * that create it at the same time share one document, which has the earliest of their times.
  * @returns Infinity if there is no document
  */
-export function generationOf (claims: readonly DocumentClaim[]): number {
-  return claims.reduce((least, { epoch }) => Math.min(least, epoch), Infinity)
+export function generationOf (fieldStates: readonly DocumentState[]): number {
+  return fieldStates.reduce((least, { epoch }) => Math.min(least, epoch), Infinity)
 }

@@ -16,36 +16,36 @@ import { decodeUpdate, isTooDeep, isWaiting, waitingBytes,
   type DecodedUpdate } from '../yjs/update-checks.js'
 import { copyCounts } from './arguments.js'
 import { generationOf, isReplaced, isSame, seriesName, seriesOf,
-  type DocumentClaim } from './document-claims.js'
-import { claimsOfUpdate } from './document-merges.js'
-import type { FieldKindCells } from './kind.js'
-import { keep, takeDocument } from './loaded-documents.js'
+  type DocumentState } from './document-claims.js'
+import { fieldStatesOfUpdate } from './document-merges.js'
+import type { FieldKindDefinition } from './kind.js'
+import { cacheDocument, takeDocument } from './loaded-documents.js'
 
 export interface DocumentKind {
-  readonly claim: DocumentClaim
+  readonly claim: DocumentState
   readonly operation: {
     readonly kind: 'edit',
     readonly field: string,
     readonly update: Uint8Array,
-    /** Of the document that the update was made for. Default: whichever there is. */
+    /** The generation that the update was made for. Default: the current one. */
     readonly generation?: number,
-    /** Refuses the update if it would wait. Its writer has the rest, and sends that too. */
+    /** Rejects the update if dependencies are missing. The writer has them, and then sends them. */
     readonly mustApply?: true
   }
   readonly value: Fields
 }
 
-export const document: FieldKindCells<DocumentKind> = {
+export const document: FieldKindDefinition<DocumentKind> = {
   codes: { update: [14], merged: [15] },
   operations: ['edit'],
 
-  meet: (claim, other, isLater) =>
-    isReplaced(claim, other) || (!isLater && isSame(claim, other)) ? undefined : claim,
+  meet: (fieldState, other, isLater) =>
+    isReplaced(fieldState, other) || (!isLater && isSame(fieldState, other)) ? undefined : fieldState,
 
-  encode: claim => {
-    const { origin, last, round } = claim
-    if (claim.kind === 'merged') return [origin, last, round]
-    const { bytes, first, part, parts } = claim
+  encode: fieldState => {
+    const { origin, last, round } = fieldState
+    if (fieldState.kind === 'merged') return [origin, last, round]
+    const { bytes, first, part, parts } = fieldState
     const isPlain = first === last && round === 0 && parts === 1
     return isPlain ? [origin, last, bytes] : [origin, last, bytes, first, round, part, parts]
   },
@@ -63,8 +63,8 @@ export const document: FieldKindCells<DocumentKind> = {
       isCount(first) && isCount(round) && isCount(part) && isCount(parts) && part < parts &&
       first > 0 && (first === last || (first < last && parts === 1 && round === 0))
     if (!isValid) return null
-    const own = new Uint8Array(bytes)
-    return { kind, field, epoch, origin, first, last, round, part, parts, bytes: own }
+    const copy = new Uint8Array(bytes)
+    return { kind, field, epoch, origin, first, last, round, part, parts, bytes: copy }
   },
 
   check: (kind, field, raw, { maxDocumentBytes }) => {
@@ -88,25 +88,25 @@ export const document: FieldKindCells<DocumentKind> = {
     if (epoch < current && epoch > now + limits.maxFutureMs * VERSION_UNITS_PER_MS) {
       throw new ValueError(`generation ${epoch} of document ${field} lies in the future`)
     }
-    const decoded = orRefused(field, () => decodeUpdate(update))
+    const decoded = rejectingInvalid(field, () => decodeUpdate(update))
     const loaded = takeDocument(before)
-    orRefused(field, () => yjs().applyUpdate(loaded.doc, update))
+    rejectingInvalid(field, () => yjs().applyUpdate(loaded.doc, update))
     if (mustApply === true && isWaiting(decoded, loaded.doc)) throw new DocumentBehindError(field)
     assertWithinLimits(field, decoded, loaded.doc, update.length + storedBytes(before), limits)
     const head = { field, epoch, origin: incarnation }
-    const claims = claimsOfUpdate(update, head, before, loaded, limits)
-    for (const claim of claims) {
-      if (claim.kind === 'update' && claim.part === 0) loaded.applied.add(claim)
+    const fieldStates = fieldStatesOfUpdate(update, head, before, loaded, limits)
+    for (const fieldState of fieldStates) {
+      if (fieldState.kind === 'update' && fieldState.part === 0) loaded.applied.add(fieldState)
     }
-    const isLive = (old: DocumentClaim): boolean => !claims.some(it => isReplaced(old, it))
-    keep(loaded, [...before.filter(isLive), ...claims])
-    return claims
+    const isLive = (old: DocumentState): boolean => !fieldStates.some(it => isReplaced(old, it))
+    cacheDocument(loaded, [...before.filter(isLive), ...fieldStates])
+    return fieldStates
   },
 
-  read: claims => {
-    if (!isThere(claims)) return undefined
-    const loaded = takeDocument(claims)
-    keep(loaded, claims)
+  read: fieldStates => {
+    if (!isThere(fieldStates)) return undefined
+    const loaded = takeDocument(fieldStates)
+    cacheDocument(loaded, fieldStates)
     return loaded.json as Fields
   },
 
@@ -114,18 +114,18 @@ export const document: FieldKindCells<DocumentKind> = {
   isMute: () => false,
   staysUntil: () => 0,
   partOf: () => undefined,
-  nameOf: claim => `${seriesName(claim)} ${claim.last} ${'part' in claim ? claim.part : ''}`,
+  nameOf: fieldState => `${seriesName(fieldState)} ${fieldState.last} ${'part' in fieldState ? fieldState.part : ''}`,
   sizeOf: of => of.kind === 'update' ? of.bytes.length : 0
 }
 
-function isThere (claims: readonly DocumentClaim[]): boolean {
-  return claims.some(claim => claim.kind === 'update' && claim.parts === 1) ||
-    seriesOf(claims).some(({ updates }) => updates.length > 0)
+function isThere (fieldStates: readonly DocumentState[]): boolean {
+  return fieldStates.some(fieldState => fieldState.kind === 'update' && fieldState.parts === 1) ||
+    seriesOf(fieldStates).some(({ updates }) => updates.length > 0)
 }
 
 /**
- * @param current the generation that lives, or Infinity
- * @param deletedAt no delete of the field is later
+ * @param current the live generation, or Infinity
+ * @param deletedAt an upper bound on the versions of the field's deletes
  * @throws DocumentDeletedError
  */
 export function assertNotDeleted (
@@ -137,8 +137,8 @@ export function assertNotDeleted (
   if (generation < Math.min(current, deletedAt)) throw new DocumentDeletedError(field)
 }
 
-function orRefused<T> (field: string, use: () => T): T {
-  yjs() // a failure to load it is no fault of the update
+function rejectingInvalid<T> (field: string, use: () => T): T {
+  yjs() // a failure to load Yjs must not be blamed on the update
   try {
     return use()
   } catch (error) {
@@ -149,13 +149,13 @@ function orRefused<T> (field: string, use: () => T): T {
   }
 }
 
-export function storedBytes (claims: readonly DocumentClaim[]): number {
-  return claims.reduce((sum, claim) => sum + document.sizeOf(claim), 0)
+export function storedBytes (fieldStates: readonly DocumentState[]): number {
+  return fieldStates.reduce((sum, fieldState) => sum + document.sizeOf(fieldState), 0)
 }
 
 /**
- * @param doc has the update
- * @param mostBytes the document has no more
+ * @param doc must already contain the update
+ * @param mostBytes an upper bound on the size of the document
  */
 function assertWithinLimits (
   field: string,
@@ -170,7 +170,7 @@ function assertWithinLimits (
         `${maxWaitingUpdateBytes} bytes may wait for them. Write the missing updates first`
     )
   }
-  // Replicas may each fill a document. Deleting content must then still be possible.
+  // Concurrent edits can push a document over the limit. Deleting must then still be possible.
   const mayGrow = update.structs.length > 0 && mostBytes > maxDocumentBytes
   if (mayGrow && yjs().encodeStateAsUpdate(doc).length > maxDocumentBytes) {
     throw tooLarge(field, maxDocumentBytes)

@@ -2,20 +2,20 @@
  * The cells of a field kind: everything the engine has to know about a field that is more than a
  * register. Each kind is one file that fills every cell (aggregates.ts, set.ts,
  * sequenced.ts), and one line in the registry (kinds.ts). A kind with an empty cell does not
- * compile, so a kind cannot be forgotten in one of the places that work on claims.
+ * compile, so a kind cannot be forgotten in one of the places that work on field states.
  *
- * The rules that claims of all kinds have in common are in claims.ts.
+ * The rules that field states of all kinds have in common are in claims.ts.
  */
 import type { Limits } from '../limits.js'
 import type { OperationRow } from './operation-rows.js'
 import type { Value } from '../base/values.js'
 
-export interface ClaimBase {
+export interface FieldStateBase {
   readonly kind: string
   readonly field: string
   /**
-   * A reset of a greater version ends the claim, or a part of it. It is the date of its earliest
-   * operation.
+   * The timestamp of the earliest operation. A field clear with a greater version ends all or part
+   * of the field state.
    */
   readonly epoch: number
 }
@@ -27,8 +27,8 @@ export interface Dot {
   readonly clock: number
 }
 
-/** A claim that is told by the dot of its entry, and is given its clock with it. */
-export interface DottedClaim extends ClaimBase {
+/** A field state that is identified by the dot of its entry, and gets its clock with the entry. */
+export interface DottedFieldState extends FieldStateBase {
   of: number
   clock: number
 }
@@ -38,25 +38,26 @@ interface OperationBase {
   readonly field: string
 }
 
-/** The types of one kind: what entries say of it, what calls do to it, and what it reads as. */
+/** The types of one kind: its field state (`claim`), its operations, and the value that is read. */
 export interface KindTypes {
-  readonly claim: ClaimBase
+  readonly claim: FieldStateBase
   readonly operation: OperationBase
   readonly value: Value
 }
 
 /**
- * The parts of a claim behind its head, at least one: in every release a claim has four parts or
- * more, and a decoder takes a shorter one of an unknown code for bytes no writer made (SPEC E26).
+ * The elements of an encoded field state after its head. There must be at least one. In every
+ * release a tuple has four or more elements, and a decoder treats a shorter one with an unknown
+ * code as corrupt (SPEC E26).
  */
-export type ClaimRest = readonly [first: unknown, ...more: readonly unknown[]]
+export type FieldStateRest = readonly [first: unknown, ...more: readonly unknown[]]
 
-/** A claim in an encoded entry. Every release has the same head; the rest is up to its kind. */
-export type ClaimTuple = readonly [
+/** An encoded field state. The head is the same in every release, and the kind defines the rest. */
+export type FieldStateTuple = readonly [
   code: number,
   field: string,
   epoch: number,
-  ...rest: ClaimRest
+  ...rest: FieldStateRest
 ]
 
 /** The arguments of an operation as they come from a caller or over the wire. */
@@ -64,57 +65,57 @@ export interface RawOperation {
   readonly [name: string]: unknown
 }
 
-/** The replica at which an operation becomes claims, and the identity of the operation. */
-export interface ClaimOrigin {
-  /** Of the replica. */
+/** The identity of an operation, and the context of the replica that turns it into field states. */
+export interface OperationOrigin {
+  /** The incarnation of the replica. */
   readonly incarnation: number
-  /** The process life in which the operation entered, and its number there: no other has both. */
+  /** The incarnation in which the operation entered. With `sequence`, it is a unique id. */
   readonly writer: number
   readonly sequence: number
-  /** When it is dated. */
+  /** The timestamp of the operation. */
   readonly version: number
   readonly now: number
   readonly limits: Limits
   /**
-   * A version that no dropped tombstone of the field exceeds: the least epoch of a new claim about
-   * the field.
+   * An upper bound on the versions of the field's purged tombstones. It is the least epoch that a
+   * new state of the field can have.
    */
   readonly lastDropped: (field: string) => number
-  /** Whether the write has to be logged even if it changes nothing, for replicas to confirm it. */
+  /** Whether to log the write even if it changes nothing, so that replicas can confirm it. */
   readonly needsConfirming: boolean
   /**
-   * Whether a purged tombstone ends the operation, or has its identity.
-   * @throws EventTooOldError if a migrated store cannot tell
+   * Whether a purged tombstone ends the operation, or records its identity.
+   * @throws EventTooOldError if a migrated store lacks the information to decide
    */
   readonly isPurged: (field: string, row: OperationRow) => boolean
   /** Whether adding this would take a counter out of the safe integers. */
   readonly isOutOfRange: (field: string, by: number) => boolean
 }
 
-/** The cells. */
-export interface FieldKindCells<T extends KindTypes> {
+/** Everything that a field kind must implement. */
+export interface FieldKindDefinition<T extends KindTypes> {
   /**
-   * The code number of each kind of claim in encoded entries. Numbers are part of the format: one
-   * that was released never changes, and is never used for anything else. A claim whose shape
-   * changes gets a new number. The first number is written, and the others are only read.
+   * The code of each type of field state in encoded entries. Codes are part of the stored format,
+   * so a released code is never changed or reused. A state whose encoding changes gets a new code.
+   * The first code is written, and the others are only read.
    */
   readonly codes: { readonly [kind in T['claim']['kind']]: readonly [number, ...number[]] }
   readonly operations: ReadonlyArray<T['operation']['kind']>
   /**
-   * What is left of a claim once it has met another one about its field: the same object, a smaller
-   * claim, or nothing. The outcome depends on the claims alone.
-   * @param isLater whether the entry of `claim` is later than that of `other`
+   * What remains of a field state after merging with another state of its field: the same object, a
+   * smaller state, or nothing. The result must depend only on the arguments.
+   * @param isLater whether the entry of `fieldState` is later than that of `other`
    */
-  meet(claim: T['claim'], other: T['claim'], isLater: boolean): T['claim'] | undefined
-  /** The rest of its tuple, behind the head: at least one part. */
-  encode(claim: T['claim']): ClaimRest
+  meet(fieldState: T['claim'], other: T['claim'], isLater: boolean): T['claim'] | undefined
+  /** Returns the elements of the tuple after its head. There must be at least one. */
+  encode(fieldState: T['claim']): FieldStateRest
   /**
-   * The claim that a tuple stands for, or null when no writer could have made the tuple.
+   * Decodes a tuple, or returns null if it is invalid.
    * @param dot the dot of the entry that holds the tuple
    */
   decode(
     kind: T['claim']['kind'],
-    tuple: ClaimTuple,
+    tuple: FieldStateTuple,
     dot: Dot,
     limits: Limits
   ): T['claim'] | null
@@ -129,42 +130,42 @@ export interface FieldKindCells<T extends KindTypes> {
     limits: Limits
   ): T['operation']
   /**
-   * The claims an operation turns into where it enters.
-   * @param before the live claims that it has to do with (claimsMetBy in record/record.ts)
-   * @param epoch the version of the latest reset that this replica knows of; 0 for none
-   * @throws LimitError when the outcome cannot be stored
+   * Turns an operation into field states, on the replica that accepts it.
+   * @param before the live states that affect the operation (statesMetBy in record/record.ts)
+   * @param epoch the version of the latest field clear that this replica knows of, or 0
+   * @throws LimitError if the result cannot be stored
    */
   make(
     operation: T['operation'],
     before: readonly T['claim'][],
     epoch: number,
-    origin: ClaimOrigin
+    origin: OperationOrigin
   ): T['claim'][]
   /**
-   * The value of the field, from its claims (at least one); undefined when none is left.
-   * @param now the version-time by which operations expire. With 0 none does
+   * Computes the value of the field from at least one state. Returns undefined if it has none.
+   * @param now the time for deciding which operations have expired. With 0, none has
    */
-  read(claims: readonly T['claim'][], now: number): T['value'] | undefined
+  read(fieldStates: readonly T['claim'][], now: number): T['value'] | undefined
   /**
-   * Whether `read` finds a value in these claims (at least one). Each write to the field asks for
-   * it: a large set must not be read for that.
+   * Whether `read` would find a value in these states (at least one). Each write to the field calls
+   * this, so it must not read a large set.
    */
-  isThere(claims: readonly T['claim'][], now: number): boolean
-  /** Whether the claim shows nothing and only hides: then it may be dropped like a tombstone. */
-  isMute(claim: T['claim']): boolean
-  /** The version-time until which a claim that is mute has to stay, whoever has seen it; or 0. */
-  staysUntil(claim: T['claim']): number
+  isThere(fieldStates: readonly T['claim'][], now: number): boolean
+  /** Whether the state adds no value and only hides others. It can then be purged like a delete. */
+  isMute(fieldState: T['claim']): boolean
+  /** The time until which a tombstone must stay, even if all have seen it. 0 if there is none. */
+  staysUntil(fieldState: T['claim']): number
   /**
-   * The part of the field that a claim or an operation is about, such as an element of a set;
-   * undefined where a field has no parts. Claims about different parts of a field never take the
-   * place of each other, and an operation is given those about its part.
+   * The part of the field that a state or operation affects, such as an element of a set, or
+   * undefined if the kind has no parts. States of different parts never supersede each other, and
+   * `make` receives only the states of the operation's part.
    */
   partOf(of: T['claim'] | T['operation']): string | number | boolean | undefined
-  /** Tells claims of one kind, about one field and in one entry, apart. */
-  nameOf(claim: T['claim']): string
+  /** A name that distinguishes the states of one kind and field within an entry. */
+  nameOf(fieldState: T['claim']): string
   /**
-   * About how many bytes the claim or operation takes, if that may be more than an element of a set
-   * takes; otherwise 0. The sum for one entry is at most limits.maxSequencedBytes.
+   * The approximate size of the state or operation in bytes, or 0 if it cannot be larger than a set
+   * element. The sum for one entry is at most limits.maxSequencedBytes.
    */
   sizeOf(of: T['claim'] | T['operation']): number
 }

@@ -1,17 +1,17 @@
 /**
- * The Y.Docs of recently used documents, so that an edit costs as much as its update and not as
- * much as the document. They are found by the identity of their claims, so shards need not tell
- * when a record changes or leaves memory.
+ * A cache of the Y.Docs of recently used documents, so that the cost of an edit depends on the
+ * update and not on the document. It is keyed by the object identity of field states, so shards
+ * need not invalidate it when a record changes or is evicted.
  */
-import { own } from '../base/adopting.js'
-import { RecentlyUsed } from '../base/recently-used.js'
+import { frozenCopy } from '../base/adopting.js'
+import { LruCache } from '../base/recently-used.js'
 import type { Value } from '../base/values.js'
 import { jsonOf } from '../yjs/json.js'
 import { yjs, type Yjs } from '../yjs/load.js'
-import { bytesOfUpdate, isReplaced, isSame, seriesOf, type DocumentClaim, type StoredUpdate,
-  type UpdateClaim } from './document-claims.js'
+import { bytesOfUpdate, isReplaced, isSame, seriesOf, type DocumentState, type StoredUpdate,
+  type UpdateState } from './document-claims.js'
 
-/** Of the updates of all Y.Docs in one cache of them. Many small items take far more as objects. */
+/** Limits the total update size in one cache of Y.Docs. As objects, small items take far more. */
 export const MAX_LOADED_BYTES = 8 << 20
 export const EMPTY_DOC_BYTES = 1024
 
@@ -19,8 +19,8 @@ export class CachedDocument {
   readonly doc: Yjs.Doc = new (yjs().Doc)()
   /** About how many bytes of content were deleted since the last snapshot. */
   deleted = 0
-  /** The first part of each update that it has. */
-  applied = new Set<UpdateClaim>()
+  /** The first part of each update that was applied to `doc`. */
+  applied = new Set<UpdateState>()
   #json: Value | undefined
 
   constructor () {
@@ -39,7 +39,8 @@ export class CachedDocument {
   }
 
   get json (): Value {
-    return own(this.#json ??= jsonOf(this.doc)) // a reader may change its bytes
+    // copied, because a reader may modify byte arrays
+    return frozenCopy(this.#json ??= jsonOf(this.doc))
   }
 }
 
@@ -58,59 +59,62 @@ function bytesOf (value: unknown): number {
   return Object.entries(value).reduce((sum, [name, item]) => sum + name.length + bytesOf(item), 0)
 }
 
-/** The key of a document is its largest claim, which is the least likely to be replaced. */
-const loaded = new RecentlyUsed<DocumentClaim, CachedDocument>(MAX_LOADED_BYTES)
+/** The key of a document is its largest field state, which is the least likely to be replaced. */
+const documentCache = new LruCache<DocumentState, CachedDocument>(MAX_LOADED_BYTES)
 
-/** Removes the document from the cache. Call `keep` afterwards, unless it has a refused update. */
-export function takeDocument (claims: readonly DocumentClaim[]): CachedDocument {
-  // Snapshots first: other updates would wait for them.
-  const updates = seriesOf(claims).flatMap(series => series.updates)
+/**
+ * Takes the document out of the cache, or builds it. Call `cacheDocument` afterwards, unless a
+ * rejected update was applied to it.
+ */
+export function takeDocument (fieldStates: readonly DocumentState[]): CachedDocument {
+  // Apply snapshots first, because the other updates depend on them.
+  const updates = seriesOf(fieldStates).flatMap(series => series.updates)
     .sort(([a], [b]) => b.round - a.round)
-  const key = claims.find(claim => loaded.has(claim))
-  const cached = key && loaded.take(key)
-  if (cached !== undefined && isPartOf(cached, claims) && apply(cached, updates) === undefined) {
+  const key = fieldStates.find(fieldState => documentCache.has(fieldState))
+  const cached = key && documentCache.take(key)
+  if (cached !== undefined && isPartOf(cached, fieldStates) && applyUpdates(cached, updates) === undefined) {
     return cached
   }
-  // An update can be valid by itself and break Yjs together with another. It is left out.
+  // An update that is valid alone can break Yjs in combination with another. It is skipped.
   for (let usable = updates;;) {
-    const document = new CachedDocument()
-    const failed = apply(document, usable)
+    const cachedDoc = new CachedDocument()
+    const failed = applyUpdates(cachedDoc, usable)
     if (failed === undefined) {
-      document.applied = new Set(updates.map(([head]) => head))
-      return document
+      cachedDoc.applied = new Set(updates.map(([head]) => head))
+      return cachedDoc
     }
     usable = usable.filter(update => update !== failed)
   }
 }
 
-/** @param claims all that it stands for */
-export function keep (document: CachedDocument, claims: readonly DocumentClaim[]): void {
-  const updates = claims.filter(claim => claim.kind === 'update')
+/** @param fieldStates all the states that the document represents */
+export function cacheDocument (cachedDoc: CachedDocument, fieldStates: readonly DocumentState[]): void {
+  const updates = fieldStates.filter(fieldState => fieldState.kind === 'update')
   const key = updates.reduce((a, b) => b.bytes.length > a.bytes.length ? b : a)
-  loaded.put(key, document, updates.reduce((sum, it) => sum + it.bytes.length, EMPTY_DOC_BYTES))
+  documentCache.put(key, cachedDoc, updates.reduce((sum, it) => sum + it.bytes.length, EMPTY_DOC_BYTES))
 }
 
-/** Whether the claims have all that the document has. After a delete they do not. */
-function isPartOf ({ applied }: CachedDocument, claims: readonly DocumentClaim[]): boolean {
-  const gone = applied.difference(new Set(claims))
-  return gone.values().every(old => claims.some(it => isReplaced(old, it) || isSame(old, it)))
+/** Whether the states contain everything in the cached document. After a delete they do not. */
+function isPartOf ({ applied }: CachedDocument, fieldStates: readonly DocumentState[]): boolean {
+  const gone = applied.difference(new Set(fieldStates))
+  return gone.values().every(old => fieldStates.some(it => isReplaced(old, it) || isSame(old, it)))
 }
 
-/** @returns the update at which Yjs failed, if it did. The document is unusable then */
-function apply (
-  document: CachedDocument,
+/** @returns the update on which Yjs failed, if any. The document is then unusable */
+function applyUpdates (
+  cachedDoc: CachedDocument,
   updates: readonly StoredUpdate[]
 ): StoredUpdate | undefined {
   const Y = yjs()
   for (const update of updates) {
-    if (document.applied.has(update[0])) continue
+    if (cachedDoc.applied.has(update[0])) continue
     try {
-      Y.applyUpdate(document.doc, bytesOfUpdate(update))
+      Y.applyUpdate(cachedDoc.doc, bytesOfUpdate(update))
     } catch {
       return update
     }
-    if (update[0].round > 0) document.deleted = 0
+    if (update[0].round > 0) cachedDoc.deleted = 0
   }
-  document.applied = new Set(updates.map(([head]) => head))
+  cachedDoc.applied = new Set(updates.map(([head]) => head))
   return undefined
 }

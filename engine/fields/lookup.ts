@@ -1,43 +1,43 @@
 /**
- * Which kind a claim, a code or an operation belongs to. The tables are made from the registry
- * once, so that finding a kind costs one lookup by name and allocates nothing.
+ * Finding the kind of a field state, a code or an operation. The tables are built once from the
+ * registry, so a lookup is one property access and allocates nothing.
  */
-import type { ClaimBase, FieldKindCells, KindTypes } from './kind.js'
-import { KINDS, type Claim, type ClaimedKind, type FieldKind, type Operation } from './kinds.js'
+import type { FieldStateBase, FieldKindDefinition, KindTypes } from './kind.js'
+import { KINDS, type FieldState, type CrdtKind, type FieldKind, type Operation } from './kinds.js'
 
 interface AnyKind extends KindTypes {
-  readonly claim: Claim
+  readonly claim: FieldState
   readonly operation: Operation
 }
 
-/** A kind whose types are not known where it is used. */
-export interface Kind extends Omit<FieldKindCells<AnyKind>, 'codes' | 'operations'> {
-  readonly name: ClaimedKind
-  /** Its place in the order of reading. */
+/** A field kind with its specific types erased. */
+export interface Kind extends Omit<FieldKindDefinition<AnyKind>, 'codes' | 'operations'> {
+  readonly name: CrdtKind
+  /** Its position in the registry, which is its priority when a field is read. */
   readonly rank: number
 }
 
-/** A kind of claim, and how it stands in bytes. */
-export interface CodedClaim {
-  readonly claim: Claim['kind']
+/** A type of field state, with its code in encoded entries. */
+export interface CodedFieldState {
+  readonly claim: FieldState['kind']
   readonly code: number
   readonly kind: Kind
 }
 
 const LIST: readonly Kind[] = Object.freeze(
-  (Object.keys(KINDS) as ClaimedKind[]).map((name, rank) =>
+  (Object.keys(KINDS) as CrdtKind[]).map((name, rank) =>
     Object.freeze({ ...KINDS[name], name, rank })
   )
 )
 
-const CODED: readonly CodedClaim[] = LIST.flatMap(kind =>
-  Object.entries<readonly number[]>(KINDS[kind.name].codes).flatMap(([claim, codes]) =>
-    codes.map(code => ({ claim: claim as Claim['kind'], code, kind }))
+const CODED: readonly CodedFieldState[] = LIST.flatMap(kind =>
+  Object.entries<readonly number[]>(KINDS[kind.name].codes).flatMap(([fieldState, codes]) =>
+    codes.map(code => ({ claim: fieldState as FieldState['kind'], code, kind }))
   )
 )
 
-/** Each with the code that is written. */
-const CLAIMS = tableOf(
+/** Each type of field state, with the code that is written for it. */
+const FIELD_STATES = tableOf(
   CODED.filter((coded, i) => coded.claim !== CODED[i - 1]?.claim).map(it => [it.claim, it] as const)
 )
 
@@ -45,14 +45,14 @@ const OPERATIONS = tableOf(
   LIST.flatMap(kind => KINDS[kind.name].operations.map(operation => [operation, kind] as const))
 )
 
-const BY_CODE: ReadonlyArray<CodedClaim | undefined> = byCode(CODED)
+const BY_CODE: ReadonlyArray<CodedFieldState | undefined> = byCode(CODED)
 
-/** The kinds a schema may declare, in the order in which they came into being (their codes). */
+/** The kinds that a schema may declare, in the order of their codes. */
 export const FIELD_KINDS: readonly FieldKind[] = Object.freeze(
   ['register', ...new Set(BY_CODE.flatMap(coded => coded?.kind.name ?? []))] as const
 )
 
-/** Has no prototype, so that only what was put in is found, whatever name is asked for. */
+/** The table has no prototype, so a lookup by any name finds only what was added. */
 function tableOf<T extends object> (
   entries: ReadonlyArray<readonly [name: string, item: T]>
 ): { readonly [name: string]: T } {
@@ -64,37 +64,37 @@ function tableOf<T extends object> (
   return Object.freeze(table)
 }
 
-function byCode (claims: readonly CodedClaim[]): ReadonlyArray<CodedClaim | undefined> {
-  const table: Array<CodedClaim | undefined> = []
-  for (const coded of claims) {
+function byCode (fieldStates: readonly CodedFieldState[]): ReadonlyArray<CodedFieldState | undefined> {
+  const table: Array<CodedFieldState | undefined> = []
+  for (const coded of fieldStates) {
     if (table[coded.code] !== undefined) {
-      throw new Error(`code ${coded.code} stands for two kinds of claims`)
+      throw new Error(`code ${coded.code} stands for two kinds of field states`)
     }
     table[coded.code] = coded
   }
   return Object.freeze(Array.from(table))
 }
 
-/** The kind of field that a claim is about. */
-export function kindOf (claim: ClaimBase): Kind {
-  return (CLAIMS[claim.kind] as CodedClaim).kind
+/** The field kind to which a state belongs. */
+export function kindOf (fieldState: FieldStateBase): Kind {
+  return (FIELD_STATES[fieldState.kind] as CodedFieldState).kind
 }
 
-export function codeOf (claim: ClaimBase): number {
-  return (CLAIMS[claim.kind] as CodedClaim).code
+export function codeOf (fieldState: FieldStateBase): number {
+  return (FIELD_STATES[fieldState.kind] as CodedFieldState).code
 }
 
 /** Undefined for a code that this release does not know. */
-export function claimOfCode (code: number): CodedClaim | undefined {
+export function fieldStateOfCode (code: number): CodedFieldState | undefined {
   return BY_CODE[code]
 }
 
-/** The kind of field that an operation is done to. */
+/** The field kind to which an operation belongs. */
 export function kindOfOperation (operation: Operation['kind']): Kind {
   return OPERATIONS[operation] as Kind
 }
 
-/** Undefined when it names no operation that this release knows. */
+/** Returns undefined if this release does not know the operation. */
 export function findKindOfOperation (operation: unknown): Kind | undefined {
   return typeof operation === 'string' ? OPERATIONS[operation] : undefined
 }

@@ -1,22 +1,22 @@
 /**
- * Operations on a counter, maximum or minimum as rows of bytes. A hot counter has millions, so they
- * are objects only while they are looked at.
+ * Encodes the operations on a counter, maximum or minimum as packed rows. A hot counter has
+ * millions of operations, so they become objects only while they are being processed.
  *
  *   row   flags, first, last - first?, value, expires - first?, clock?, writer?, sequence?
  *
- * `first` and `clock` count from the row before, except in the first row of each `packRows`. Two
- * packed lists can therefore be concatenated.
+ * `first` and `clock` are deltas from the previous row, except in the first row of each `packRows`.
+ * Two packed lists can therefore be concatenated.
  */
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { isCount } from '../checks/decoded-values.js'
 
 /**
- * What recognizes the copies of an increment.
+ * How duplicates of an increment are recognized:
  *
- *   retry      a number that the library gave it. It is dropped once the call has ended
- *   id         the hash of an id, or the number of a call that was retried
- *   position   the hash of a source partition, and the offset there
+ *   retry      by a number that Millpond assigned. It is dropped once the call has ended
+ *   id         by the hash of an id, or the number of a call that was retried
+ *   position   by the hash of a source partition, and the offset in it
  */
 export const IDENTITIES = ['none', 'retry', 'id', 'position'] as const
 export type IdentityKind = typeof IDENTITIES[number]
@@ -29,13 +29,13 @@ export interface Identity {
 
 /** One operation, or a span of compacted ones. */
 export interface OperationRow extends Identity {
-  /** The version-times of its first and its last operation. */
+  /** The timestamps of its first and last operation. */
   readonly first: number
   readonly last: number
   readonly value: number
-  /** A version-time; 0 for never. */
+  /** The expiry time, or 0 for never. */
   readonly expires: number
-  /** Whether the program gave its time. */
+  /** Whether the application gave an event time. */
   readonly isEvent: boolean
   /** Whether it was deleted or has expired. Then only its identity matters. */
   readonly isEnded: boolean
@@ -53,12 +53,12 @@ const IS_ENDED = 128
 const IS_SPAN = 256
 const ALL_FLAGS = 511
 
-/** No row takes more. */
+/** An upper bound on the size of a row. */
 export const MAX_ROW_BYTES = 64
 
 const float = new DataView(new ArrayBuffer(8))
 
-/** @returns a character for each byte */
+/** @returns a string with one character for each byte */
 export function packRows (rows: readonly OperationRow[]): string {
   const writer = ByteWriter.begin()
   let previous: OperationRow | undefined
@@ -155,7 +155,7 @@ export function isSameIdentity (a: Identity, b: Identity): boolean {
     b.identity !== 'none'
 }
 
-/** 32 bits, for tables in memory. */
+/** A 32-bit hash for in-memory tables. */
 export function hashOfIdentity ({ writer, sequence }: Omit<Identity, 'identity'>): number {
   const hash = Math.imul(Math.imul(writer | 0, 0x9e3779b1) ^ sequence, 0x85ebca6b)
   return Math.imul(hash ^ hash >>> 15, 0xc2b2ae35)

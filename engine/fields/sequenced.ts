@@ -1,51 +1,53 @@
 /**
- * Sequenced registers: the value with the greatest sequence number of its source is read, whatever
- * the clocks say.
+ * The field kind `sequenced`: a register in which the greatest sequence number from the source
+ * wins, regardless of timestamps.
  *
- * A smaller number with a later date stays, hidden behind the greater one, because a reset that is
- * dated between them may still arrive. Compaction ends that (write/compacting.ts).
+ * A value with a smaller number and a later timestamp stays, hidden behind the winner, because a
+ * field clear with a timestamp between the two may still arrive. Compaction removes it
+ * (write/compacting.ts).
  *
- * Stores of schema 1 and 10 have the last known reset as the epoch. It counts as the date, so the
- * same resets end those claims as before.
+ * In stores of schema 1 and 10, the epoch is the last known field clear. It is used as the
+ * timestamp, so the same field clears end those states as before.
  *
- * A claim without a value, a removal, unsets the field. Only its number tells a late event of its
- * source from a new one, so its compacted tombstone keeps that number (SPEC E31).
+ * A state without a value is a removal, which unsets the field. Only its sequence number
+ * distinguishes a late event from a new one, so its compacted tombstone keeps that number (SPEC
+ * E31).
  */
-import { ownText } from '../base/own-text.js'
+import { detachedText } from '../base/own-text.js'
 import { isCount } from '../checks/decoded-values.js'
-import { adoptValue, own } from '../base/adopting.js'
+import { adoptValue, frozenCopy } from '../base/adopting.js'
 import { describe } from '../checks/plain.js'
 import { measuredBytes, checkOneValue, type Value } from '../base/values.js'
 import { copyCounts } from './arguments.js'
-import { contestBest } from './deciding.js'
-import type { ClaimBase, FieldKindCells } from './kind.js'
+import { decideWinner } from './deciding.js'
+import type { FieldStateBase, FieldKindDefinition } from './kind.js'
 import { plainRow } from './operation-rows.js'
 
-export interface SequencedClaim extends ClaimBase {
+export interface SequencedState extends FieldStateBase {
   readonly kind: 'sequenced'
   readonly sequence: number
   readonly value: Value | undefined
 }
 
 export interface SequencedKind {
-  readonly claim: SequencedClaim
+  readonly claim: SequencedState
   readonly operation: {
     readonly kind: 'sequenced',
     readonly field: string,
     readonly sequence: number,
-    /** Without a value it unsets the field. */
+    /** If this is absent, the operation unsets the field. */
     readonly value?: Value,
-    /** Its event time, as a version-time. */
+    /** The event time, in microseconds. */
     readonly at?: number
   }
   readonly value: Value
 }
 
-export const sequenced: FieldKindCells<SequencedKind> = {
+export const sequenced: FieldKindDefinition<SequencedKind> = {
   codes: { sequenced: [5] },
   operations: ['sequenced'],
 
-  meet: (claim, other, isLater) => decide(claim, other, isLater) < 0 ? undefined : claim,
+  meet: (fieldState, other, isLater) => decide(fieldState, other, isLater) < 0 ? undefined : fieldState,
 
   encode: ({ sequence, value }) => value === undefined ? [sequence] : [sequence, value],
 
@@ -70,7 +72,7 @@ export const sequenced: FieldKindCells<SequencedKind> = {
     const unset = copyCounts(raw, ['at'], { kind, field, sequence })
     return value === undefined
       ? unset
-      : { ...unset, value: own(checkOneValue(value, field, limits), ownText) }
+      : { ...unset, value: frozenCopy(checkOneValue(value, field, limits), detachedText) }
   },
 
   make: ({ kind, field, sequence, value, at }, _before, _epoch, origin) =>
@@ -82,35 +84,35 @@ export const sequenced: FieldKindCells<SequencedKind> = {
 
   isMute: ({ value }) => value === undefined,
   staysUntil: () => 0,
-  isThere: claims => read(claims) !== undefined,
+  isThere: fieldStates => read(fieldStates) !== undefined,
   partOf: () => undefined,
   nameOf: ({ sequence }) => `${sequence}`,
   sizeOf: ({ value }) => measuredBytes(value ?? null)
 }
 
 /**
- * Whether a removal takes the place of a claim, or hides it while both live. Another removal
- * counts: it may have ended a value that lives elsewhere.
+ * Whether a removal supersedes a state, or hides it while both stay live. The other state may be a
+ * removal too, because that may have ended a value that is still live on another replica.
  */
-export function hides (removal: SequencedClaim, other: SequencedClaim, isLater: boolean): boolean {
+export function hides (removal: SequencedState, other: SequencedState, isLater: boolean): boolean {
   return removal.field === other.field && removal.value === undefined &&
     (removal.sequence > other.sequence || decide(removal, other, isLater) > 0)
 }
 
-function decide (a: SequencedClaim, b: SequencedClaim, aIsLater: boolean): number {
-  return contestBest(a.sequence - b.sequence, a.epoch - b.epoch, aIsLater)
+function decide (a: SequencedState, b: SequencedState, aIsLater: boolean): number {
+  return decideWinner(a.sequence - b.sequence, a.epoch - b.epoch, aIsLater)
 }
 
-function read (claims: readonly SequencedClaim[]): Value | undefined {
-  return winnerOf(claims).value
+function read (fieldStates: readonly SequencedState[]): Value | undefined {
+  return winnerOf(fieldStates).value
 }
 
-function winnerOf (claims: readonly SequencedClaim[]): SequencedClaim {
-  return claims.reduce((best, claim) => claim.sequence > best.sequence ? claim : best)
+function winnerOf (fieldStates: readonly SequencedState[]): SequencedState {
+  return fieldStates.reduce((best, fieldState) => fieldState.sequence > best.sequence ? fieldState : best)
 }
 
-/** The claim that reads as these do, and takes the place of them all. */
-export function compacted (claims: readonly SequencedClaim[]): SequencedClaim {
-  const epoch = claims.reduce((latest, claim) => Math.max(latest, claim.epoch), 0)
-  return { ...winnerOf(claims), epoch }
+/** Returns one state that has the same value as these and supersedes them all. */
+export function compacted (fieldStates: readonly SequencedState[]): SequencedState {
+  const epoch = fieldStates.reduce((latest, fieldState) => Math.max(latest, fieldState.epoch), 0)
+  return { ...winnerOf(fieldStates), epoch }
 }

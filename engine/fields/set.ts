@@ -1,88 +1,89 @@
 /**
- * Sets.
+ * The field kind `set`: an observed-remove set in which a concurrent add wins.
  *
- *   add      one element, put into the set by one writer; a later add of the same element by the
- *            same writer takes its place
- *   remove   takes an add back, and every earlier add of that element by that writer. A removal
- *            names only adds it has seen, so an add it had not seen wins against it
+ *   add      one element, added by one writer. A later add of that element by the same
+ *            writer supersedes it
+ *   remove   cancels an add, and every earlier add of that element by that writer. A removal
+ *            names only adds that it has seen, so an unseen add wins against it
  *
- * An add is told by the process life in which it entered and its number there, and not by the owner
- * that took it. So the copies of one add that several owners took are one claim, and the removal of
- * one takes back the others, wherever and whenever they were taken. A reset ends the adds that are
- * dated before it, whether or not it had seen them.
+ * An add is identified by the incarnation in which it entered and its sequence number there, not by
+ * the replica that accepted it. If several replicas accept the same add, the duplicates are one
+ * state, and removing one removes all. A field clear ends all adds with an earlier timestamp,
+ * whether or not it had seen them.
  *
- * Where its process has just added to the record, a removal leaves its own number as well, as if it
- * took back an add of its own. So it takes back what its process had added before, also where
- * another owner took that and it comes only now.
+ * If the calling process has recently added to the record, a removal also records its own sequence
+ * number, as if it cancelled an add with that number. It thus cancels the earlier adds of its
+ * process, even one that another replica accepted and that arrives only later.
  *
- * Copies of a removal come late too, and an add that was made since must stay. Mostly that add is
- * dated after the removal. A removal that is dated ahead, by a fast clock or after an add of one,
- * leaves its own number, too: where that is known, a copy of the removal does nothing.
+ * A duplicate of a removal can arrive late too, and an add that was made in between must survive.
+ * Usually that add has a later timestamp. But a removal's timestamp can lie in the future, because
+ * of a fast clock or because it follows an add from one. Such a removal also records its own
+ * sequence number, so a replica that has it ignores the duplicate.
  *
- * An add with an id is dated anew by each call of its program. Its removal takes back all calls of
- * MEMORY after it, and stays longer than that: whether an element is there must not depend on
- * whether a replica has dropped the removal.
+ * An add with an id gets a new timestamp each time the application repeats it. Its removal cancels
+ * all repeats within REMOVAL_MEMORY, and is kept for longer than that. Whether an element is in the
+ * set must not depend on whether a replica has purged the removal.
  *
- * Operations with an event time all count as those of one writer, numbered by that time. So the
- * latest of them decides about an element, in any order of arrival.
+ * All operations with an event time count as those of one writer, with that time as their sequence
+ * number. The latest of them therefore decides about an element, in any order of arrival.
  *
  * Source: Bieniusa et al., "An Optimized Conflict-free Replicated Set" (2012).
  */
-import { ownText } from '../base/own-text.js'
+import { detachedText } from '../base/own-text.js'
 import { ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { describe } from '../checks/plain.js'
 import { intervals } from '../timing.js'
-import { contestBest, latestOf } from './deciding.js'
+import { decideWinner, latestOf } from './deciding.js'
 import { copyCounts } from './arguments.js'
-import type { ClaimBase, ClaimOrigin, FieldKindCells } from './kind.js'
+import type { FieldStateBase, OperationOrigin, FieldKindDefinition } from './kind.js'
 import { plainRow } from './operation-rows.js'
 
 /** An element of a set. */
 export type Element = string | number | boolean
 
-export interface SetClaim extends ClaimBase {
+export interface SetState extends FieldStateBase {
   readonly kind: 'add' | 'remove'
   readonly element: Element
-  /** The writer of the add, and its number there: of a removal, of the last add it takes back. */
+  /** With `sequence`, it identifies the add. In a removal, that is the last add that it cancels. */
   readonly writer: number
   readonly sequence: number
 }
 
 export interface SetKind {
-  readonly claim: SetClaim
+  readonly claim: SetState
   readonly operation: {
     readonly kind: 'add' | 'remove',
     readonly field: string,
     readonly element: Element,
-    /** Its event time, as a version-time. */
+    /** The event time, in microseconds. */
     readonly at?: number,
-    /** Of a removal: its process may have added the element where its holder has not seen it. */
+    /** Set on a removal if its process may have made an add that this replica has not seen. */
     readonly follows?: boolean
   }
-  /** Each element once, in a fixed order: booleans, numbers, texts; ascending. */
+  /** The distinct elements: booleans, then numbers, then strings, each in ascending order. */
   readonly value: readonly Element[]
 }
 
 /** The writer of all operations that have an event time. */
-const EVENTS = 1
-const MEMORY = intervals.removalMemoryMs * VERSION_UNITS_PER_MS
-/** The numbers of a process life are smaller, and those of nearly all ids are not. */
-const LEAST_OF_ID = 2 ** 40
-const MARGIN = intervals.removalMarginMs * VERSION_UNITS_PER_MS
-const AGE_ANEW = intervals.maxAgeAnewMs * VERSION_UNITS_PER_MS
+const EVENT_WRITER = 1
+const REMOVAL_MEMORY = intervals.removalMemoryMs * VERSION_UNITS_PER_MS
+/** Sequence numbers of an incarnation are below this. Those of nearly all ids are not. */
+const MIN_ID_SEQUENCE = 2 ** 40
+const REMOVAL_MARGIN = intervals.removalMarginMs * VERSION_UNITS_PER_MS
+const MAX_RESTAMPED_AGE = intervals.maxAgeAnewMs * VERSION_UNITS_PER_MS
 
-export const set: FieldKindCells<SetKind> = {
-  codes: { add: [6], remove: [7] }, // 1 and 2 told an add by the log of its owner
+export const set: FieldKindDefinition<SetKind> = {
+  codes: { add: [6], remove: [7] }, // codes 1 and 2 identified an add by the log of its replica
   operations: ['add', 'remove'],
 
-  meet: (claim, other, isLater) =>
-    claim.writer === other.writer && claim.element === other.element &&
-      contestBest(lastWord(claim, other), claim.epoch - other.epoch, isLater) < 0
+  meet: (fieldState, other, isLater) =>
+    fieldState.writer === other.writer && fieldState.element === other.element &&
+      decideWinner(comparePrecedence(fieldState, other), fieldState.epoch - other.epoch, isLater) < 0
       ? undefined
-      : claim,
+      : fieldState,
 
   encode: ({ element, writer, sequence }) => [element, writer, sequence],
 
@@ -96,8 +97,8 @@ export const set: FieldKindCells<SetKind> = {
 
   check: (kind, field, raw, limits) => {
     const { element, follows } = raw
-    const mark = copyCounts(raw, ['at'], kind === 'remove' && follows === true ? { follows } : {})
-    if (Object.is(element, -0)) return { kind, field, element: 0, ...mark }
+    const options = copyCounts(raw, ['at'], kind === 'remove' && follows === true ? { follows } : {})
+    if (Object.is(element, -0)) return { kind, field, element: 0, ...options }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(
         `set ${field} cannot hold ${describe(element)}. An element must be a boolean, a ` +
@@ -107,38 +108,38 @@ export const set: FieldKindCells<SetKind> = {
     return {
       kind,
       field,
-      element: typeof element === 'string' ? ownText(element) : element,
-      ...mark
+      element: typeof element === 'string' ? detachedText(element) : element,
+      ...options
     }
   },
 
   make: ({ kind, field, element, follows, at }, before, _, origin) => {
-    if (at !== undefined) return claimsOfEvent({ kind, field, element, at }, before, origin)
+    if (at !== undefined) return fieldStatesOfEvent({ kind, field, element, at }, before, origin)
     const { writer, sequence, version, now } = origin
     if (kind === 'remove') {
-      const isTaken = before.some(claim =>
-        claim.kind === kind && claim.writer === writer && claim.sequence >= sequence
+      const isDuplicate = before.some(fieldState =>
+        fieldState.kind === kind && fieldState.writer === writer && fieldState.sequence >= sequence
       )
-      if (isTaken) return []
-      // One that is dated later came after the call: this may be a copy of it (SPEC E9).
-      const seen = before.filter(claim =>
-        claim.kind === 'add' && claim.epoch <= version && !isLaterCall(claim, origin)
-      ).map((claim): SetClaim => ({ ...claim, kind, epoch: version }))
+      if (isDuplicate) return []
+      // Spare adds with a later timestamp, since this removal may be a late duplicate (SPEC E9).
+      const seen = before.filter(fieldState =>
+        fieldState.kind === 'add' && fieldState.epoch <= version && !isLaterCall(fieldState, origin)
+      ).map((fieldState): SetState => ({ ...fieldState, kind, epoch: version }))
       const own = { kind, field, epoch: version, element, writer, sequence }
       return version > now || follows === true
-        ? [...seen.filter(claim => claim.writer !== writer), own]
+        ? [...seen.filter(fieldState => fieldState.writer !== writer), own]
         : seen
     }
     const add = { kind, field, epoch: version, element, writer, sequence }
-    // Its program has called an add again with its id, and the add was taken back in between.
-    const isRemoved = before.some(claim =>
-      claim.writer === writer && claim.kind === 'remove' && lastWord(claim, add) > 0
+    // The application may have repeated an add with an id, which was removed in between.
+    const isRemoved = before.some(fieldState =>
+      fieldState.writer === writer && fieldState.kind === 'remove' && comparePrecedence(fieldState, add) > 0
     )
     return isRemoved ? [] : [add]
   },
 
-  read: claims => {
-    const elements = elementsOf(claims)
+  read: fieldStates => {
+    const elements = elementsOf(fieldStates)
     if (elements.size === 0) return undefined
     return Object.freeze(
       [...elements].sort((a, b) =>
@@ -149,78 +150,78 @@ export const set: FieldKindCells<SetKind> = {
 
   isMute: ({ kind }) => kind === 'remove',
   staysUntil: ({ kind, epoch, sequence }) =>
-    kind === 'remove' && sequence >= LEAST_OF_ID ? epoch + MEMORY + MARGIN : 0,
-  // A removal may hide a copy of its add that is dated later, and lives.
-  isThere: claims => claims.every(({ kind }) => kind === 'add') || elementsOf(claims).size > 0,
+    kind === 'remove' && sequence >= MIN_ID_SEQUENCE ? epoch + REMOVAL_MEMORY + REMOVAL_MARGIN : 0,
+  // A removal may hide a duplicate of its add that has a later timestamp and is still live.
+  isThere: fieldStates => fieldStates.every(({ kind }) => kind === 'add') || elementsOf(fieldStates).size > 0,
   partOf: ({ element }) => element,
   nameOf,
   sizeOf: () => 0
 }
 
-/** At equal times the add wins. A removal also takes back the earlier adds that it has seen. */
-function claimsOfEvent (
+/** At equal times the add wins. A removal also cancels the earlier adds that it has seen. */
+function fieldStatesOfEvent (
   { kind, field, element, at }: SetKind['operation'] & { readonly at: number },
-  before: readonly SetClaim[],
-  origin: ClaimOrigin
-): SetClaim[] {
+  before: readonly SetState[],
+  origin: OperationOrigin
+): SetState[] {
   if (origin.isPurged(field, { ...plainRow(at, 0), isEvent: true })) return []
-  if (kind === 'add') return [{ kind, field, epoch: at, element, writer: EVENTS, sequence: at }]
-  const seen = before.filter(it => it.kind === 'add' && it.writer !== EVENTS && it.epoch < at)
-    .map((claim): SetClaim => ({ ...claim, kind, epoch: at }))
-  const own = { kind, field, epoch: at, element, writer: EVENTS, sequence: at - 1 }
+  if (kind === 'add') return [{ kind, field, epoch: at, element, writer: EVENT_WRITER, sequence: at }]
+  const seen = before.filter(it => it.kind === 'add' && it.writer !== EVENT_WRITER && it.epoch < at)
+    .map((fieldState): SetState => ({ ...fieldState, kind, epoch: at }))
+  const own = { kind, field, epoch: at, element, writer: EVENT_WRITER, sequence: at - 1 }
   return at === 0 ? seen : [...seen, own]
 }
 
-/** Few elements have both an add and a removal: only their claims are held against each other. */
-function elementsOf (claims: readonly SetClaim[]): Set<Element> {
+/** Few elements have both an add and a removal, and only their states need to be compared. */
+function elementsOf (fieldStates: readonly SetState[]): Set<Element> {
   const [elements, contested] = [new Set<Element>(), new Set<Element>()]
-  for (const { kind, element } of claims) if (kind === 'add') elements.add(element)
-  for (const { kind, element } of claims) {
+  for (const { kind, element } of fieldStates) if (kind === 'add') elements.add(element)
+  for (const { kind, element } of fieldStates) {
     if (kind === 'remove' && elements.delete(element)) contested.add(element)
   }
   if (contested.size === 0) return elements
-  const rivals = claims.filter(({ element }) => contested.has(element))
-  for (const { kind, element } of latestOf(rivals, nameOf, lastWord)) {
+  const competitors = fieldStates.filter(({ element }) => contested.has(element))
+  for (const { kind, element } of latestOf(competitors, nameOf, comparePrecedence)) {
     if (kind === 'add') elements.add(element)
   }
   return elements
 }
 
-/** Whether a removal takes the place of an add, or hides it while both live. */
-export function takesBack (removal: SetClaim, add: SetClaim): boolean {
+/** Whether a removal supersedes an add, or hides it while both stay live. */
+export function cancelsAdd (removal: SetState, add: SetState): boolean {
   return removal.field === add.field && removal.writer === add.writer &&
-    removal.element === add.element && lastWord(removal, add) > 0
+    removal.element === add.element && comparePrecedence(removal, add) > 0
 }
 
-/** Whether the process that called an operation has made the claim later. */
+/** Whether the state comes from a later call of the process that made this operation. */
 export function isLaterCall (
-  claim: SetClaim,
+  fieldState: SetState,
   { writer, sequence }: { readonly writer: number, readonly sequence: number }
 ): boolean {
-  return claim.writer === writer && claim.sequence > sequence
+  return fieldState.writer === writer && fieldState.sequence > sequence
 }
 
 /**
- * Whether an add has to be dated anew: it has an id, and was called so long ago that its removal
- * may be dropped by now.
- * @returns the date above which the new one has to lie; 0 where the add can be taken as it is
+ * Decides whether an add must be restamped. That is so if it has an id, and is so old that its
+ * removal may have been purged.
+ * @returns the time that the new timestamp must exceed, or 0 if the add can be accepted as it is
  */
-export function tooOldToTake (sequence: number, version: number, now: number): number {
-  return sequence >= LEAST_OF_ID && version < now - MARGIN ? now - AGE_ANEW : 0
+export function restampBoundOf (sequence: number, version: number, now: number): number {
+  return sequence >= MIN_ID_SEQUENCE && version < now - REMOVAL_MARGIN ? now - MAX_RESTAMPED_AGE : 0
 }
 
-function nameOf ({ writer, element }: SetClaim): string {
+function nameOf ({ writer, element }: SetState): string {
   return `${writer} ${typeof element} ${String(element)}`
 }
 
-/** Above 0 where `a` has the last word: a removal has it for MEMORY about the add that it names. */
-function lastWord (a: SetClaim, b: SetClaim): number {
+/** Positive if `a` wins. A removal wins against repeats of its add for REMOVAL_MEMORY. */
+function comparePrecedence (a: SetState, b: SetState): number {
   return a.sequence - b.sequence || holdsUntil(a) - holdsUntil(b) ||
     Number(a.kind === 'remove') - Number(b.kind === 'remove')
 }
 
-function holdsUntil ({ kind, epoch }: SetClaim): number {
-  return kind === 'remove' ? epoch + MEMORY : epoch
+function holdsUntil ({ kind, epoch }: SetState): number {
+  return kind === 'remove' ? epoch + REMOVAL_MEMORY : epoch
 }
 
 function isElement (value: unknown, limits: Limits): value is Element {

@@ -1,127 +1,127 @@
 /**
- * Compacts the operations that one incarnation took on one field (SPEC E32).
+ * Compaction of the operations that one incarnation accepted on one field (SPEC E32).
  *
  *   batch --all replicas have it--> rows of a summary --no delete can fall between--> one span
  *
- * Identities leave with the first step. A row stays separate while a delete that is dated just
+ * The first step strips the identities. A row stays separate while a delete with a timestamp just
  * before or after it may still arrive, or until it expires. Summaries of similar size are merged,
  * so a row is rewritten O(log n) times.
  */
 import type { Limits } from '../limits.js'
-import { aggregateOf, combine, headOf, idsOf, rowsOf, type AggregateClaim,
-  type Covered } from './aggregate-claims.js'
+import { aggregateOf, combine, headOf, idsOf, rowsOf, type AggregateState,
+  type CoveredRange } from './aggregate-claims.js'
 import { isRemembered, MAX_ROW_BYTES, plainRow, type OperationRow } from './operation-rows.js'
 
-/** Version-times, and lengths in their unit. */
+/** All times and durations are in microseconds. */
 export interface CompactionTimes {
   readonly now: number
   /** How long an operation with an event time stays separate after it has arrived. */
   readonly replayWindow: number
-  /** The same for the others. */
+  /** How long an operation without an event time stays separate. */
   readonly minAge: number
   /**
-   * The calls that ended up to this time may have been retried on a node that was given up since,
-   * and may still return. Their identities are remembered like ids. Default: none.
+   * Calls that ended up to this time may have been retried on a node that has since been given up,
+   * but may still return. Their identities are remembered like ids. Default: none.
    */
   readonly inDoubtUntil?: number
 }
 
-/** Claims that become one summary. */
-export interface Group {
-  readonly claims: AggregateClaim[]
+/** Field states that become one summary. */
+export interface CompactionGroup {
+  readonly fieldStates: AggregateState[]
   readonly from: number
   to: number
-  /** No more rows remain in its summary. */
+  /** An upper bound on the number of rows in the summary. */
   rows: number
 }
 
 interface BatchChecks {
   /** Whether every replica has the batch, and no retry of it is under way. */
-  readonly isReady: (batch: AggregateClaim) => boolean
-  /** Whether it is to be compacted even by itself. */
-  readonly isUrgent: (batch: AggregateClaim) => boolean
+  readonly isReady: (batch: AggregateState) => boolean
+  /** Whether the batch must be compacted even if it is the only one. */
+  readonly isUrgent: (batch: AggregateState) => boolean
 }
 
-/** So many rows are rewritten with any new ones. */
+/** A summary with at most this many rows is merged with any new rows. */
 const SMALL_ROWS = 64
-/** A claim with its entry takes about as much memory as so many rows. */
-const ROWS_PER_CLAIM = 32
-/** Of an entry, for its key and the head of its claim. */
+/** A field state with its entry takes about as much memory as this many rows. */
+const ROWS_PER_FIELD_STATE = 32
+/** The space that is reserved in an entry for its key and the head of its field state. */
 const HEAD_BYTES = 1024
 
-/** The batches or the summary that a claim stands for. */
-export function coveredBy ({ covers, of, clock }: AggregateClaim): Covered {
+/** The range of clocks that a batch or summary covers. */
+export function coveredBy ({ covers, of, clock }: AggregateState): CoveredRange {
   return covers ?? { of, from: clock, to: clock + 1, revision: 0 }
 }
 
 /**
- * The groups that are worth a summary. Each summary is a change for consumers, so a few claims stay
- * as they are.
- * @param claims all batches and summaries of one incarnation and field
+ * Selects the groups that are worth summarizing. Consumers see each summary as a change, so a small
+ * number of states is left alone.
+ * @param fieldStates all batches and summaries of one incarnation and field
  */
 export function groupsToCompact (
-  claims: readonly AggregateClaim[],
+  fieldStates: readonly AggregateState[],
   { isReady, isUrgent }: BatchChecks,
   { now }: CompactionTimes,
   limits: Limits
-): Group[] {
+): CompactionGroup[] {
   const { maxRowsPerSummary, maxEntryBytes, maxClaimsPerEntry } = limits
   const most = Math.min(maxRowsPerSummary, (maxEntryBytes - HEAD_BYTES) / MAX_ROW_BYTES)
-  const groups: Group[] = []
+  const groups: CompactionGroup[] = []
   let isAllDue = true
-  for (let group of inseparable(claims)) {
-    if (!group.claims.every(claim => claim.form === 'summary' || isReady(claim))) break
+  for (let group of groupOverlapping(fieldStates)) {
+    if (!group.fieldStates.every(fieldState => fieldState.form === 'summary' || isReady(fieldState))) break
     // The leading summaries that are due become one span, however many rows they have.
-    isAllDue &&= group.claims.every(claim => isDue(claim, now)) &&
-      (groups[0]?.claims.length ?? 0) < most
+    isAllDue &&= group.fieldStates.every(fieldState => isDue(fieldState, now)) &&
+      (groups[0]?.fieldStates.length ?? 0) < most
     if (isAllDue) group.rows = groups.length === 0 ? 1 : 0
     for (let last = groups.at(-1); last !== undefined; last = groups.at(-1)) {
       if (last.rows + group.rows > most || last.rows > Math.max(SMALL_ROWS, group.rows * 2)) break
-      for (const claim of group.claims) last.claims.push(claim)
+      for (const fieldState of group.fieldStates) last.fieldStates.push(fieldState)
       last.to = group.to
       last.rows += group.rows
-      group = groups.pop() as Group
+      group = groups.pop() as CompactionGroup
     }
     groups.push(group)
   }
   return groups.map((group, i) => i === 0 ? { ...group, from: 0 } : group).filter((group, i) => {
-    const shrinking = group.claims.filter(claim =>
-      claim.form === 'batch' || (group.from === 0 && isDue(claim, now))
+    const shrinking = group.fieldStates.filter(fieldState =>
+      fieldState.form === 'batch' || (group.from === 0 && isDue(fieldState, now))
     )
-    // A batch between summaries would keep those behind it from becoming a span.
+    // A batch between summaries would keep the later ones from becoming a span.
     const isBetween = i < groups.length - 1 && shrinking.some(({ form }) => form === 'batch')
     return group.rows <= Math.max(most, maxClaimsPerEntry) &&
       (isBetween || shrinking.some(isUrgent) ||
-        isWorthIt(group.claims.length, rowsIn(shrinking), limits))
+        isWorthCompacting(group.fieldStates.length, countRows(shrinking), limits))
   })
 }
 
-/** @param rows of those claims that compacting would shrink */
-export function isWorthIt (claims: number, rows: number, { minClaimsToCompact }: Limits): boolean {
-  return claims + Math.max(0, rows - 1) / ROWS_PER_CLAIM >= minClaimsToCompact
+/** @param rows the number of rows in the states that compaction would shrink */
+export function isWorthCompacting (fieldStates: number, rows: number, { minClaimsToCompact }: Limits): boolean {
+  return fieldStates + Math.max(0, rows - 1) / ROWS_PER_FIELD_STATE >= minClaimsToCompact
 }
 
-/** Whether it is a summary of which no row has to stay separate. */
-function isDue ({ form, keepUntil, nextExpiry }: AggregateClaim, now: number): boolean {
+/** Whether this is a summary in which no row has to stay separate. */
+function isDue ({ form, keepUntil, nextExpiry }: AggregateState, now: number): boolean {
   return form === 'summary' && keepUntil <= now && nextExpiry === Infinity
 }
 
-function rowsIn (claims: readonly AggregateClaim[]): number {
-  return claims.reduce((sum, { count }) => sum + count, 0)
+function countRows (fieldStates: readonly AggregateState[]): number {
+  return fieldStates.reduce((sum, { count }) => sum + count, 0)
 }
 
-/** In the order of their clocks. Summaries that two nodes made at once may overlap. */
-function inseparable (claims: readonly AggregateClaim[]): Group[] {
-  const groups: Group[] = []
-  const sorted = claims.map(claim => ({ claim, ...coveredBy(claim) }))
+/** Groups overlapping states, in clock order. Summaries made by two nodes at once may overlap. */
+function groupOverlapping (fieldStates: readonly AggregateState[]): CompactionGroup[] {
+  const groups: CompactionGroup[] = []
+  const sorted = fieldStates.map(claim => ({ claim, ...coveredBy(claim) }))
     .sort((a, b) => a.from - b.from)
   for (const { claim, from, to } of sorted) {
     const last = groups.at(-1)
     if (last === undefined || (last.to <= from && from > 0)) {
-      groups.push({ claims: [claim], from, to, rows: claim.count })
+      groups.push({ fieldStates: [claim], from, to, rows: claim.count })
       continue
     }
-    last.claims.push(claim)
+    last.fieldStates.push(claim)
     last.to = Math.max(last.to, to)
     last.rows += claim.count
   }
@@ -129,42 +129,42 @@ function inseparable (claims: readonly AggregateClaim[]): Group[] {
 }
 
 /**
- * The claims that take the place of a group: its summary and its identities, each if it has rows.
- * @param incarnation of the replica that logs them
+ * Returns the states that replace a group: its summary and its identities, unless they are empty.
+ * @param incarnation the incarnation of the replica that logs them
  */
 export function summarize (
-  { claims, from, to }: Omit<Group, 'rows'>,
+  { fieldStates, from, to }: Omit<CompactionGroup, 'rows'>,
   incarnation: number,
   times: CompactionTimes
-): AggregateClaim[] {
-  const [first] = claims as [AggregateClaim]
+): AggregateState[] {
+  const [first] = fieldStates as [AggregateState]
   const { kind, field } = first
   const remembered: OperationRow[] = []
   let kept: Array<{ row: OperationRow, until: number }> = []
-  for (const claim of claims) {
-    const { epoch, last, value = 0, covers } = claim
-    const isInDoubt = claim.keepUntil <= (times.inDoubtUntil ?? -1)
-    const isOneSpan = from === 0 && covers?.from !== 0 && isDue(claim, times.now)
-    for (const row of isOneSpan ? [{ ...plainRow(epoch, value), last }] : rowsOf(claim)) {
+  for (const fieldState of fieldStates) {
+    const { epoch, last, value = 0, covers } = fieldState
+    const isInDoubt = fieldState.keepUntil <= (times.inDoubtUntil ?? -1)
+    const isOneSpan = from === 0 && covers?.from !== 0 && isDue(fieldState, times.now)
+    for (const row of isOneSpan ? [{ ...plainRow(epoch, value), last }] : rowsOf(fieldState)) {
       if (isRemembered(row)) remembered.push(row)
       else if (isInDoubt && row.identity === 'retry') remembered.push({ ...row, identity: 'id' })
       if (row.isEnded) continue
-      const clock = from === 0 ? 0 : claim.form === 'batch' ? claim.clock : row.clock
+      const clock = from === 0 ? 0 : fieldState.form === 'batch' ? fieldState.clock : row.clock
       kept.push({
         row: { ...row, identity: 'none', writer: 0, sequence: 0, clock },
-        until: separateUntil(row, claim, times)
+        until: separateUntil(row, fieldState, times)
       })
     }
   }
   kept.sort((a, b) => a.row.clock - b.row.clock || a.row.last - b.row.last)
-  if (kind !== 'counter' && from === 0) kept = withoutBeaten(kind, kept)
+  if (kind !== 'counter' && from === 0) kept = withoutDominated(kind, kept)
   const isInSpan = ({ until }: { until: number }): boolean => from === 0 && until <= times.now
   const separate = kept.filter(each => !isInSpan(each))
   const rows = [
     ...spanOf(kind, kept.filter(isInSpan).map(({ row }) => row)),
-    ...withEqualDatesJoined(kind, separate.map(({ row }) => row))
+    ...joinEqualTimestamps(kind, separate.map(({ row }) => row))
   ]
-  const revision = claims.reduce((most, it) => Math.max(most, it.covers?.revision ?? 0), 0) + 1
+  const revision = fieldStates.reduce((most, it) => Math.max(most, it.covers?.revision ?? 0), 0) + 1
   const covers = { of: coveredBy(first).of, from, to, revision }
   const keepUntil = separate.reduce((latest, { until }) => Math.max(latest, until), 0)
   const head = { ...headOf(kind, field, incarnation, keepUntil), form: 'summary', covers } as const
@@ -176,7 +176,7 @@ export function summarize (
 
 function separateUntil (
   { first, last, expires, isEvent }: OperationRow,
-  { form, keepUntil }: AggregateClaim,
+  { form, keepUntil }: AggregateState,
   { now, replayWindow, minAge }: CompactionTimes
 ): number {
   if (expires > 0) return Math.max(expires, now + 1)
@@ -185,8 +185,12 @@ function separateUntil (
   return form === 'batch' ? keepUntil + replayWindow : keepUntil
 }
 
-/** No reset can end a later operation and leave an earlier one. @param rows by their last date */
-function withoutBeaten<T extends { row: OperationRow }> (kind: 'max' | 'min', rows: T[]): T[] {
+/**
+ * Drops the rows that a later row matches or beats. No field clear can end the later one and spare
+ * them.
+ * @param rows sorted by `last`
+ */
+function withoutDominated<T extends { row: OperationRow }> (kind: 'max' | 'min', rows: T[]): T[] {
   let best: number | undefined
   return rows.toReversed().filter(({ row: { value } }) => {
     const before = best
@@ -194,7 +198,7 @@ function withoutBeaten<T extends { row: OperationRow }> (kind: 'max' | 'min', ro
   }).toReversed()
 }
 
-function spanOf (kind: AggregateClaim['kind'], rows: readonly OperationRow[]): OperationRow[] {
+function spanOf (kind: AggregateState['kind'], rows: readonly OperationRow[]): OperationRow[] {
   const [first, ...others] = rows
   if (first === undefined) return []
   return [others.reduce((span, row) => ({
@@ -205,8 +209,8 @@ function spanOf (kind: AggregateClaim['kind'], rows: readonly OperationRow[]): O
   }), { ...plainRow(first.first, first.value), last: first.last })]
 }
 
-function withEqualDatesJoined (
-  kind: AggregateClaim['kind'],
+function joinEqualTimestamps (
+  kind: AggregateState['kind'],
   rows: readonly OperationRow[]
 ): OperationRow[] {
   const left: OperationRow[] = []

@@ -1,24 +1,25 @@
 /**
- * The sketch of the deletes that an earlier release had forgotten (SPEC E28). Only migrated stores
- * have one, and the replicas that have fetched from them. A cell stands for all names whose
- * hashes begin with the same bits, and has the greatest version of their graves. A sketch with too
- * many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of one row,
- * with maxima for counts (Cormode and Muthukrishnan, 2005).
+ * A sketch of the deletes that an earlier release had forgotten (SPEC E28). Only migrated stores
+ * have one, and the replicas that have fetched from them. A cell stands for all names whose hashes
+ * begin with the same bits, and holds the greatest version of their tombstones. A sketch with too
+ * many cells drops a bit, which merges neighbouring cells. It is a count-min sketch with one row,
+ * and with maxima in place of counts (Cormode and Muthukrishnan, 2005).
  *
- * A store of schema 1 has graves whose cell is unknown: it kept a short hash of their names
- * or no name at all. Their greatest version is the `base`, valid for every name.
+ * A store of schema 1 has tombstones whose cell is unknown, because it kept a short hash of their
+ * names or no name at all. Their greatest version is the `base`, which applies to every name.
  *
- *   invariants   no forgotten grave of a name is newer than its cell: the only error is towards
- *                "deleted". Joins come to the same in any order
+ * Invariants:
+ * - No forgotten tombstone is newer than its cell, so the sketch errs only towards "deleted".
+ * - The result of joining sketches does not depend on their order.
  */
 import type { CompactedTombstone } from '../archive/table.js'
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
 
-export interface GraveSketch {
-  /** How many bits of a hash name its cell. */
+export interface TombstoneSketch {
+  /** How many leading bits of a hash select its cell. */
   readonly bits: number
-  /** Those that are in use, ascending. */
+  /** The cells in use, ascending. */
   readonly cells: Uint32Array
   readonly versions: Float64Array
   /** Absent unless the shard was migrated. Cell 0 is then in use, with at least this version. */
@@ -32,7 +33,7 @@ const MOST_CELLS = 4096
 /** Added to the encoded `bits` if a base follows. */
 const HAS_BASE = 0x80
 
-export const NO_SKETCH: GraveSketch = {
+export const NO_SKETCH: TombstoneSketch = {
   bits: MOST_BITS,
   cells: new Uint32Array(0),
   versions: new Float64Array(0)
@@ -46,22 +47,22 @@ export function isShortHash (hash: bigint): boolean {
 }
 
 export function sketchOf (
-  graves: ReadonlyArray<Pick<CompactedTombstone, 'hash' | 'version'>>
-): GraveSketch {
-  if (graves.length === 0) return NO_SKETCH
-  const cells = graves.map(({ hash, version }): Cell => [cellOf(hash, MOST_BITS), version])
+  purgedVersions: ReadonlyArray<Pick<CompactedTombstone, 'hash' | 'version'>>
+): TombstoneSketch {
+  if (purgedVersions.length === 0) return NO_SKETCH
+  const cells = purgedVersions.map(({ hash, version }): Cell => [cellOf(hash, MOST_BITS), version])
   let base = -1
-  for (const { hash, version } of graves) if (isShortHash(hash)) base = Math.max(base, version)
-  return withBase(packed(MOST_BITS, cells), base)
+  for (const { hash, version } of purgedVersions) if (isShortHash(hash)) base = Math.max(base, version)
+  return withBase(sketchOfCells(MOST_BITS, cells), base)
 }
 
-/** The sketch of graves of any names, none of them newer than `version`. */
-export function sketchOfUnknownNames (version: number): GraveSketch {
-  return withBase(packed(MOST_BITS, [[0, version]]), version)
+/** A sketch for tombstones with unknown names, none of which is newer than `version`. */
+export function sketchOfUnknownNames (version: number): TombstoneSketch {
+  return withBase(sketchOfCells(MOST_BITS, [[0, version]]), version)
 }
 
 /** @param base -1 for none */
-function withBase (sketch: GraveSketch, base: number): GraveSketch {
+function withBase (sketch: TombstoneSketch, base: number): TombstoneSketch {
   return base < 0 ? sketch : { ...sketch, base }
 }
 
@@ -69,16 +70,16 @@ function cellOf (hash: bigint, bits: number): number {
   return Number(hash >> BigInt(64 - bits))
 }
 
-/** @param mostCells from 1 up */
-export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells = MOST_CELLS): GraveSketch {
+/** @param mostCells at least 1 */
+export function joinSketches (a: TombstoneSketch, b: TombstoneSketch, mostCells = MOST_CELLS): TombstoneSketch {
   const bits = Math.min(a.bits, b.bits)
-  const both = b === NO_SKETCH ? a : merged(a, b, bits)
+  const both = b === NO_SKETCH ? a : mergeSketches(a, b, bits)
   if (both.cells.length <= mostCells) return both
-  return merged(both, NO_SKETCH, bitsFor(both, mostCells))
+  return mergeSketches(both, NO_SKETCH, bitsFor(both, mostCells))
 }
 
-/** @param bits no more than either has */
-function merged (a: GraveSketch, b: GraveSketch, bits: number): GraveSketch {
+/** @param bits must not exceed the bits of either sketch */
+function mergeSketches (a: TombstoneSketch, b: TombstoneSketch, bits: number): TombstoneSketch {
   const most = a.cells.length + b.cells.length
   const [cells, versions] = [new Uint32Array(most), new Float64Array(most)]
   const [widthOfA, widthOfB] = [2 ** (a.bits - bits), 2 ** (b.bits - bits)]
@@ -94,27 +95,27 @@ function merged (a: GraveSketch, b: GraveSketch, bits: number): GraveSketch {
   return withBase(sketch, Math.max(a.base ?? -1, b.base ?? -1))
 }
 
-/** The most bits with which the sketch has no more than so many cells. */
-function bitsFor ({ bits, cells }: GraveSketch, mostCells: number): number {
-  /** By the first bit in which they differ, how many neighbours: that bit makes them two cells. */
-  const partings = new Uint32Array(bits)
+/** The most bits with which the sketch has at most `mostCells` cells. */
+function bitsFor ({ bits, cells }: TombstoneSketch, mostCells: number): number {
+  /** For each bit, the number of neighbouring cells that first differ in it. */
+  const splitsAtBit = new Uint32Array(bits)
   for (let i = 1; i < cells.length; i++) {
     const bit = Math.clz32((cells[i] as number) ^ (cells[i - 1] as number)) - (MOST_BITS - bits)
-    partings[bit] = (partings[bit] as number) + 1
+    splitsAtBit[bit] = (splitsAtBit[bit] as number) + 1
   }
   let count = 1
-  return partings.findIndex(more => (count += more) > mostCells)
+  return splitsAtBit.findIndex(more => (count += more) > mostCells)
 }
 
-function packed (bits: number, given: Cell[]): GraveSketch {
+function sketchOfCells (bits: number, given: Cell[]): TombstoneSketch {
   const kept = given.sort((a, b) => a[0] - b[0] || b[1] - a[1])
     .filter((pair, i) => i === 0 || pair[0] !== given[i - 1]?.[0])
   const cells = new Uint32Array(kept.map(pair => pair[0]))
   return { bits, cells, versions: new Float64Array(kept.map(pair => pair[1])) }
 }
 
-/** A version that no forgotten grave of the name exceeds; -1 where it had none. */
-export function sketchedVersion (sketch: GraveSketch, hash: bigint): number {
+/** An upper bound on the versions of the name's forgotten tombstones, or -1 if it had none. */
+export function sketchedVersion (sketch: TombstoneSketch, hash: bigint): number {
   const { bits, cells, versions, base = -1 } = sketch
   const wanted = cellOf(hash, bits)
   for (let from = 0, to = cells.length; from < to;) {
@@ -127,15 +128,15 @@ export function sketchedVersion (sketch: GraveSketch, hash: bigint): number {
   return base
 }
 
-/** A version that no forgotten grave exceeds; 0 where there is none. */
-export function newestSketched ({ versions }: GraveSketch): number {
+/** An upper bound on the versions of all forgotten tombstones, or 0 if there are none. */
+export function newestSketched ({ versions }: TombstoneSketch): number {
   let newest = 0
   for (let i = 0; i < versions.length; i++) newest = Math.max(newest, versions[i] as number)
   return newest
 }
 
 /** [number of cells, bits if there are any, base if there is one, cell and version of each] */
-export function writeSketch (writer: ByteWriter, sketch: GraveSketch): void {
+export function writeSketch (writer: ByteWriter, sketch: TombstoneSketch): void {
   const { bits, cells, versions, base } = sketch
   writer.count(cells.length)
   if (cells.length > 0) writer.byte(base === undefined ? bits : bits + HAS_BASE)
@@ -147,7 +148,7 @@ export function writeSketch (writer: ByteWriter, sketch: GraveSketch): void {
 }
 
 /** @throws RangeError when the bytes are not one canonical sketch */
-export function readSketch (reader: ByteReader): GraveSketch {
+export function readSketch (reader: ByteReader): TombstoneSketch {
   const count = reader.count()
   if (count === 0) return NO_SKETCH
   const head = reader.byte()

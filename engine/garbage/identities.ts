@@ -1,6 +1,6 @@
 /**
- * The identities of increments in the archive (SPEC E9). They are kept for the replay window, like
- * expiries. A position then leaves only the highest offset of its partition, which stays for ever.
+ * The identities of increments in the archive (SPEC E9). Like expiries, they are kept for the
+ * replay window. After that, only the highest offset of each source partition remains, forever.
  *
  *   id          version: 0        stamp: 0
  *   position    version: offset   stamp: the hash of the row that keeps the highest offset
@@ -32,7 +32,7 @@ export function hasIdentity (
 }
 
 /**
- * Whether an increment that enters now was seen before, or counts as a replay by its offset.
+ * Whether a new increment was seen before, or counts as a replay because of its offset.
  * @throws StoreError if the archive cannot be read now
  */
 export function isReplay (

@@ -1,9 +1,10 @@
 /**
  * A chunk of one incarnation's log: pairs of a clock and a reference, in clock order. A reference
- * tells where the entry is (log.ts). It is 0 in a hole, which a superseded entry has left. Clocks
- * are kept as offsets from the start of the chunk.
+ * of 0 is a hole, left by a superseded entry. Clocks are stored as offsets from the start of the
+ * chunk.
  *
- * A chunk also indexes the entries that expire. It has the second of each, and the earliest one.
+ * A chunk also indexes expiry. It stores the second in which each entry expires, and the earliest
+ * of these.
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { Limits } from '../limits.js'
@@ -12,13 +13,13 @@ const MAX_OFFSET = 2 ** 31 - 1
 const LAST_SECOND = 2 ** 32 - 1
 /** At most 64 bytes, which V8 allocates cheaply on its heap. */
 const MIN_SLOTS = 8
-/** The heap objects of a chunk. */
+/** The heap size of a chunk's own objects. */
 const OVERHEAD_BYTES = 270
 
 /** @returns false to end the walk */
 export type VisitSlot = (reference: number, clock: number) => boolean
 
-/** The second in which a version-time lies, counted from 1. */
+/** Converts a time in version units to seconds, counted from 1. */
 function secondOf (time: number): number {
   return Math.min(LAST_SECOND, Math.floor(time / (1000 * VERSION_UNITS_PER_MS)) + 1)
 }
@@ -27,11 +28,11 @@ export class Chunk {
   holes = 0
   #length = 0
   #pairs: Int32Array
-  /** By slot; 0 for never. */
+  /** The second of expiry by slot, or 0 for never. */
   #expiries: Uint32Array | undefined
   #firstExpiry = Infinity
 
-  /** @param slots how many to make room for at once */
+  /** @param slots the initial capacity */
   constructor (readonly start: number, slots = MIN_SLOTS) {
     this.#pairs = new Int32Array(slots * 2)
   }
@@ -54,7 +55,7 @@ export class Chunk {
     return this.#length < maxSlotsPerChunk && clock - this.start <= MAX_OFFSET
   }
 
-  /** @param expires a version-time, or 0 */
+  /** @param expires a time in version units, or 0 for never */
   push (clock: number, reference: number, expires: number): void {
     this.#push(clock, reference, expires === 0 ? 0 : secondOf(expires))
   }
@@ -78,7 +79,10 @@ export class Chunk {
     this.#expiries.set(expiries.subarray(0, slots))
   }
 
-  /** Changes the reference of a live entry; 0 leaves a hole. @returns the old one, or 0 for none */
+  /**
+   * Changes the reference of a live entry. A reference of 0 leaves a hole.
+   * @returns the old reference, or 0 if no live entry has this clock
+   */
   exchange (clock: number, reference: number): number {
     const slot = this.#slotFrom(clock)
     if (slot === this.#length || this.#clockAt(slot) !== clock) return 0
@@ -89,7 +93,10 @@ export class Chunk {
     return old
   }
 
-  /** @returns whether it came to the end */
+  /**
+   * Visits the live entries from `clock` on.
+   * @returns false if the visitor ended the walk
+   */
   each (clock: number, visit: VisitSlot): boolean {
     for (let slot = this.#slotFrom(clock); slot < this.#length; slot++) {
       const reference = this.#referenceAt(slot)
@@ -98,7 +105,7 @@ export class Chunk {
     return true
   }
 
-  /** As each, for the entries that expire in the second of `now` or before. */
+  /** Like `each`, for the entries that expire in the second of `now` or earlier. */
   eachExpiring (now: number, visit: VisitSlot): boolean {
     const [expiries, due] = [this.#expiries, secondOf(now)]
     if (expiries === undefined || this.#firstExpiry > due) return true
@@ -119,7 +126,10 @@ export class Chunk {
     }
   }
 
-  /** Takes the holes out, and frees room that is mostly unused. @returns how many there were */
+  /**
+   * Removes the holes, and shrinks the arrays if they are mostly unused.
+   * @returns the number of holes removed
+   */
   pack (): number {
     const [{ holes }, pairs, expiries] = [this, this.#pairs, this.#expiries]
     let kept = 0
@@ -175,8 +185,8 @@ export class Chunk {
   }
 
   /**
-   * The first slot at or above a clock. Entries die evenly as a rule, so it starts from an
-   * interpolated guess: a binary search would miss the processor's cache at most of its steps.
+   * The first slot at or above a clock. Entries usually die evenly, so the search starts from an
+   * interpolated guess. A binary search would miss the CPU cache at most of its steps.
    */
   #slotFrom (clock: number): number {
     const [pairs, offset, last] = [this.#pairs, clock - this.start, this.#length - 1]

@@ -1,12 +1,12 @@
 /**
- * A delta that adds compacted tombstones to a shard, for an import (SPEC I6). They have no keys, so
- * they cannot be entries.
+ * Imported tombstones: a delta that adds compacted tombstones to a shard (SPEC I6). They have no
+ * keys, so they cannot be entries.
  *
- *   delta   form, incarnation, number, newest version, rows
+ *   delta   format, incarnation, number, newest version, tombstone table
  *
- * It raises the floor by a dot of the import's own incarnation. A replica that misses it is thus
- * below the floor, and gets the tombstones with a full resync. No consumer can miss anything by it,
- * so its clocks are in a range that cursors pass over (cursor-floors.ts).
+ * The delta raises the GC horizon by one dot of the import's own incarnation. A replica that misses
+ * it is thus below the GC horizon, and gets the tombstones with a full resync. Consumers cannot
+ * miss anything through it, so its clocks lie in a range that cursors skip (cursor-floors.ts).
  */
 import { bytesOfTable, readTable, type TombstoneTable } from '../archive/table.js'
 import { ByteReader } from '../bytes/byte-reader.js'
@@ -15,7 +15,7 @@ import { isIncarnation } from '../checks/decoded-values.js'
 import { UpdateRefusedError } from '../errors.js'
 
 export const IMPORTED_TOMBSTONES_FORM = 0xd4
-/** No process writes so many entries to one shard. */
+/** No process writes this many entries to one shard. */
 export const FIRST_IMPORT_CLOCK = 2 ** 46
 
 export interface ImportedTombstones {
@@ -37,7 +37,10 @@ export function encodeImported (
   return writer.end()
 }
 
-/** @returns undefined for a delta of another form. @throws UpdateRefusedError */
+/**
+ * @returns undefined for a delta of another format
+ * @throws UpdateRefusedError
+ */
 export function decodeImported (delta: Uint8Array): ImportedTombstones | undefined {
   if (delta[0] !== IMPORTED_TOMBSTONES_FORM) return undefined
   const reader = new ByteReader(delta.subarray(1))

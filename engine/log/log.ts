@@ -17,17 +17,17 @@ import { runsOf, type Run } from './run.js'
 import { Slots } from './slots.js'
 import { encodeUpdate } from './update.js'
 
-/** @returns false to end the walk. It must not add or remove entries */
+/** A visitor must not add or remove entries. It returns false to end the walk. */
 export type VisitEntry = (entry: Entry) => boolean
 
-/** Stands for the id of a record that is not packed. */
+/** Passed as the record id if the record is not packed. */
 export const AS_OBJECT = 0
 
 export class ShardLog {
   readonly #limits: Limits
   readonly #table: Pick<RecordTable, 'headAt'>
   readonly #stateVector = new Map<number, number>()
-  /** By incarnation as a signed number, which V8 does not box. */
+  /** Keyed by the incarnation as a signed 32-bit number, which V8 does not box. */
   readonly #slots = new Map<number, Slots>()
   readonly #objects = new Handles<Entry>()
   #holes = 0
@@ -64,8 +64,8 @@ export class ShardLog {
   }
 
   /**
-   * Moves the state vector past runs. Their live entries follow by `push`.
-   * @throws unless each starts at the end of its incarnation (nothing changed)
+   * Advances the state vector past these runs. The caller then adds their live entries with `push`.
+   * @throws if a run does not start at the end of its incarnation (nothing changed)
    */
   append (runs: readonly Run[]): void {
     const ends = runs.length > 1 ? new Map<number, number>() : undefined
@@ -79,23 +79,35 @@ export class ShardLog {
     for (const run of runs) this.#stateVector.set(run.incarnation, run.clock + run.length)
   }
 
-  /** Adds an entry above all others of its incarnation. @param id of its record, or AS_OBJECT */
+  /**
+   * Adds an entry above all others of its incarnation.
+   * @param id the id of its packed record, or AS_OBJECT
+   */
   push (entry: Entry, id: number): void {
     this.#slotsFor(entry).push(entry.clock, this.#referenceTo(entry, id), expiryOf(entry))
   }
 
-  /** Puts an object back at its dot, which has no live entry. Only the scrub's repair does. */
+  /**
+   * Puts an entry object back at its dot, which must have no live entry. Only the scrub's repair
+   * does this.
+   */
   insert (entry: Entry): void {
     const reference = this.#referenceTo(entry, AS_OBJECT)
     this.#holes -= this.#slotsFor(entry).insert(entry.clock, reference, expiryOf(entry))
   }
 
-  /** The record of a live entry was packed or unpacked. @param id as in push */
+  /**
+   * Updates the reference to a live entry after its record was packed or unpacked.
+   * @param id the id of its packed record, or AS_OBJECT
+   */
   moved (entry: Entry, id: number): void {
     this.#free(this.#slotsFor(entry).exchange(entry.clock, this.#referenceTo(entry, id)))
   }
 
-  /** Leaves a hole where a superseded entry stood. @returns how many holes were taken out for it */
+  /**
+   * Replaces a superseded entry with a hole.
+   * @returns how many holes were removed as a result
+   */
   bury (incarnation: number, clock: number): number {
     const slots = this.#slots.get(incarnation | 0) as Slots
     this.#free(slots.exchange(clock, 0))
@@ -118,14 +130,14 @@ export class ShardLog {
       ?.each(from, (reference, clock) => visit(this.#entryAt(reference, incarnation, clock)))
   }
 
-  /** As eachLive, without the entries of packed records. No tombstone is packed. */
+  /** Like `eachLive`, but skips the entries of packed records. Tombstones are never packed. */
   eachObject (incarnation: number, from: number, visit: VisitEntry): void {
     if (this.#objects.size === 0) return
     this.#slots.get(incarnation | 0)
       ?.each(from, reference => reference > 0 || visit(this.#objects.get(-reference)))
   }
 
-  /** At most `most` entries whose values have expired by the version-time `now`. */
+  /** At most `most` entries whose values have expired by `now`, in version units. */
   expired (now: number, most: number): Entry[] {
     const due: Entry[] = []
     for (const slots of this.#slots.values()) {
@@ -161,7 +173,7 @@ export class ShardLog {
     return found
   }
 
-  /** Forgets an incarnation that owns nothing live. */
+  /** Forgets an incarnation that has no live entries. */
   forget (incarnation: number): void {
     if (this.#stateVector.delete(incarnation)) this.#slots.delete(incarnation | 0)
   }
@@ -172,7 +184,7 @@ export class ShardLog {
     for (const [incarnation, end] of this.stateVector) {
       const start = since.get(incarnation) ?? 0
       if (start >= end) continue
-      // One by one: a call takes some 100,000 arguments at most.
+      // No spread here, because a call takes only about 100,000 arguments.
       for (const run of runsOf(incarnation, start, end, this.live(incarnation, start))) {
         runs.push(run)
       }
@@ -208,6 +220,6 @@ export class ShardLog {
 function expiryOf ({ extra, shape }: Entry): number {
   if (extra === null) return 0
   if (shape.set > 0) return extra.expires
-  const next = nextExpiryIn(extra.claims)
+  const next = nextExpiryIn(extra.fieldStates)
   return next === Infinity ? 0 : next
 }

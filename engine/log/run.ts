@@ -1,6 +1,6 @@
 /**
- * Runs: a stretch of consecutive clocks of one incarnation, either all live entries or all
- * superseded. A log in its canonical form is, per incarnation, one maximal run after the other.
+ * A run is a range of consecutive clocks of one incarnation, whose entries are either all live or
+ * all superseded. The canonical form of a log is a sequence of maximal runs for each incarnation.
  */
 import type { Entry } from '../record/entry.js'
 
@@ -37,7 +37,7 @@ export function runsOf (
   return runs
 }
 
-/** The part of a run at or above `clock`, or null when all of the run lies below. */
+/** The part of a run at or above `clock`, or null if the whole run lies below. */
 export function runFrom (run: Run, clock: number): Run | null {
   const skip = clock - run.clock
   if (skip <= 0) return run

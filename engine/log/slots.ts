@@ -1,12 +1,12 @@
 /**
- * The live entries of one incarnation's log, in clock order and in chunks (chunk.ts).
+ * The live entries of one incarnation, in clock order and divided into chunks.
  *
- * A superseded entry is found by its clock and leaves a hole. A chunk that has too many holes is
+ * A superseded entry is found by its clock and leaves a hole. A chunk with too many holes is
  * packed, and is joined with a neighbour if both have become small. So there are never many holes,
- * no more than a chunk is copied at once, and the number of copies is bounded by the number of
- * entries that died.
+ * at most one chunk is copied at a time, and the total copying is bounded by the number of entries
+ * that died.
  *
- *   invariants   no chunk is without a live entry; chunks are in clock order and do not overlap
+ * Every chunk has a live entry. Chunks are in clock order and do not overlap.
  */
 import type { Limits } from '../limits.js'
 import { Chunk, type VisitSlot } from './chunk.js'
@@ -36,17 +36,24 @@ export class Slots {
     return this.#chunks.length === 0
   }
 
-  /** Appends an entry above all others. @param expires a version-time, or 0 */
+  /**
+   * Appends an entry above all others.
+   * @param expires a time in version units, or 0 for never
+   */
   push (clock: number, reference: number, expires: number): void {
     let last = this.#chunks[this.#chunks.length - 1]
-    if (last === undefined) this.#chunks = [last = new Chunk(clock)] // a push makes room for 17
+    // A push would allocate 17 elements.
+    if (last === undefined) this.#chunks = [last = new Chunk(clock)]
     else if (!last.takes(clock, this.#limits)) {
       this.#chunks.push(last = new Chunk(clock, this.#limits.maxSlotsPerChunk))
     }
     last.push(clock, reference, expires)
   }
 
-  /** As push, at any clock that has no live entry. @returns how many holes were taken out for it */
+  /**
+   * Like `push`, at any clock that has no live entry.
+   * @returns how many holes were removed as a result
+   */
   insert (clock: number, reference: number, expires: number): number {
     const at = this.#chunkAt(clock)
     const [old, single] = [this.#chunks[at], new Chunk(clock)]
@@ -57,7 +64,11 @@ export class Slots {
     return holes
   }
 
-  /** As Chunk.exchange. After a hole, call `tidy`. @throws if no live entry has the clock */
+  /**
+   * Changes the reference of a live entry, and returns the old one. Call `tidy` after leaving a
+   * hole.
+   * @throws if no live entry has the clock
+   */
   exchange (clock: number, reference: number): number {
     const old = this.#chunks[this.#exchangedAt = this.#chunkAt(clock)]?.exchange(clock, reference)
     if (old === undefined || old === 0) throw new Error(`no live entry stands at clock ${clock}`)
@@ -86,7 +97,7 @@ export class Slots {
     }
   }
 
-  /** As Chunk.eachExpiring. */
+  /** Visits the entries that expire in the second of `now` or earlier. */
   eachExpiring (now: number, visit: VisitSlot): boolean {
     return this.#chunks.every(chunk => chunk.eachExpiring(now, visit))
   }
@@ -104,7 +115,7 @@ export class Slots {
   /** The last chunk that begins at or below a clock; -1 if none does. */
   #chunkAt (clock: number): number {
     let high = this.#chunks.length
-    // New entries stand in the last one.
+    // New entries are in the last chunk, so try that first.
     let low = high > 0 && (this.#chunks[high - 1] as Chunk).start <= clock ? high : 0
     while (low < high) {
       const middle = (low + high) >>> 1
@@ -115,8 +126,8 @@ export class Slots {
   }
 
   /**
-   * Packs a chunk, and joins it with its neighbours where they are small.
-   * @returns how many holes were taken out
+   * Packs a chunk, and joins it with its neighbours if they are small.
+   * @returns how many holes were removed
    */
   #pack (at: number): number {
     const chunk = this.#chunks[at] as Chunk

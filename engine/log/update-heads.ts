@@ -1,22 +1,28 @@
 /**
- * The head of an update is its form and its shapes (update.ts). Among thousands of shards a delta
- * has one record as a rule, and the head is a third of it. So a message and the row of a commit
- * have each head once (SPEC E27).
+ * Deduplicates the heads of updates. The head of an update is its format byte and its field layouts
+ * (update.ts). With thousands of shards a delta usually holds one record, and the head is a third
+ * of its size. So a message or a stored commit holds each distinct head only once (SPEC E27).
  *
- *   invariants   any bytes are their head followed by their rest; the head may be empty
+ * Any byte string splits into a head, which may be empty, and a remainder.
  */
 import { ByteReader } from '../bytes/byte-reader.js'
 
-/** Raised with every change of the form. It lies here, so that a store loads none of the engine. */
+/**
+ * Increase this with every change of the format. It is defined here so that a store need not load
+ * the engine.
+ */
 export const UPDATE_FORM = 0xe2
 
-/** Of all heads of a container, each with a length of 2 bytes. Others stay in their updates. */
+/**
+ * The most bytes for all heads of one message or commit, counting 2 for the length of each. Further
+ * heads stay in their updates.
+ */
 const MOST_BYTES = 0xffff
 const EMPTY = new Uint8Array()
 
-/** The different heads of some updates. */
+/** The distinct heads of a set of updates. */
 export class UpdateHeads {
-  /** Views of the updates. Number 0 is the empty head. */
+  /** Views into the updates. Number 0 is the empty head. */
   readonly all: Uint8Array[] = [EMPTY]
   readonly #numbers = new Map<string, number>()
   #bytes = 0
@@ -38,7 +44,7 @@ export class UpdateHeads {
   }
 }
 
-/** 0 where the bytes are no update. */
+/** Returns 0 if the bytes are not an update. */
 export function headLengthOf (update: Uint8Array): number {
   const reader = new ByteReader(update)
   try {

@@ -9,8 +9,8 @@
  *   entry     marks, key, lineage?, version - base, stamp - version?, shape?, row?, extra?
  *
  * The encoding is canonical: shapes are numbered by their first use, sections and runs have one
- * order. Two replicas with equal state vectors and equal floors encode to the same bytes. A row is
- * copied as it is (row.ts). Only a nested value is decoded, once, to check it.
+ * order. Two replicas with equal state vectors and equal GC horizons encode to the same bytes. A
+ * row is copied as it is (row.ts). Only a nested value is decoded, once, to check it.
  *
  * The decoder takes what can be read safely, also where the encoder would have written the same
  * otherwise. A malformed update is refused before anything is changed, and the work is bounded by
@@ -21,20 +21,17 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 import { isIncarnation } from '../checks/decoded-values.js'
 import { UpdateRefusedError } from '../errors.js'
 import type { Limits } from '../limits.js'
-import { keyAhead, readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
+import { peekKey, readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
 import type { Entry } from '../record/entry.js'
 import { readShapes, ShapeTable } from '../row/shape-table.js'
 import { entriesIn, type Run } from './run.js'
 import { UPDATE_FORM } from './update-heads.js'
 
 export { UPDATE_FORM }
-/** A clock is below it: entries that one process life adds to one shard. */
+/** Every clock is below this. It bounds the entries that one incarnation adds to one shard. */
 export const MAX_CLOCK = 2 ** 48
 
-/**
- * Encodes runs; those of one incarnation must be neighbours, in clock order and without gaps
- * between them.
- */
+/** Encodes runs. Those of one incarnation must be adjacent, in clock order and without gaps. */
 export function encodeUpdate (runs: readonly Run[]): Uint8Array {
   const sections = sectionsOf(runs)
   const shapes = new ShapeTable()
@@ -76,21 +73,24 @@ function sectionsOf (runs: readonly Run[]): Run[][] {
 
 /**
  * The runs of an update, in order.
- * @throws UpdateRefusedError when the bytes are not of this form; NewerReleaseError
+ * @throws UpdateRefusedError if the bytes are not a valid update; NewerReleaseError
  */
 export function decodeUpdate (bytes: Uint8Array, limits: Limits): Run[] {
-  return decode(bytes, limits, undefined)
+  return decodeRuns(bytes, limits, undefined)
 }
 
-/** Is asked of each live entry, by its place among them, from 0. */
+/** Decides whether to decode a live entry. `place` counts the live entries from 0. */
 type WantsEntry = (place: number, key: () => string) => boolean
 
-/** Live entries of an update. Others than the wanted are not looked at. @throws as decodeUpdate */
+/**
+ * The live entries of an update. Unwanted ones are skipped without being decoded.
+ * @throws like `decodeUpdate`
+ */
 export function decodeEntries (bytes: Uint8Array, limits: Limits, wants?: WantsEntry): Entry[] {
-  return entriesIn(decode(bytes, limits, wants))
+  return entriesIn(decodeRuns(bytes, limits, wants))
 }
 
-function decode (bytes: Uint8Array, limits: Limits, wants: WantsEntry | undefined): Run[] {
+function decodeRuns (bytes: Uint8Array, limits: Limits, wants: WantsEntry | undefined): Run[] {
   if (bytes.length > limits.maxUpdateBytes) {
     throw new UpdateRefusedError(
       'too-large',
@@ -130,7 +130,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
   const runs: Run[] = []
   let previous = Infinity
   let place = 0
-  const key = (): string => keyAhead(reader)
+  const key = (): string => peekKey(reader)
   for (let i = 0; i < sections; i++) {
     const incarnation = reader.count()
     let clock = reader.count()
@@ -142,7 +142,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       )
     }
     previous = incarnation
-    const dot = { of: incarnation, clock } // one for all its entries: none keeps it
+    const dot = { of: incarnation, clock } // Reused for all entries, since none retains it.
     if (count === 0 || count > reader.left || runs.length + count > limits.maxRunsPerUpdate) {
       throw new UpdateRefusedError('run-count', `${count} runs, with ${reader.left} bytes left`)
     }
@@ -156,7 +156,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       if (clock + length > MAX_CLOCK) {
         throw new UpdateRefusedError('clock', `invalid clock: ${clock + length}`)
       }
-      // The length may be a lie, so no more room is made in advance than one flush needs.
+      // The length is untrusted, so preallocate no more than one flush needs.
       const entries = isLive ? new Array<Entry>(Math.min(length, limits.maxPendingEntries)) : null
       let kept = 0
       for (let k = 0; entries !== null && k < length; k++) {

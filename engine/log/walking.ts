@@ -1,14 +1,17 @@
-/** A walk over the entries of a log, in steps between which the log may change. */
+/** Walking the log in steps. The log may change between two steps. */
 import type { Limits } from '../limits.js'
-import { weightOfClaim } from '../record/claim-places.js'
+import { weightOfFieldState } from '../record/claim-places.js'
 import type { Entry } from '../record/entry.js'
 import type { Steps } from '../steps.js'
 import type { ShardLog, VisitEntry } from './log.js'
 
-/** For how many items of a step an entry counts: a tombstone leaves a grave for each name. */
+/**
+ * How many items of a step an entry counts as. A tombstone counts once more for each field, because
+ * each leaves a compacted tombstone.
+ */
 export function weightOfEntry ({ extra, shape }: Entry): number {
-  const claims = extra?.claims.reduce((sum, claim) => sum + weightOfClaim(claim), 0) ?? 0
-  return 1 + claims + shape.names.length - shape.set
+  const fieldStates = extra?.fieldStates.reduce((sum, fieldState) => sum + weightOfFieldState(fieldState), 0) ?? 0
+  return 1 + fieldStates + shape.names.length - shape.set
 }
 
 /**

@@ -11,15 +11,14 @@ export { createDecoder, readUint8, readVarString, readVarUint8Array, hasContent,
   type Decoder } from 'lib0/decoding'
 
 /**
- * Reads a number, and refuses NaN: lib0 reads a number that goes on for too many bytes as NaN (zero
- * bits times a weight of infinity), and NaN would pass every comparison that refuses numbers from
- * outside.
- * @throws Error when the number is not a safe integer, or when the bytes end before the number does
+ * Reads a number, and rejects NaN. lib0 decodes an overlong number as NaN (zero bits times an
+ * infinite weight), and NaN would pass every range check on untrusted input.
+ * @throws Error if the number is not a safe integer, or if the bytes end inside it
  */
 export function readVarUint (reader: Decoder): number {
   const number = readAnyVarUint(reader)
   if (Number.isNaN(number)) throw new RangeError('a number does not end')
-  // lib0 looks at all bytes but the last one.
+  // lib0 checks for overflow at every byte except the last.
   if (!Number.isSafeInteger(number)) throw new RangeError('a number is too large to be exact')
   return number
 }

@@ -1,16 +1,17 @@
 /**
- * Updates in Yjs's format V1, for tools that know Yjs and for the tests that hold the log against a
- * plain Y.Doc. Nothing is sent or stored in this form: that is update.ts.
+ * Converts updates to and from Yjs's format V1, for tools that know Yjs and for tests that compare
+ * the log with a plain Y.Doc. Nothing is sent or stored in this format; update.ts has the real one.
  *
- * Per incarnation (descending ids) there is one run of consecutive clocks: live entries as
- * ContentAny, superseded ones as ContentDeleted, each struct's origin the previous clock of the
- * same incarnation, all below one root named `log`, and an empty delete set. Any Yjs document can
- * apply it, and then has an array with the bytes of each live entry (record/entry-bytes.ts).
+ * Each incarnation, in descending order of ids, has one range of consecutive clocks. Live entries
+ * are ContentAny and superseded ones ContentDeleted. The origin of each struct is the previous
+ * clock of the same incarnation, everything lies below one root named `log`, and the delete set is
+ * empty. Any Yjs document can apply such an update, and then has an array with the bytes of each
+ * live entry (record/entry-bytes.ts).
  *
- * The decoder takes this form alone. Yjs's own decoder never sees bytes from outside: a few
- * forged bytes can block a client id for ever, delete foreign content or cost seconds. Here a
- * malformed update is refused before anything is changed, and the work is bounded by the length of
- * the input.
+ * The decoder accepts only this subset. Untrusted bytes never reach Yjs's own decoder, where a few
+ * forged bytes can block a client id forever, delete other content or cost seconds. Here a
+ * malformed update is refused before anything changes, and the work is bounded by the length of the
+ * input.
  */
 import { messageOf } from '../base/thrown.js'
 import { createDecoder, hasContent, readUint8, readVarString, readVarUint, readVarUint8Array,

@@ -9,13 +9,13 @@ import type { Entry } from '../record/entry.js'
 import { archiveOf } from '../archive/archive.js'
 import { decodeImported, FIRST_IMPORT_CLOCK,
   type ImportedTombstones } from '../log/imported-tombstones.js'
-import { hasSeen, joinFloors, NO_FLOOR } from '../garbage/floor.js'
+import { hasSeen, joinHorizons, NO_HORIZON } from '../garbage/floor.js'
 import { NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { flush } from '../write/flushing.js'
-import { buryAgain, mayBeBuried } from '../write/ending-writes.js'
-import { closeEra } from './closing-eras.js'
+import { reapplyPurged, mayNeedUnset } from '../write/ending-writes.js'
+import { closeWriterSummary } from './closing-eras.js'
 import { partsOfDelta } from '../log/premise.js'
 import { trimArriving } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
@@ -25,22 +25,27 @@ import { Admission } from './admission.js'
 import type { Limits } from '../limits.js'
 
 export type MergeResult =
-  /** `entries` were new; `maxStamp` is the greatest stamp among them. */
+  /** `entries` counts the new entries, and `maxStamp` is the greatest write time among them. */
   | {
     readonly outcome: 'merged',
     readonly entries: number,
     readonly maxStamp: number,
-    /** The update has more than counts (late-copies.ts): a store had better not keep it long. */
+    /**
+     * The update holds parts that were trimmed as late copies, so a store should not keep it for
+     * long.
+     */
     readonly isTrimmed?: true
   }
   /** Everything in it was known already. */
   | { readonly outcome: 'known' }
-  /** It starts behind entries that this replica has not seen: ask for the entries between. */
+  /** The update starts after entries that this replica has not seen. Fetch those first. */
   | { readonly outcome: 'gap' }
-  /** `newer` is the entry that this release cannot read, where that is the reason. */
+  /** `newer` is the entry that this release cannot read, if that is the reason. */
   | { readonly outcome: 'refused', readonly reason: string, readonly newer?: NewerForm }
 
-/** Runs are those of blocks, which were decoded one by one. Their entries become the shard's. */
+/**
+ * Runs come from blocks that were decoded one by one. The shard takes ownership of their entries.
+ */
 export type UpdateOrRuns = Uint8Array | Run[]
 
 /** For updates that this node has stored itself. */
@@ -49,19 +54,23 @@ export const ANY_SIZE = {
   maxRunsPerUpdate: Number.MAX_SAFE_INTEGER
 } as const
 
-const ofStored = new WeakMap<Limits, Limits>()
+const storedLimits = new WeakMap<Limits, Limits>()
 
-/** With ANY_SIZE. To copy all bounds takes longer than to decode a small delta. */
+/**
+ * The limits with ANY_SIZE applied. The result is cached, because copying all limits takes longer
+ * than decoding a small delta.
+ */
 export function limitsOfStored (limits: Limits): Limits {
-  let wide = ofStored.get(limits)
-  if (wide === undefined) ofStored.set(limits, wide = { ...limits, ...ANY_SIZE })
+  let wide = storedLimits.get(limits)
+  if (wide === undefined) storedLimits.set(limits, wide = { ...limits, ...ANY_SIZE })
   return wide
 }
 
 /**
- * The runs of an update, or why it is refused. Buffered writes are logged before it.
- * @param isFromStore whether this node stored it: then it is read whatever its size, because
- *   nothing else has the shard as it was
+ * Decodes an update, and flushes buffered writes so that they are logged before it.
+ * @param isFromStore whether this node stored it. If so, it is read whatever its size, because
+ *   nothing else has that state of the shard
+ * @returns the runs, or the reason for refusing the update
  */
 export function readUpdate (
   state: ShardState,
@@ -78,7 +87,10 @@ export function readUpdate (
   }
 }
 
-/** Merges any delta, diff or snapshot, unless the shard lacks its premise (log/premise.ts). */
+/**
+ * Merges any delta, diff or snapshot, unless the shard lacks its causal dependency
+ * (log/premise.ts).
+ */
 export function mergeAny (
   state: ShardState,
   given: UpdateOrRuns,
@@ -89,11 +101,11 @@ export function mergeAny (
     if (!Array.isArray(given)) {
       const imported = decodeImported(given)
       if (imported !== undefined) return mergeImported(state, imported)
-      const { premise, update: rest } = partsOfDelta(given, state.limits)
-      if (premise.size > 0 && !hasSeen(state, premise)) return { outcome: 'gap' }
+      const { dependency, update: rest } = partsOfDelta(given, state.limits)
+      if (dependency.size > 0 && !hasSeen(state, dependency)) return { outcome: 'gap' }
       if (rest === null) {
         flush(state)
-        const outcome = closeEra(state, premise)
+        const outcome = closeWriterSummary(state, dependency)
         return outcome === 'merged' ? { outcome, entries: 0, maxStamp: 0 } : { outcome }
       }
       update = rest
@@ -113,14 +125,15 @@ function mergeImported (
   if (clock !== end) return { outcome: clock < end ? 'known' : 'gap' }
   flush(state)
   const added = { below: new Map([[incarnation, clock + 1]]), archive: archiveOf(table), newest }
-  state.floor = joinFloors(state.floor, { ...NO_FLOOR, ...added }, state.limits)
+  state.horizon = joinHorizons(state.horizon, { ...NO_HORIZON, ...added }, state.limits)
   return { outcome: 'merged', entries: 0, maxStamp: 0 }
 }
 
 /**
- * Merges an update, and lets the shard write what follows from it: it unsets new entries that
- * tombstones dropped here would have hidden, and repeats old removals (old-removals.ts).
- * @param isFromStore whether such entries were unset when the update first came
+ * Merges an update, and then makes the writes that follow from it. It unsets new entries that
+ * tombstones purged here would have hidden, and rewrites old removals.
+ * @param isFromStore if true, nothing is written, because that was done when the update first
+ *   arrived
  */
 export function* mergeUpdate (
   state: ShardState,
@@ -133,17 +146,18 @@ export function* mergeUpdate (
   removals?.writeAgain()
   if (isFromStore || late.size === 0) return result
   yield* eachInSteps(late, state.limits, ([entry, spared]) => {
-    // An earlier unset may have taken the object of this entry: then it is live, and mute.
-    if (mayBeBuried(entry)) buryAgain(state, entry, state.floor, spared)
+    // An earlier unset may have reused the object of this entry, which is then a live tombstone.
+    if (mayNeedUnset(entry)) reapplyPurged(state, entry, state.horizon, spared)
   })
   return result
 }
 
 /**
- * Merges an update, and writes nothing.
- * @param removals is shown each new entry with claims; undefined for an update from our own store
- * @param late is given new entries that tombstones dropped here may have hidden, each with the
- *   fields of which it is known that none has
+ * Merges an update without making any writes.
+ * @param removals is shown each new entry with field states. Undefined for an update from our own
+ *   store
+ * @param late collects the new entries that tombstones purged here may have hidden, each with the
+ *   fields that are known to be unaffected
  */
 export function* mergeRuns (
   state: ShardState,
@@ -154,21 +168,21 @@ export function* mergeRuns (
   const { maxItemsPerStep } = state.limits
   const fresh: Run[] = []
   const ends = new Map<number, number>()
-  let looked = 0
+  let runsChecked = 0
   for (const run of runs) {
-    if (++looked % maxItemsPerStep === 0) yield
+    if (++runsChecked % maxItemsPerStep === 0) yield
     const end = ends.get(run.incarnation) ?? state.end(run.incarnation)
     if (run.clock > end) return { outcome: 'gap' }
     const part = runFrom(run, end)
     if (part === null) continue
-    // A retired incarnation that writes again comes back with everything it had.
+    // If a retired incarnation writes again, its whole range of clocks returns to the log.
     if (!ends.has(run.incarnation)) fresh.push(...state.retiredPart(run.incarnation))
     fresh.push(part)
     ends.set(run.incarnation, part.clock + part.length)
   }
   if (fresh.length === 0) return { outcome: 'known' }
   const { shard, incarnation, log: { stateVector } } = state
-  // A shard that was cold finds its own entries in the store.
+  // An update from the store is exempt, because a shard that was cold finds its own entries there.
   if (ends.has(incarnation) && removals !== undefined) {
     state.report({ type: 'own-incarnation', shard, incarnation })
     return refuse(
@@ -179,9 +193,10 @@ export function* mergeRuns (
     )
   }
   const unknown = [...ends.keys()].filter(each => !stateVector.has(each)).length
-  // Our own incarnation keeps its place: our writes cannot be refused.
+  // Reserve a place for our own incarnation, since our writes cannot be refused.
   const own = stateVector.has(incarnation) ? 0 : 1
-  // A store may still list lives that were retired: the fold that says so had not ended.
+  // A store may still list retired incarnations, if the compaction that removes them did not
+  // finish.
   const most = removals === undefined ? Infinity : state.limits.maxIncarnationsPerShard
   if (unknown > 0 && stateVector.size + unknown + own > most) {
     return refuse(state, 'too-many-incarnations', `${unknown} more`)
@@ -197,10 +212,10 @@ export function* mergeRuns (
   return trimmed === fresh ? result : { ...result, isTrimmed: true }
 }
 
-/** @throws the error, unless the update is at fault */
+/** @throws the error again, unless the update caused it */
 function refusedFor (state: ShardState, error: unknown): MergeResult {
   if (error instanceof NewerReleaseError) {
-    state.tooNew(error)
+    state.noteNewerRelease(error)
     return { outcome: 'refused', reason: error.reason, newer: error.form }
   }
   if (error instanceof UpdateRefusedError) return refuse(state, error.reason, error.message)

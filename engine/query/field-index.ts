@@ -1,17 +1,17 @@
 /**
- * The index of one field: the keys by their values, and the value by which each key is indexed.
+ * The index of one field. It maps values to keys, and also each key to its indexed value, so a
+ * caller need not keep the old record in order to update it.
  *
- * Because the index remembers that value, a caller need not keep the old record to update it. An
- * equality index holds every scalar in a hash map; a range index holds numbers and strings in
- * order. Where only one record has a value, as with most prices in a range index, the bare key
- * stands in place of a set of one key, which would take about 200 bytes.
+ * An equality index holds every scalar in a hash map. A range index holds numbers and strings in
+ * order. If only one record has a value, as with most prices, the bare key replaces a set of one
+ * key, which would take about 200 bytes.
  *
- * An equality index also holds the scalar elements of sets and arrays, for `contains`. They have a
- * table of their own, because an element is not equal to its field.
+ * An equality index also holds the scalar elements of sets and arrays, for `contains`. They have
+ * their own table, because an element is not equal to its field.
  */
 import { LargeMap } from '../large-map.js'
 import type { Limits } from '../limits.js'
-import { ownText } from '../base/own-text.js'
+import { detachedText } from '../base/own-text.js'
 import { OrderedMap } from '../base/ordered-map.js'
 import { isIndexable, isMetBy, type Condition, type IndexKind, type Scalar } from './query.js'
 import type { Value } from '../base/values.js'
@@ -49,7 +49,7 @@ export class FieldIndex {
     this.#byValue = kind === 'range' ? this.#ordered : this.#hashed
   }
 
-  /** Places a key by the value that its record has now; undefined when it has none. */
+  /** Indexes a key by its record's current value, which is undefined if it has none. */
   set (key: string, value: Value | undefined, isSet = false): void {
     this.#setScalar(key, isIndexable(this.#kind, value) ? value : undefined)
     if (isSet) this.#sets.set(key, true)
@@ -66,7 +66,7 @@ export class FieldIndex {
       this.#values.delete(key)
       return
     }
-    const value = kept(now)
+    const value = ownScalar(now)
     this.#values.set(key, value)
     addKey(this.#byValue, value, key)
   }
@@ -79,7 +79,7 @@ export class FieldIndex {
       elements.delete(element)
       removeKey(this.#byElement, element, key)
     }
-    for (const element of [...now].map(kept)) {
+    for (const element of [...now].map(ownScalar)) {
       elements.add(element)
       addKey(this.#byElement, element, key)
     }
@@ -122,8 +122,7 @@ export class FieldIndex {
   }
 
   /**
-   * Everything in the index, in an order that its history does not change: for comparisons. An
-   * element is shown as an array of one.
+   * The whole index in a canonical order, for comparisons. An element is shown as an array of one.
    */
   dump (): IndexDump {
     const keysOf = (posting: Posting) =>
@@ -160,9 +159,9 @@ function removeKey (postings: Postings, value: Scalar, key: string): void {
   if (posting.size === 1) { for (const last of posting) postings.set(value, last) }
 }
 
-/** A text was cut out of the whole record, and would keep that in memory. */
-function kept (value: Scalar): Scalar {
-  return typeof value === 'string' ? ownText(value) : value
+/** Copies a string, which may be a slice that would keep the whole record in memory. */
+function ownScalar (value: Scalar): Scalar {
+  return typeof value === 'string' ? detachedText(value) : value
 }
 
 function sorted (postings: Iterable<readonly [Scalar, Posting]>) {

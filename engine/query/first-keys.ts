@@ -1,21 +1,22 @@
 /**
- * The first keys of a shard after a position: those that one page of a scan or query goes through.
- *
- * The keys of a shard lie in no order. To sort all of a large shard for each page would keep the
- * event loop for most of a tenth of a second. So a sample tells up to which key there are about as
- * many as are asked for, and only these are sorted. Where they are too few, the next ones follow.
+ * Selecting the first keys after a position from unsorted keys. Sorting a large shard for each page
+ * would block the event loop for nearly a tenth of a second. So a sample estimates the key up to
+ * which there are about as many as requested, and only those are sorted. If they are too few, the
+ * range is extended.
  */
 
-/** Keys in the sample: with them the guess is right within a few hundredths of all keys. */
+/** The sample size, which makes the estimate accurate to a few percent of all keys. */
 const SAMPLE = 512
-/** So many of the sample more than needed: a second pass costs more than a few keys. */
+/** Extra sample keys to include, because a second pass costs more than a few surplus keys. */
 const SPARE = 6
-/** Steps of this part of all keys meet those that were written in turns, as of several sources. */
+/**
+ * Sampling at this stride also covers keys that were written alternately, as by several sources.
+ */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
 /**
- * @param after only keys above this one; null for all
- * @param isWanted leaves keys out. It is asked of few more keys than are returned
+ * @param after return only keys above this one, or all if null
+ * @param isWanted filters the keys. It is called for few more keys than are returned
  * @returns at most `count` keys, in ascending order
  */
 export function firstKeys (
@@ -36,7 +37,7 @@ export function firstKeys (
     )
     for (const key of next.sort()) first.push(key)
     from = end ?? null
-    share *= 2 // fewer were wanted than the sample said
+    share *= 2 // Fewer keys matched than the sample predicted.
   } while (from !== null && first.length < count)
   return first.slice(0, count)
 }

@@ -15,18 +15,18 @@ import { firstKeys } from './first-keys.js'
 export interface KeyPage {
   /** Ascending. */
   readonly keys: readonly string[]
-  /** The last key that was looked at, where more follow; else null. */
+  /** The last key examined if more follow, and otherwise null. */
   readonly next: string | null
-  /** How many keys were looked at. */
+  /** How many keys were examined. */
   readonly looked: number
 }
 
 export class KeyOrder {
   readonly #keys = new OrderedMap<undefined>()
   readonly #limits: Limits
-  /** It sees the deletes that come between steps. New keys are told anyway. */
+  /** The iterator reflects deletes between steps. New keys arrive through `changed` anyway. */
   #source: Iterator<string, unknown> | null
-  /** Of the keys that the index had at first: so many at most are not here yet. */
+  /** An upper bound on the initial keys that are still to be added. */
   #left: number
   #unreadChanges = 0
 
@@ -40,7 +40,9 @@ export class KeyOrder {
     return this.#source === null
   }
 
-  /** Several readers may share the work, and each may leave it. */
+  /**
+   * Builds the order in steps. Several readers may share the work, and each may stop at any time.
+   */
   *filling (): Steps {
     for (let done = 1; this.#source !== null; done++) {
       const key = this.#source.next()
@@ -50,7 +52,11 @@ export class KeyOrder {
     }
   }
 
-  /** @returns whether it is worth keeping: to fill a new one would cost more than its upkeep did */
+  /**
+   * Records that a key was added or removed.
+   * @returns whether the order is still worth keeping, because rebuilding it would cost more than
+   *   its maintenance since the last read
+   */
   changed (key: string, isThere: boolean): boolean {
     if (isThere) this.#keys.set(key, undefined)
     else this.#keys.delete(key)
@@ -58,8 +64,8 @@ export class KeyOrder {
   }
 
   /**
-   * The first wanted keys above `after`. There may be none, although more follow.
-   * @param most 1 at least
+   * The first wanted keys above `after`. The page may be empty even if more follow.
+   * @param most at least 1
    */
   page (after: string | null, most: number, isWanted: (key: string) => boolean): KeyPage {
     const { maxKeysPerPage, maxOrderedCandidates } = this.#limits
@@ -78,7 +84,7 @@ export class KeyOrder {
   }
 }
 
-/** As KeyOrder.page, of keys in no order. */
+/** Like `KeyOrder.page`, for unsorted keys. */
 export function pageOfUnordered (
   all: readonly string[],
   after: string | null,

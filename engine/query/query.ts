@@ -1,20 +1,20 @@
 /**
- * The conditions of a query: on fields, and all of them must hold.
+ * Parsing and matching the conditions of a query. Each condition is on one field, and all must
+ * hold.
  *
  *   { country: 'France', price: { gte: 1, lt: 2 } }        a scalar means eq
  *
- * Operators: eq, in, lt, lte, gt, gte, contains. Parsing brings each condition into one of three
- * forms: a list of values, one range, or one element of a set or array. Of several eq and in, the
- * values that all of them name are left; of several bounds, the tightest; of values and bounds, the
- * values within the bounds. Numbers are compared with numbers and strings with strings, by UTF-16
- * code units. A field that is missing, or of another type, meets no condition.
+ * The operators are eq, in, lt, lte, gt, gte and contains. Parsing intersects the operators on a
+ * field, which leaves a list of values, one range, or one element of a set or array. Numbers are
+ * compared with numbers, and strings with strings by UTF-16 code units. A field that is missing or
+ * of another type meets no condition.
  *
- * A condition that cannot match is refused, because an empty answer would hide the mistake:
- * operators that contradict each other, and a comparison of a whole set with a scalar.
+ * A condition that can never match is refused, because an empty result would hide the mistake. That
+ * covers contradictory operators, and comparing a whole set with a scalar.
  *
- * A query needs an index for at least one condition. Without one it is refused, and the error names
- * the indexed fields: a query that quietly reads every record is fast on the developer's machine
- * and a full stop in production.
+ * A query needs an index for at least one condition. Otherwise it is refused with an error that
+ * names the indexed fields, because a query that silently reads every record is fast in development
+ * and fatal in production.
  */
 import { LimitError, NotIndexedError, QueryError } from '../errors.js'
 import type { FieldKind } from '../fields/kinds.js'
@@ -185,7 +185,7 @@ function parseList (path: string, list: unknown, { maxQueryInValues }: Limits): 
         'for fewer at a time'
     )
   }
-  return Array.from(list) // makes undefined of holes, which map would pass over
+  return Array.from(list) // This turns holes into undefined. map would skip them.
 }
 
 function assertScalar (path: string, value: unknown): asserts value is Scalar {
@@ -285,8 +285,8 @@ export function assertKindCanMeet (kind: FieldKind, condition: Condition): void 
 }
 
 /**
- * The conditions that an index answers.
- * @throws NotIndexedError when there are none; it names the indexed fields
+ * The conditions that an index can answer.
+ * @throws NotIndexedError if there are none. It names the indexed fields
  */
 export function indexed (
   conditions: readonly Condition[],

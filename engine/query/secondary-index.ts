@@ -25,21 +25,21 @@ import type { Fields } from '../base/values.js'
 import { sizeOfRow, someFieldsIn, type Row } from '../row/row.js'
 import { pageOfUnordered, type KeyOrder } from './key-order.js'
 
-/** Reading must change nothing. */
+/** The callbacks must not change anything. */
 export interface SecondaryIndexesOptions {
   readonly declaration: IndexDeclaration
   readonly limits: Limits
-  /** The record as it now is; NO_ROW when there is none. */
+  /** The current record, or NO_ROW if there is none. */
   readonly read: (key: string) => Row
   /**
-   * The same with fields that have expired and are not unset yet. The indexes are made from these
-   * records: otherwise the indexes would depend on when they were made, and would lack fields that
-   * a clock which goes back shows again. Default: `read`.
+   * The same, including fields that have expired but are not unset yet. The indexes are built from
+   * this. Otherwise they would depend on when they were built, and would lack fields that reappear
+   * if the clock goes back. Default: `read`.
    */
   readonly readExpired?: (key: string) => Row
   /** Whether a field that reads as an array is a set. Default: none is. */
   readonly isSet?: (key: string, field: string) => boolean
-  /** As Shard.keyOrder. Default: there is none. */
+  /** Gives the sorted keys of the shard (`Shard.keyOrder`). Default: there are none. */
   readonly keyOrder?: () => KeyOrder | undefined
 }
 
@@ -58,9 +58,9 @@ export interface QueryPageOptions {
 export interface QueryPage {
   /** In ascending order of their keys. */
   readonly records: ReadonlyArray<{ readonly key: string, readonly row: Row }>
-  /** The last key that was looked at, or null when there are no more above it. */
+  /** The last key examined, or null if there are no more above it. */
   readonly next: string | null
-  /** How many records were looked at, as candidates or for the index: the cost of the page. */
+  /** The cost of the page: how many records were examined, as candidates or to update the index. */
   readonly looked: number
   /** The approximate size of the records. */
   readonly bytes: number
@@ -76,7 +76,9 @@ export class SecondaryIndexes {
   readonly #fields: ReadonlyMap<string, FieldIndex>
   readonly #indexed: ReadonlySet<string>
   readonly #touched = new Set<string>()
-  /** The condition that was last found to have many candidates. It decides costs, not results. */
+  /**
+   * The last condition that was found to have many candidates. It affects only costs, not results.
+   */
   #lastBroad: string | undefined
 
   constructor (options: SecondaryIndexesOptions) {
@@ -93,13 +95,16 @@ export class SecondaryIndexes {
     )
   }
 
-  /** The record may have changed. */
+  /** Notes that the record may have changed. */
   touch (key: string): void {
     this.#touched.add(key)
     if (this.#touched.size >= this.#limits.maxUnindexedKeys) this.refresh()
   }
 
-  /** Looks at every key that was touched. @returns how many there were */
+  /**
+   * Reindexes every key that was touched.
+   * @returns how many there were
+   */
   refresh (): number {
     const touched = [...this.#touched]
     this.#touched.clear()
@@ -109,7 +114,7 @@ export class SecondaryIndexes {
     return touched.length
   }
 
-  /** Indexes a record by those of its fields that are indexed; there are none where it is gone. */
+  /** Indexes a record by its indexed fields. `fields` is empty for a deleted record. */
   update (key: string, fields: Fields): void {
     for (const [field, index] of this.#fields) {
       const value = Object.hasOwn(fields, field) ? fields[field] : undefined
@@ -118,8 +123,9 @@ export class SecondaryIndexes {
   }
 
   /**
-   * The order that a query would walk, if it has so many candidates.
-   * @param after as that of its page. A later page does not count them again
+   * The sorted keys that a query would walk, or undefined if it has too few candidates to need
+   * them.
+   * @param after the position of the page. For a later page the candidates are not counted again
    * @throws NotIndexedError
    */
   orderFor (conditions: readonly Condition[], after: string | null = null): KeyOrder | undefined {
@@ -136,7 +142,7 @@ export class SecondaryIndexes {
   }
 
   /**
-   * @throws NotIndexedError when no index answers any of the conditions; QueryError when a set is
+   * @throws NotIndexedError if no index answers any of the conditions; QueryError if a set is
    *   compared with a scalar
    */
   query (
@@ -177,8 +183,9 @@ export class SecondaryIndexes {
   }
 
   /**
-   * The condition that the fewest keys meet. The bound on counting grows step by step, so that
-   * counting costs no more than the answer. Of several that are met by very many, it is the first.
+   * The condition that the fewest keys meet. The cap on counting grows step by step, so that
+   * counting costs no more than the result. If all conditions match very many keys, the first is
+   * chosen.
    */
   #mostSelective (conditions: readonly Condition[]): Condition {
     let best = conditions[0] as Condition

@@ -1,35 +1,35 @@
 /**
- * Where the index of a wide record files a claim, and where it looks for those that the claim may
- * take something from or lose something to. Of a set that is the element. A new batch of a counter
- * must not be held against each of thousands: it looks only for expiries here, and for the rest in
- * identity-index.ts and coverage-index.ts.
+ * The index keys of field states: under which key a state is filed, and under which key it finds
+ * the states that it must be merged with. For a set, both are the element. A new counter batch must
+ * not be compared with thousands of others, so here it finds only expiries. IdentityIndex and
+ * CoverageIndex find the rest.
  */
 import { isAggregate, rowsOf } from '../fields/aggregate-claims.js'
-import type { Claim } from '../fields/kinds.js'
+import type { FieldState } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import { hashOfIdentity } from '../fields/operation-rows.js'
 
 export const EXPIRIES = 'expiries'
 const OPERATIONS = 'operations'
 
-export function placeOf (claim: Claim): unknown {
-  if (isAggregate(claim)) return OPERATIONS
-  return claim.kind === 'expiry' ? EXPIRIES : kindOf(claim).partOf(claim)
+export function indexKeyOf (fieldState: FieldState): unknown {
+  if (isAggregate(fieldState)) return OPERATIONS
+  return fieldState.kind === 'expiry' ? EXPIRIES : kindOf(fieldState).partOf(fieldState)
 }
 
-/** Undefined stands for all places. */
-export function placeMetBy (claim: Claim): unknown {
-  if (isAggregate(claim)) return EXPIRIES
-  return claim.kind === 'expiry' ? undefined : kindOf(claim).partOf(claim)
+/** Returns undefined to mean all keys. */
+export function searchKeyOf (fieldState: FieldState): unknown {
+  if (isAggregate(fieldState)) return EXPIRIES
+  return fieldState.kind === 'expiry' ? undefined : kindOf(fieldState).partOf(fieldState)
 }
 
-export function identityHashesOf (claim: Claim): number[] {
-  if (!isAggregate(claim) || claim.identities === 0) return []
-  if (claim.identities === 1) return [claim.lastHash]
-  return rowsOf(claim).filter(({ identity }) => identity !== 'none').map(hashOfIdentity)
+export function identityHashesOf (fieldState: FieldState): number[] {
+  if (!isAggregate(fieldState) || fieldState.identities === 0) return []
+  if (fieldState.identities === 1) return [fieldState.lastHash]
+  return rowsOf(fieldState).filter(({ identity }) => identity !== 'none').map(hashOfIdentity)
 }
 
-/** For how many claims it counts in the size of a record. */
-export function weightOfClaim (claim: Claim): number {
-  return isAggregate(claim) ? Math.max(1, claim.identities) : 1
+/** How much a field state counts towards the size of a record. */
+export function weightOfFieldState (fieldState: FieldState): number {
+  return isAggregate(fieldState) ? Math.max(1, fieldState.identities) : 1
 }

@@ -1,45 +1,47 @@
-/** Claims in encoded entries: [code, field, epoch, ...what its kind adds] each (fields/kind.ts). */
-import { addTo } from '../fields/claims.js'
+/**
+ * Each field state is encoded as [code, field, epoch, ...elements of its kind] (fields/kind.ts).
+ */
+import { addFieldState } from '../fields/claims.js'
 import { isCount, isName } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
-import type { ClaimTuple, Dot } from '../fields/kind.js'
-import type { Claim } from '../fields/kinds.js'
-import { claimOfCode, codeOf, kindOf } from '../fields/lookup.js'
+import type { FieldStateTuple, Dot } from '../fields/kind.js'
+import type { FieldState } from '../fields/kinds.js'
+import { fieldStateOfCode, codeOf, kindOf } from '../fields/lookup.js'
 import type { Limits } from '../limits.js'
 
-export function tupleOf (claim: Claim): ClaimTuple {
-  return [codeOf(claim), claim.field, claim.epoch, ...kindOf(claim).encode(claim)]
+export function tupleOf (fieldState: FieldState): FieldStateTuple {
+  return [codeOf(fieldState), fieldState.field, fieldState.epoch, ...kindOf(fieldState).encode(fieldState)]
 }
 
 /**
- * The claims that tuples stand for, or null when no writer could have made them.
- * @param original the dot that tells the claims: a counter counts a copy as its original
- * @throws NewerReleaseError on a code that is not known here
+ * Decodes tuples into field states, or returns null if they are invalid.
+ * @param original the dot that identifies the states. A counter treats a copy as its original
+ * @throws NewerReleaseError for an unknown code
  */
-export function readClaims (
+export function readFieldStates (
   tuples: readonly unknown[],
   key: string,
   dot: Dot,
   limits: Limits,
   original = dot
-): readonly Claim[] | null {
-  const claims: Claim[] = []
+): readonly FieldState[] | null {
+  const fieldStates: FieldState[] = []
   for (const tuple of tuples) {
     if (!isTuple(tuple, limits)) return null
     const [code, field] = tuple
-    const known = claimOfCode(code)
+    const known = fieldStateOfCode(code)
     if (known === undefined) {
       throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, field, code })
     }
-    const claim = known.kind.decode(known.claim, tuple, original, limits)
-    if (claim === null) return null
-    addTo(claims, claim)
+    const fieldState = known.kind.decode(known.claim, tuple, original, limits)
+    if (fieldState === null) return null
+    addFieldState(fieldStates, fieldState)
   }
-  return claims
+  return fieldStates
 }
 
-/** Whether it begins as every claim of every release does. */
-function isTuple (raw: unknown, limits: Limits): raw is ClaimTuple {
+/** Whether the value has the head that field states have in every release. */
+function isTuple (raw: unknown, limits: Limits): raw is FieldStateTuple {
   return Array.isArray(raw) && raw.length >= 4 && isCount(raw[0]) && isName(raw[1], limits) &&
     isCount(raw[2])
 }

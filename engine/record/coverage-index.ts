@@ -1,28 +1,28 @@
 /**
- * Finds the entries of a wide record whose batches or summaries stand for the same clocks of an
- * incarnation. A hot counter has many thousands, and nearly every new batch lies above all of them.
+ * An index of the entries whose batches or summaries cover given clocks of an incarnation. A hot
+ * counter has many thousands, and nearly every new batch lies above them all.
  */
-import type { AggregateClaim } from '../fields/aggregate-claims.js'
+import type { AggregateState } from '../fields/aggregate-claims.js'
 import type { Entry } from './entry.js'
 
-interface Range {
+interface CoveredEntry {
   readonly entry: Entry
-  /** Infinity until a pending batch is found to be logged. */
+  /** Infinity for a pending batch, until `find` notices that it was logged. */
   from: number
   to: number
 }
 
-interface OfIncarnation {
-  ranges: Range[]
+interface IncarnationCoverage {
+  ranges: CoveredEntry[]
   /** No range ends later, except those of this process's own batches. */
   end: number
 }
 
 export class CoverageIndex {
-  readonly #byIncarnation = new Map<number, OfIncarnation>()
+  readonly #byIncarnation = new Map<number, IncarnationCoverage>()
 
-  add (claim: AggregateClaim, entry: Entry): void {
-    const [of, from, to] = rangeOf(claim)
+  add (fieldState: AggregateState, entry: Entry): void {
+    const [of, from, to] = rangeOf(fieldState)
     const known = this.#byIncarnation.getOrInsertComputed(of, () => ({ ranges: [], end: 0 }))
     const last = known.ranges.at(-1)
     if (last?.entry === entry && last.from === from && last.to === to) return
@@ -30,11 +30,11 @@ export class CoverageIndex {
     if (to !== Infinity) known.end = Math.max(known.end, to)
   }
 
-  /** @param isCopy whether writer compaction made its entry */
-  find (found: Entry[], claim: AggregateClaim, isCopy: boolean): void {
-    const [of, from, to] = rangeOf(claim)
+  /** @param isCopy whether writer compaction created the state's entry */
+  find (found: Entry[], fieldState: AggregateState, isCopy: boolean): void {
+    const [of, from, to] = rangeOf(fieldState)
     const known = this.#byIncarnation.get(of)
-    if (known === undefined || (from >= known.end && claim.covers === undefined && !isCopy)) return
+    if (known === undefined || (from >= known.end && fieldState.covers === undefined && !isCopy)) return
     for (const range of known.ranges) {
       if (range.from === Infinity && range.entry.incarnation !== 0) {
         range.to = (range.from = range.entry.clock) + 1
@@ -51,8 +51,8 @@ export class CoverageIndex {
   }
 }
 
-/** A total of schema 10 may cover no clock, and still has to meet the next one. */
-function rangeOf ({ covers, of, clock }: AggregateClaim): [of: number, from: number, to: number] {
+/** A total from schema 10 may cover no clock, but must still be merged with the next total. */
+function rangeOf ({ covers, of, clock }: AggregateState): [of: number, from: number, to: number] {
   return covers === undefined
     ? [of, clock, clock + 1]
     : [covers.of, covers.from, Math.max(covers.to, covers.from + 1)]

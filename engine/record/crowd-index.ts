@@ -1,23 +1,24 @@
 /**
- * Finds the entries of a large record (crowds.ts) that a write has to do with:
+ * The index that finds the entries of a wide record that a write can affect:
  *
- *   field --> the entries that have its register: one that expires, and one that does not
- *   field --> kind of claim --> place, such as an element (claim-places.ts) --> entries
+ *   field --> the entries that hold its register: one that expires, and one that does not
+ *   field --> field kind --> index key, such as a set element --> entries
  *
- * An entry loses names and claims without telling the index. Its slot is given up when the next
- * entry is noted there. So a record that is only overwritten never needs a new index.
+ * An entry loses names and field states without updating the index. Its slot is reclaimed when the
+ * next entry is added there, so a record that is only overwritten never needs a new index.
  *
- *   invariants   the index has every live entry with such a name or claim, and may have others
- *                an entry is noted once it has met the others, so it can take over their slots
+ * Invariants:
+ * - The index has every live entry with a given name or field state, and may have others.
+ * - An entry is indexed after it was merged with the others, so it can take over their slots.
  */
-import type { Claim } from '../fields/kinds.js'
+import type { FieldState } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
-import { placeOf } from './claim-places.js'
+import { indexKeyOf } from './claim-places.js'
 import type { Entry } from './entry.js'
 
-/** Nearly every element of a set is in one entry: an array for each would double the index. */
-type Some = Entry | Entry[]
-type Parts = Map<unknown, Some>
+/** Nearly every set element is in a single entry, and an array for each would double the index. */
+type OneOrMany = Entry | Entry[]
+type Parts = Map<unknown, OneOrMany>
 
 interface PlainEntries {
   readonly registers: Map<string, Entry>
@@ -26,36 +27,37 @@ interface PlainEntries {
 
 const NO_KINDS: ReadonlyMap<Kind, Parts> = new Map()
 
-export class CrowdIndex {
+export class WideRecordIndex {
   /** The live entries whose version was raised (write/late-writes.ts). */
   readonly raised = new Set<Entry>()
   readonly #permanent: PlainEntries = { registers: new Map() }
   readonly #expiring: PlainEntries = { registers: new Map() }
-  readonly #claims = new Map<string, Map<Kind, Parts>>()
-  #claimSlots = 0
+  readonly #fieldStates = new Map<string, Map<Kind, Parts>>()
+  #fieldStateSlots = 0
 
-  /** How often it refers to an entry, those that have lost their reason included. */
+  /** The number of references to entries, including stale ones. */
   get slots (): number {
-    return this.#permanent.registers.size + this.#expiring.registers.size + this.#claimSlots
+    return this.#permanent.registers.size + this.#expiring.registers.size + this.#fieldStateSlots
   }
 
-  /** @param claims those of the entry that are not noted yet */
-  note (entry: Entry, claims: readonly Claim[]): void {
+  /** Indexes an entry. @param fieldStates those of its states that are not indexed yet */
+  note (entry: Entry, fieldStates: readonly FieldState[]): void {
     const plain = entry.isExpiring ? this.#expiring : this.#permanent
     if (entry.clears) plain.clear = entry
     if ((entry.extra?.late ?? 0) > 0) this.raised.add(entry)
     for (const name of entry.shape.names) plain.registers.set(name, entry)
-    for (const claim of claims) {
-      const kind = kindOf(claim)
-      const parts = childOf(childOf(this.#claims, claim.field), kind)
-      const part = placeOf(claim)
-      const known = listOf(parts.get(part))
+    for (const fieldState of fieldStates) {
+      const kind = kindOf(fieldState)
+      const parts = childOf(childOf(this.#fieldStates, fieldState.field), kind)
+      const part = indexKeyOf(fieldState)
+      const known = toEntryArray(parts.get(part))
       if (known.at(-1) === entry) continue
-      // There may be thousands, as of batches: they are looked at only at powers of two.
+      // A list of batches may have thousands, so it is pruned only when its length is a power of
+      // two.
       const isDue = (known.length & (known.length - 1)) === 0
-      this.#claimSlots -= known.length
+      this.#fieldStateSlots -= known.length
       const kept = isDue ? known.filter(other => hasPart(other, part)) : known
-      this.#claimSlots += kept.push(entry)
+      this.#fieldStateSlots += kept.push(entry)
       parts.set(part, kept.length === 1 ? entry : kept)
     }
   }
@@ -66,23 +68,25 @@ export class CrowdIndex {
     addPlain(found, this.#expiring, field)
   }
 
-  /** Adds the entries that may have claims of such kinds about a field, or about a part of it. */
-  findClaiming (
+  /**
+   * Adds the entries that may have states of the given kinds for a field, or for one part of it.
+   */
+  findWithFieldStates (
     found: Entry[],
     field: string,
-    isMeant: (kind: Kind) => boolean,
+    matchesKind: (kind: Kind) => boolean,
     part?: unknown
   ): void {
-    for (const [kind, parts] of this.#claims.get(field) ?? NO_KINDS) {
-      if (!isMeant(kind)) continue
+    for (const [kind, parts] of this.#fieldStates.get(field) ?? NO_KINDS) {
+      if (!matchesKind(kind)) continue
       if (part !== undefined) addLive(found, parts.get(part))
-      else for (const some of parts.values()) addLive(found, some)
+      else for (const oneOrMany of parts.values()) addLive(found, oneOrMany)
     }
   }
 
-  /** Whether claims of this kind are all that there is about the field, as far as is known. */
+  /** Whether the field is known to have only states of this kind, and no register. */
   isOnly (field: string, kind: Kind): boolean {
-    const kinds = this.#claims.get(field)
+    const kinds = this.#fieldStates.get(field)
     return kinds?.size === 1 && kinds.has(kind) &&
       this.#permanent.registers.get(field)?.shape.sets(field) !== true &&
       this.#expiring.registers.get(field)?.shape.sets(field) !== true
@@ -95,17 +99,17 @@ function addPlain (found: Entry[], { clear, registers }: PlainEntries, field: st
   if (entry?.live === true) found.push(entry)
 }
 
-function listOf (some: Some | undefined): Entry[] {
-  return some === undefined ? [] : Array.isArray(some) ? some : [some]
+function toEntryArray (oneOrMany: OneOrMany | undefined): Entry[] {
+  return oneOrMany === undefined ? [] : Array.isArray(oneOrMany) ? oneOrMany : [oneOrMany]
 }
 
-function addLive (found: Entry[], some: Some | undefined): void {
-  for (const entry of listOf(some)) if (entry.live) found.push(entry)
+function addLive (found: Entry[], oneOrMany: OneOrMany | undefined): void {
+  for (const entry of toEntryArray(oneOrMany)) if (entry.live) found.push(entry)
 }
 
-/** It may say so for a claim about another field. */
+/** It ignores the field name, so it may give a false positive. */
 function hasPart ({ live, extra }: Entry, part: unknown): boolean {
-  return live && extra?.claims.some(claim => placeOf(claim) === part) === true
+  return live && extra?.fieldStates.some(fieldState => indexKeyOf(fieldState) === part) === true
 }
 
 function childOf<K, L, V> (parent: Map<K, Map<L, V>>, key: K): Map<L, V> {

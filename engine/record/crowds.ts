@@ -1,60 +1,61 @@
 /**
  * The entries of one record, and which of them have to do with each other. Nearly every record is
- * one entry or a few. But a set of thousands of elements is as many claims, and each write to it
- * would look at all of them. So would each put to a record of thousands of fields. A record of many
- * claims or entries, a crowd, is therefore remembered with an index (crowd-index.ts).
+ * one entry or a few. But a set of thousands of elements is as many field states, and each write to
+ * it would look at all of them. So would each put to a record of thousands of fields. A record of
+ * many field states or entries, a wide record, is therefore remembered with an index
+ * (crowd-index.ts).
  *
- *   invariants   the index is made anew where most of its slots are found to be of no use
+ *   invariants   the index is made again where most of its slots are found to be of no use
  */
-import { NO_CLAIMS } from '../fields/claims.js'
-import type { Claim } from '../fields/kinds.js'
+import { NO_FIELD_STATES } from '../fields/claims.js'
+import type { FieldState } from '../fields/kinds.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
-import { EXPIRIES, identityHashesOf, placeMetBy, weightOfClaim } from './claim-places.js'
+import { EXPIRIES, identityHashesOf, searchKeyOf, weightOfFieldState } from './claim-places.js'
 import { CoverageIndex } from './coverage-index.js'
-import { CrowdIndex } from './crowd-index.js'
-import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
+import { WideRecordIndex } from './crowd-index.js'
+import { bytesOfFieldStates, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
 import { EntryList } from './entry-list.js'
 import { IdentityIndex } from './identity-index.js'
 
-/** Claims, or entries. To look at fewer costs no more than an index. */
-export const LEAST_OF_CROWD = 64
-/** More entries, and more than one in so many, are taken out together: that costs less. */
-const FEW = 8
+/** From this many field states or entries on, a record is wide. Below that, a scan is as fast. */
+export const WIDE_RECORD_SIZE = 64
+/** If more than this many entries and more than one in this many go, the list is rebuilt. */
+const BULK_DELETE_THRESHOLD = 8
 
-/** By the first entry of each. */
-const crowds = new WeakMap<Entry, Crowd>()
+/** The wide records, by their first entry. */
+const wideRecords = new WeakMap<Entry, WideRecord>()
 
-/** @param head the first entry of a record; undefined unless the record is a crowd */
-export function crowdOf (head: Entry | undefined): Crowd | undefined {
-  return head === undefined || head.next === null ? undefined : crowds.get(head)
+/** Returns undefined unless the record is wide. @param head the first entry of the record */
+export function wideRecordOf (head: Entry | undefined): WideRecord | undefined {
+  return head === undefined || head.next === null ? undefined : wideRecords.get(head)
 }
 
-export function claimsOf (entry: Entry): readonly Claim[] {
-  return entry.extra?.claims ?? NO_CLAIMS
+export function fieldStatesOf (entry: Entry): readonly FieldState[] {
+  return entry.extra?.fieldStates ?? NO_FIELD_STATES
 }
 
 /** The last entry of a record. */
 export function lastOf (head: Entry): Entry {
-  let last = head.next === null ? head : crowdOf(head)?.last ?? head
+  let last = head.next === null ? head : wideRecordOf(head)?.last ?? head
   while (last.next !== null) last = last.next
   return last
 }
 
-export class Crowd {
+export class WideRecord {
   #list: EntryList
   #head: Entry
-  #isKept = false
-  #index: CrowdIndex | undefined
-  /** They outlive `#index`, because millions of rows would have to be unpacked for new ones. */
+  #isRegistered = false
+  #index: WideRecordIndex | undefined
+  /** These indexes outlive `#index`, because rebuilding them would unpack millions of rows. */
   #operations: { readonly identities: IdentityIndex, readonly coverage: CoverageIndex } | undefined
-  /** No counter of the record is further from 0. */
+  /** An upper bound on the absolute value of any counter in the record. */
   magnitude = 0
-  /** Entries that came, and their claims, those that have ended since included. */
-  #came = 0
-  #claims = 0
-  /** Beyond so many slots in the index, those that are of use are counted. */
+  /** The entries and field states at the last count, plus all added since, even if now dead. */
+  #addedEntries = 0
+  #fieldStates = 0
+  /** If the index grows beyond this many slots, the useful ones are counted. */
   #mostSlots = 0
   #mostBytes: number | undefined
   #isCounted = false
@@ -65,12 +66,12 @@ export class Crowd {
     this.#count()
   }
 
-  /** About how many entries and claims it has. */
+  /** About how many entries and field states it has. */
   get size (): number {
-    return this.#list.length + this.#claims
+    return this.#list.length + this.#fieldStates
   }
 
-  /** About how many entries and claims its index refers to. */
+  /** About how many entries and field states its index refers to. */
   get indexed (): number {
     return this.#list.length + (this.#index?.slots ?? 0)
   }
@@ -84,78 +85,78 @@ export class Crowd {
   }
 
   #count (): void {
-    this.#came = this.#list.length
-    this.#claims = this.magnitude = 0
-    for (const entry of this.#list.all()) this.#countIn(claimsOf(entry))
+    this.#addedEntries = this.#list.length
+    this.#fieldStates = this.magnitude = 0
+    for (const entry of this.#list.all()) this.#countIn(fieldStatesOf(entry))
   }
 
-  #countIn (claims: readonly Claim[]): void {
-    for (const claim of claims) {
-      this.#claims += weightOfClaim(claim)
-      if (isAggregate(claim)) this.magnitude += Math.abs(claim.value ?? 0)
+  #countIn (fieldStates: readonly FieldState[]): void {
+    for (const fieldState of fieldStates) {
+      this.#fieldStates += weightOfFieldState(fieldState)
+      if (isAggregate(fieldState)) this.magnitude += Math.abs(fieldState.value ?? 0)
     }
   }
 
-  /** Its entries have no more: as last counted, and all that came since. */
+  /** An upper bound on the size of its entries: the last count, plus all that were added since. */
   get mostBytes (): number {
     return this.#mostBytes ?? this.countBytes()
   }
 
-  /** Takes a walk over all entries, unless none has come or gone since the last one. */
+  /** Scans all entries, unless none was added or removed since the last scan. */
   countBytes (): number {
     if (this.#isCounted) return this.mostBytes
     this.#isCounted = true
     return this.#mostBytes = this.#list.all().reduce((sum, entry) => sum + bytesOfEntry(entry), 0)
   }
 
-  /** The entries that clear, or that set or unset one of these fields, at least. */
+  /** A superset of the entries that clear the record, or set or unset one of these fields. */
   plain (names: readonly string[]): readonly Entry[] {
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
     const found: Entry[] = []
     for (const name of names) index.findPlain(found, name)
-    return eachOnce(found)
+    return distinct(found)
   }
 
-  /** The entries whose version was raised, at least. */
+  /** A superset of the entries whose version was raised. */
   get raised (): Iterable<Entry> {
     return this.#indexed()?.raised ?? this.#list.all()
   }
 
-  /** The entries that may have claims of such kinds about a field, or about a part of it. */
-  claiming (field: string, isMeant: (kind: Kind) => boolean, part?: unknown): Iterable<Entry> {
+  /** The entries that may have states of the given kinds for a field, or for one part of it. */
+  withFieldStates (field: string, matchesKind: (kind: Kind) => boolean, part?: unknown): Iterable<Entry> {
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
     const found: Entry[] = []
-    index.findClaiming(found, field, isMeant, part)
-    return eachOnce(found)
+    index.findWithFieldStates(found, field, matchesKind, part)
+    return distinct(found)
   }
 
-  /** The entries that a register or a tombstone of these fields may have to do with. */
+  /** The entries that a register or tombstone of these fields may conflict with. */
   touchedBy (names: readonly string[], clears: boolean): readonly Entry[] {
     const index = clears ? undefined : this.#indexed()
     if (index === undefined) return this.#list.all()
     const found: Entry[] = []
     for (const name of names) index.findPlain(found, name)
-    for (const name of names) index.findClaiming(found, name, () => true)
-    return eachOnce(found)
+    for (const name of names) index.findWithFieldStates(found, name, () => true)
+    return distinct(found)
   }
 
-  /** The entries that may lose something to this one, or take something from it. */
+  /** The entries that may conflict with this one, in either direction. */
   meeting (entry: Entry): readonly Entry[] {
-    if (!entry.hasClaims) return this.touchedBy(entry.shape.names, entry.clears)
+    if (!entry.hasFieldStates) return this.touchedBy(entry.shape.names, entry.clears)
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
     const met: Entry[] = []
-    for (const { field } of claimsOf(entry)) index.findPlain(met, field)
-    for (const claim of claimsOf(entry)) {
-      const own = kindOf(claim)
-      index.findClaiming(met, claim.field, kind => kind === own, placeMetBy(claim))
-      for (const hash of identityHashesOf(claim)) this.#operations?.identities.find(met, hash)
-      if (isAggregate(claim)) this.#operations?.coverage.find(met, claim, entry.copied !== null)
-      index.findClaiming(met, claim.field, kind => kind !== own)
+    for (const { field } of fieldStatesOf(entry)) index.findPlain(met, field)
+    for (const fieldState of fieldStatesOf(entry)) {
+      const own = kindOf(fieldState)
+      index.findWithFieldStates(met, fieldState.field, kind => kind === own, searchKeyOf(fieldState))
+      for (const hash of identityHashesOf(fieldState)) this.#operations?.identities.find(met, hash)
+      if (isAggregate(fieldState)) this.#operations?.coverage.find(met, fieldState, entry.copied !== null)
+      index.findWithFieldStates(met, fieldState.field, kind => kind !== own)
     }
-    return eachOnce(met)
+    return distinct(met)
   }
 
   /** The entries that may have an increment whose identity has this hash. */
@@ -166,52 +167,52 @@ export class Crowd {
     return found
   }
 
-  /** As CrowdIndex.isOnly. */
+  /** See WideRecordIndex.isOnly. */
   isOnly (field: string, kind: Kind): boolean {
     return this.#indexed()?.isOnly(field, kind) === true
   }
 
-  /** @param claims those that the record did not have */
-  add (entry: Entry, claims = claimsOf(entry)): void {
+  /** @param fieldStates those states of the entry that are new to the record */
+  add (entry: Entry, fieldStates = fieldStatesOf(entry)): void {
     this.#list.add(entry)
-    this.#came++
-    this.#countIn(claims)
+    this.#addedEntries++
+    this.#countIn(fieldStates)
     this.#isCounted = false
     if (this.#mostBytes !== undefined) {
-      this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
+      this.#mostBytes += entry.hasFieldStates ? bytesOfFieldStates(fieldStates) : bytesOfEntry(entry)
     }
-    this.#index?.note(entry, claims)
+    this.#index?.note(entry, fieldStates)
     if (this.#index !== undefined || this.#operations !== undefined) {
-      this.#noteOperations(entry, claims)
+      this.#indexOperations(entry, fieldStates)
     }
   }
 
-  /** An operation was appended to a batch of the last entry. */
-  grew (entry: Entry, claim: Claim): void {
-    this.#countIn([claim])
-    this.#noteOperations(entry, [claim])
+  /** Records that an operation was appended to a batch of the last entry. */
+  grew (entry: Entry, fieldState: FieldState): void {
+    this.#countIn([fieldState])
+    this.#indexOperations(entry, [fieldState])
   }
 
-  /** The latest expiry that was written for a counter; 0 for none. */
+  /** The latest expiry that was written for a counter, or 0. */
   expiredUntil (field: string): number {
-    return [...this.claiming(field, () => true, EXPIRIES)].flatMap(claimsOf).reduce(
+    return [...this.withFieldStates(field, () => true, EXPIRIES)].flatMap(fieldStatesOf).reduce(
       (latest, { kind, epoch }) => kind === 'expiry' ? Math.max(latest, epoch) : latest,
       0
     )
   }
 
-  #noteOperations (entry: Entry, claims: readonly Claim[]): void {
-    for (const claim of claims) {
-      if (!isAggregate(claim)) continue
+  #indexOperations (entry: Entry, fieldStates: readonly FieldState[]): void {
+    for (const fieldState of fieldStates) {
+      if (!isAggregate(fieldState)) continue
       this.#operations ??= { identities: new IdentityIndex(), coverage: new CoverageIndex() }
-      for (const hash of identityHashesOf(claim)) this.#operations.identities.add(hash, entry)
-      this.#operations.coverage.add(claim, entry)
+      for (const hash of identityHashesOf(fieldState)) this.#operations.identities.add(hash, entry)
+      this.#operations.coverage.add(fieldState, entry)
     }
   }
 
   delete (gone: readonly Entry[]): void {
     this.#isCounted = false
-    if (gone.length > FEW && gone.length * FEW > this.#list.length) this.#deleteMany(new Set(gone))
+    if (gone.length > BULK_DELETE_THRESHOLD && gone.length * BULK_DELETE_THRESHOLD > this.#list.length) this.#deleteMany(new Set(gone))
     else for (const entry of gone) this.#list.delete(entry)
     for (const entry of gone) this.#index?.raised.delete(entry)
   }
@@ -225,51 +226,56 @@ export class Crowd {
     this.#list = EntryList.linking(this.#list.all().toSorted((a, b) => a.isLaterThan(b) ? 1 : -1))
   }
 
-  /** Its entries have changed. @returns the first one now; undefined when none is left */
+  /**
+   * Call this after changing the entries. @returns the first entry, or undefined if none is left
+   */
   settle (): Entry | undefined {
     const { first } = this.#list
-    const isDue = this.#came > this.#list.length * 2 + LEAST_OF_CROWD
-    if (isDue || (this.#index?.slots ?? 0) > this.#mostSlots) this.#review()
-    const isKept = this.#isLarge && this.#list.length > 1
-    if (isKept === this.#isKept && first === this.#head) return first
-    if (this.#isKept) crowds.delete(this.#head)
-    this.#isKept = isKept
+    const isDue = this.#addedEntries > this.#list.length * 2 + WIDE_RECORD_SIZE
+    if (isDue || (this.#index?.slots ?? 0) > this.#mostSlots) this.#pruneIndexes()
+    const isRegistered = this.#isLarge && this.#list.length > 1
+    if (isRegistered === this.#isRegistered && first === this.#head) return first
+    if (this.#isRegistered) wideRecords.delete(this.#head)
+    this.#isRegistered = isRegistered
     if (first === undefined) return undefined
     this.#head = first
-    if (isKept) crowds.set(first, this)
+    if (isRegistered) wideRecords.set(first, this)
     return first
   }
 
   get #isLarge (): boolean {
-    // A record at the threshold would get a new index with every second write.
-    const least = this.#index === undefined ? LEAST_OF_CROWD : LEAST_OF_CROWD / 2
-    return this.#claims >= least || this.#list.length >= least
+    // Without hysteresis, a record at the threshold would get a new index on every second write.
+    const least = this.#index === undefined ? WIDE_RECORD_SIZE : WIDE_RECORD_SIZE / 2
+    return this.#fieldStates >= least || this.#list.length >= least
   }
 
-  /** Gives up an index that would keep many entries in memory which are gone. */
-  #review (): void {
+  /** Drops an index that would keep many dead entries in memory. */
+  #pruneIndexes (): void {
     this.#count()
     const { identities, coverage } = this.#operations ?? {}
-    if ((identities?.size ?? 0) > this.#claims * 2 + LEAST_OF_CROWD) identities?.prune()
+    if ((identities?.size ?? 0) > this.#fieldStates * 2 + WIDE_RECORD_SIZE) identities?.prune()
     coverage?.prune()
     const used = this.#list.all()
-      .reduce((sum, entry) => sum + entry.shape.names.length + claimsOf(entry).length, 0)
-    if ((this.#index?.slots ?? 0) > used * 2 + LEAST_OF_CROWD) this.#index = undefined
-    this.#mostSlots = used * 3 + LEAST_OF_CROWD
+      .reduce((sum, entry) => sum + entry.shape.names.length + fieldStatesOf(entry).length, 0)
+    if ((this.#index?.slots ?? 0) > used * 2 + WIDE_RECORD_SIZE) this.#index = undefined
+    this.#mostSlots = used * 3 + WIDE_RECORD_SIZE
   }
 
-  #indexed (): CrowdIndex | undefined {
+  #indexed (): WideRecordIndex | undefined {
     if (this.#index !== undefined || !this.#isLarge) return this.#index
-    this.#index = new CrowdIndex()
-    for (const entry of this.#list.all()) this.#index.note(entry, claimsOf(entry))
+    this.#index = new WideRecordIndex()
+    for (const entry of this.#list.all()) this.#index.note(entry, fieldStatesOf(entry))
     if (this.#operations === undefined) {
-      for (const entry of this.#list.all()) this.#noteOperations(entry, claimsOf(entry))
+      for (const entry of this.#list.all()) this.#indexOperations(entry, fieldStatesOf(entry))
     }
     return this.#index
   }
 }
 
-/** Nearly always there is one, or none: a Set would be most of the work. */
-function eachOnce (found: Entry[]): Entry[] {
+/**
+ * Removes duplicates. There is nearly always at most one entry, and a Set would be most of the
+ * work.
+ */
+function distinct (found: Entry[]): Entry[] {
   return found.length < 2 ? found : [...new Set(found)]
 }

@@ -6,16 +6,16 @@
  *
  *   marks   what follows, and whether the entry clears
  *   lineage of a copy: incarnation, clock, copies. It counts for no bound of an entry
- *   extra   [expires, late, claims]; claims are [code, field, epoch, ...what its kind adds] each
+ *   extra   [expires, late, field states]; field states are [code, field, epoch, ...what its kind adds] each
  *
  * Two things can be wrong with bytes from outside: no writer could have made them, or a writer of a
- * newer release did. The second is told by a mark, a part of an extra or a code of a claim that is
- * not known here. It is thrown, because the operator of this node has to hear of it.
+ * newer release did. The second is told by a mark, a part of an extra or a code of a field state
+ * that is not known here. It is thrown, because the operator of this node has to hear of it.
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
 import { isCount, isIncarnation } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
-import { NO_CLAIMS } from '../fields/claims.js'
+import { NO_FIELD_STATES } from '../fields/claims.js'
 import type { Dot } from '../fields/kind.js'
 import type { Limits } from '../limits.js'
 import { ByteReader } from '../bytes/byte-reader.js'
@@ -23,7 +23,7 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 import { NO_ROW, type Row } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { readRow, readShapes, ShapeTable } from '../row/shape-table.js'
-import { readClaims, tupleOf } from './claim-tuples.js'
+import { readFieldStates, tupleOf } from './claim-tuples.js'
 import { Entry, type Extra, type Lineage } from './entry.js'
 
 const CLEARS = 1
@@ -32,7 +32,7 @@ const HAS_ROW = 4
 const HAS_EXTRA = 8
 const IS_COPY = 16
 const HAS_WRITTEN = 32
-const ALL_MARKS = 63
+const ALL_FLAGS = 63
 const PARTS_OF_EXTRA = 3
 
 export function writeEntry (
@@ -43,7 +43,7 @@ export function writeEntry (
 ): void {
   const { key, version, stamp, clears, shape, extra, copied } = entry
   const hasRow = shape !== NO_NAMES
-  const hasExtra = extra !== null && saysSomething(extra)
+  const hasExtra = extra !== null && hasContent(extra)
   writer.byte(
     (clears ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) | (hasRow ? HAS_ROW : 0) |
       (hasExtra ? HAS_EXTRA : 0) | (copied === null ? 0 : IS_COPY) |
@@ -56,12 +56,12 @@ export function writeEntry (
   if (extra?.written !== undefined) writer.difference(extra.written - version)
   if (hasRow) shapes.writeRow(writer, entry)
   if (hasExtra) {
-    const { expires, late, claims } = extra
-    writer.bytes(encodeCbor([expires, late, claims.map(tupleOf)]))
+    const { expires, late, fieldStates } = extra
+    writer.bytes(encodeCbor([expires, late, fieldStates.map(tupleOf)]))
   }
 }
 
-/** An entry as a piece of its own, with the names of its fields. */
+/** Encodes an entry on its own, together with its field names. */
 export function encodeEntry (entry: Entry): Uint8Array {
   const shapes = new ShapeTable()
   shapes.add(entry.shape)
@@ -71,7 +71,9 @@ export function encodeEntry (entry: Entry): Uint8Array {
   return writer.end()
 }
 
-/** The entry that encodeEntry was given, or null. @throws as readEntry */
+/**
+ * Reverses encodeEntry, or returns null if the bytes are invalid. @throws the errors of readEntry
+ */
 export function decodeEntry (bytes: Uint8Array, dot: Dot, limits: Limits): Entry | null {
   const reader = new ByteReader(bytes)
   const entry = readEntry(reader, dot, 0, readShapes(reader, limits), limits)
@@ -79,8 +81,8 @@ export function decodeEntry (bytes: Uint8Array, dot: Dot, limits: Limits): Entry
 }
 
 /**
- * The entry, or null when no writer could have made the bytes.
- * @throws RangeError when they end too early; NewerReleaseError when a newer release made them
+ * Reads an entry, or returns null if the bytes are invalid.
+ * @throws RangeError if they are truncated; NewerReleaseError if a newer release wrote them
  */
 export function readEntry (
   reader: ByteReader,
@@ -90,32 +92,32 @@ export function readEntry (
   limits: Limits
 ): Entry | null {
   const before = reader.left
-  const marks = reader.byte()
+  const flags = reader.byte()
   const key = reader.text()
   if (key.length === 0 || key.length > limits.maxKeyBytes) return null
-  if (marks > ALL_MARKS) {
-    throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, marks })
+  if (flags > ALL_FLAGS) {
+    throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, marks: flags })
   }
   const keyBytes = before - reader.left
-  const copied = (marks & IS_COPY) === 0 ? null : readLineage(reader)
+  const copied = (flags & IS_COPY) === 0 ? null : readLineage(reader)
   const rest = reader.left
   const version = base + reader.difference()
-  const stamp = (marks & HAS_STAMP) === 0 ? version : version + reader.difference()
-  const written = (marks & HAS_WRITTEN) === 0 ? undefined : version + reader.difference()
+  const stamp = (flags & HAS_STAMP) === 0 ? version : version + reader.difference()
+  const written = (flags & HAS_WRITTEN) === 0 ? undefined : version + reader.difference()
   if (!isCount(version) || !isCount(stamp) || !isCount(written ?? 0)) return null
-  const clears = (marks & CLEARS) !== 0
+  const clears = (flags & CLEARS) !== 0
   const entry = new Entry(key, version, stamp, NO_ROW, clears, dot.of, dot.clock)
-  const row = (marks & HAS_ROW) === 0 ? entry : readRow(reader, shapes, limits, entry)
+  const row = (flags & HAS_ROW) === 0 ? entry : readRow(reader, shapes, limits, entry)
   if (row === null) return null
-  const extra = (marks & HAS_EXTRA) !== 0
+  const extra = (flags & HAS_EXTRA) !== 0
     ? readExtra(reader.bytes(), key, dot, copied ?? dot, limits)
     : row.shape.set < row.shape.names.length
-    ? { expires: 0, late: 0, claims: NO_CLAIMS }
+    ? { expires: 0, late: 0, fieldStates: NO_FIELD_STATES }
     : null
-  if (extra === undefined || !isWhole(row, clears, extra)) return null
+  if (extra === undefined || !isConsistent(row, clears, extra)) return null
   if (keyBytes + rest - reader.left > limits.maxEntryBytes) return null
   if (written !== undefined) {
-    entry.extra = { expires: 0, late: 0, claims: NO_CLAIMS, ...extra, written }
+    entry.extra = { expires: 0, late: 0, fieldStates: NO_FIELD_STATES, ...extra, written }
   } else if (extra !== null) entry.extra = extra
   if (copied !== null) entry.copied = copied
   return entry
@@ -132,8 +134,8 @@ function readLineage (reader: ByteReader): Lineage {
   throw new RangeError('a copied entry does not name its original')
 }
 
-/** The key of the next entry, which stays unread. @throws RangeError */
-export function keyAhead (reader: ByteReader): string {
+/** Returns the key of the next entry without advancing the reader. @throws RangeError */
+export function peekKey (reader: ByteReader): string {
   const { left } = reader
   reader.byte()
   const key = reader.text()
@@ -141,23 +143,23 @@ export function keyAhead (reader: ByteReader): string {
   return key
 }
 
-/** Goes past an entry by its lengths. @throws RangeError when the bytes end too early */
+/** Skips an entry without decoding it. @throws RangeError if the bytes are truncated */
 export function skipEntry (reader: ByteReader): void {
-  const marks = reader.byte()
-  if (marks > ALL_MARKS) throw new RangeError(`an entry has invalid flags: ${marks}`)
-  reader.piece()
-  if ((marks & IS_COPY) !== 0) readLineage(reader)
+  const flags = reader.byte()
+  if (flags > ALL_FLAGS) throw new RangeError(`an entry has invalid flags: ${flags}`)
+  reader.chunk()
+  if ((flags & IS_COPY) !== 0) readLineage(reader)
   reader.difference()
-  if ((marks & HAS_STAMP) !== 0) reader.difference()
-  if ((marks & HAS_WRITTEN) !== 0) reader.difference()
-  if ((marks & HAS_ROW) !== 0) {
+  if ((flags & HAS_STAMP) !== 0) reader.difference()
+  if ((flags & HAS_WRITTEN) !== 0) reader.difference()
+  if ((flags & HAS_ROW) !== 0) {
     reader.count()
-    reader.piece()
+    reader.chunk()
   }
-  if ((marks & HAS_EXTRA) !== 0) reader.piece()
+  if ((flags & HAS_EXTRA) !== 0) reader.chunk()
 }
 
-/** Undefined when no writer could have made it. */
+/** Returns undefined if the bytes are invalid. */
 function readExtra (
   bytes: Uint8Array,
   key: string,
@@ -175,19 +177,19 @@ function readExtra (
   if (raw.length > PARTS_OF_EXTRA) {
     throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, parts: raw.length })
   }
-  const claims = tuples.length === 0 ? NO_CLAIMS : readClaims(tuples, key, dot, limits, original)
-  const extra = claims === null ? undefined : { expires, late, claims }
-  return extra !== undefined && saysSomething(extra) ? extra : undefined
+  const fieldStates = tuples.length === 0 ? NO_FIELD_STATES : readFieldStates(tuples, key, dot, limits, original)
+  const extra = fieldStates === null ? undefined : { expires, late, fieldStates }
+  return extra !== undefined && hasContent(extra) ? extra : undefined
 }
 
-/** Whether the parts are those of one write. */
-function isWhole ({ shape: { names } }: Row, clears: boolean, extra: Extra | null): boolean {
-  return extra !== null && extra.claims.length > 0
+/** Whether one write could have produced this combination of parts. */
+function isConsistent ({ shape: { names } }: Row, clears: boolean, extra: Extra | null): boolean {
+  return extra !== null && extra.fieldStates.length > 0
     ? names.length === 0 && !clears && extra.expires === 0
     : names.length > 0 || clears
 }
 
-/** An entry that has lost all that it unset keeps an extra which says nothing. */
-function saysSomething ({ expires, late, claims }: Extra): boolean {
-  return expires > 0 || late > 0 || claims.length > 0
+/** An entry that has lost all its unsets keeps an empty Extra, which is not encoded. */
+function hasContent ({ expires, late, fieldStates }: Extra): boolean {
+  return expires > 0 || late > 0 || fieldStates.length > 0
 }

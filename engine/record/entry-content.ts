@@ -1,26 +1,28 @@
-/** The fields and claims that entries still win, noted before a merge takes more from them. */
-import type { Claim } from '../fields/kinds.js'
+/**
+ * A snapshot of the fields and field states that entries hold, taken before a merge removes any.
+ */
+import type { FieldState } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { claimsOf } from './crowds.js'
+import { fieldStatesOf } from './crowds.js'
 import type { Entry } from './entry.js'
 
 export interface EntryContent {
   readonly fields: ReadonlySet<string>
   /** Those of the fields that are not unset. */
   readonly values: ReadonlySet<string>
-  /** By nameOfClaim. */
-  readonly claims: ReadonlyMap<string, Claim>
+  /** Keyed by nameOfFieldState. */
+  readonly fieldStates: ReadonlyMap<string, FieldState>
 }
 
 export function contentOf (entries: readonly Entry[]): EntryContent {
   return {
     fields: new Set(entries.flatMap(({ shape }) => shape.names)),
     values: new Set(entries.flatMap(({ shape }) => shape.names.slice(0, shape.set))),
-    claims: new Map(entries.flatMap(claimsOf).map(claim => [nameOfClaim(claim), claim]))
+    fieldStates: new Map(entries.flatMap(fieldStatesOf).map(fieldState => [nameOfFieldState(fieldState), fieldState]))
   }
 }
 
-/** Tells the claims of one entry apart. */
-export function nameOfClaim (claim: Claim): string {
-  return JSON.stringify([claim.kind, claim.field, kindOf(claim).nameOf(claim)])
+/** A name that distinguishes the field states of one entry. */
+export function nameOfFieldState (fieldState: FieldState): string {
+  return JSON.stringify([fieldState.kind, fieldState.field, kindOf(fieldState).nameOf(fieldState)])
 }

@@ -1,28 +1,27 @@
 /**
- * The live entries of one record in ascending order, each linked to the next. They lie in pieces:
- * in one array, each write to a record of 100,000 entries would move half of them.
- *
- *   invariants   no piece is empty
+ * The live entries of one record in ascending order, each linked to the next. They are kept in
+ * chunks, none of which is empty. With a single array, each write to a record of 100,000 entries
+ * would move half of them.
  */
 import type { Entry } from './entry.js'
-import { piecesOf } from '../base/pieces.js'
+import { chunksOf } from '../base/pieces.js'
 
-/** Entries of a piece. One of twice as many is split. */
-const PIECE = 128
+/** The number of entries per chunk. A chunk is split when it reaches twice this size. */
+const CHUNK = 128
 
 export class EntryList {
-  #pieces: Entry[][]
+  #chunks: Entry[][]
   #length: number
 
-  /** @param entries in order and linked. The array is taken over */
+  /** @param entries must be sorted and linked. The list takes ownership of the array */
   constructor (entries: Entry[]) {
     this.#length = entries.length
-    this.#pieces = entries.length > 0 && entries.length <= PIECE
+    this.#chunks = entries.length > 0 && entries.length <= CHUNK
       ? [entries]
-      : piecesOf(entries, PIECE)
+      : chunksOf(entries, CHUNK)
   }
 
-  /** @param entries in order */
+  /** Links the entries, and builds a list of them. @param entries must be sorted */
   static linking (entries: Entry[]): EntryList {
     entries.forEach((entry, i) => {
       entry.next = entries[i + 1] ?? null
@@ -34,62 +33,62 @@ export class EntryList {
     return this.#length
   }
   get first (): Entry | undefined {
-    return this.#pieces[0]?.[0]
+    return this.#chunks[0]?.[0]
   }
   get last (): Entry | undefined {
-    return this.#pieces.at(-1)?.at(-1)
+    return this.#chunks.at(-1)?.at(-1)
   }
 
-  /** A copy, unless they are few. */
+  /** Returns a copy, unless all entries are in one chunk. */
   all (): readonly Entry[] {
-    const pieces = this.#pieces
-    return pieces.length === 1 ? pieces[0] as Entry[] : ([] as Entry[]).concat(...pieces)
+    const chunks = this.#chunks
+    return chunks.length === 1 ? chunks[0] as Entry[] : ([] as Entry[]).concat(...chunks)
   }
 
   add (entry: Entry): void {
-    const i = this.#pieceOf(entry)
-    const piece = this.#pieces[i] ??= []
-    const at = countUpTo(entry, piece.length, place => piece[place])
-    if (at === piece.length) piece.push(entry)
-    else piece.splice(at, 0, entry)
+    const i = this.#chunkOf(entry)
+    const chunk = this.#chunks[i] ??= []
+    const at = countUpTo(entry, chunk.length, place => chunk[place])
+    if (at === chunk.length) chunk.push(entry)
+    else chunk.splice(at, 0, entry)
     this.#length++
     this.#link(i, at)
     this.#link(i, at + 1)
-    if (piece.length >= PIECE * 2) this.#pieces.splice(i + 1, 0, piece.splice(PIECE))
+    if (chunk.length >= CHUNK * 2) this.#chunks.splice(i + 1, 0, chunk.splice(CHUNK))
   }
 
   delete (entry: Entry): void {
-    // Entries of which none is the later one may lie in several pieces.
-    for (let i = this.#pieceOf(entry); i >= 0; i--) {
-      const piece = this.#pieces[i] ?? []
-      const at = piece.indexOf(entry)
+    // Entries that tie in the order may be spread over several chunks.
+    for (let i = this.#chunkOf(entry); i >= 0; i--) {
+      const chunk = this.#chunks[i] ?? []
+      const at = chunk.indexOf(entry)
       if (at === -1) continue
-      piece.splice(at, 1)
+      chunk.splice(at, 1)
       this.#length--
       this.#link(i, at)
-      if (piece.length === 0) this.#pieces.splice(i, 1)
-      const areSparse = this.#pieces.length > 1 + this.#length * 8 / PIECE
-      if (areSparse) this.#pieces = piecesOf(this.all(), PIECE)
+      if (chunk.length === 0) this.#chunks.splice(i, 1)
+      const areSparse = this.#chunks.length > 1 + this.#length * 8 / CHUNK
+      if (areSparse) this.#chunks = chunksOf(this.all(), CHUNK)
       return
     }
     throw new Error('an entry is not where its record should have it')
   }
 
-  /** Links the entry before a place to the one there. */
+  /** Links the entry before position `at` of chunk `i` to the entry at that position. */
   #link (i: number, at: number): void {
-    const pieces = this.#pieces
+    const chunks = this.#chunks
     if (i + at === 0) return
-    const before = (at > 0 ? pieces[i]?.[at - 1] : pieces[i - 1]?.at(-1)) as Entry
-    before.next = pieces[i]?.[at] ?? pieces[i + 1]?.[0] ?? null
+    const before = (at > 0 ? chunks[i]?.[at - 1] : chunks[i - 1]?.at(-1)) as Entry
+    before.next = chunks[i]?.[at] ?? chunks[i + 1]?.[0] ?? null
   }
 
-  #pieceOf (entry: Entry): number {
-    const pieces = this.#pieces
-    return pieces.length < 2 ? 0 : countUpTo(entry, pieces.length - 1, i => pieces[i + 1]?.[0])
+  #chunkOf (entry: Entry): number {
+    const chunks = this.#chunks
+    return chunks.length < 2 ? 0 : countUpTo(entry, chunks.length - 1, i => chunks[i + 1]?.[0])
   }
 }
 
-/** How many of some ascending entries are not later than this one. */
+/** Counts, by binary search, the entries of a sorted sequence that are not later than this one. */
 function countUpTo (entry: Entry, length: number, at: (i: number) => Entry | undefined): number {
   let [low, high] = [0, length]
   if (length === 0 || at(length - 1)?.isLaterThan(entry) === false) return length

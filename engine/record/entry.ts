@@ -6,34 +6,34 @@
  *   stamp     when the write entered, by the writer's clock. It orders writes of equal version, so
  *             that of two events with the same event time the one written later wins. Version and
  *             stamp travel with every retry. Only a write without event time that something newer
- *             has overtaken gets later ones, until a holder may have taken it (restamping.ts)
+ *             has overtaken gets later ones, until a replica may have taken it (restamping.ts)
  *
- * An entry holds exactly the fields it wins, or claims about fields that are more than registers
- * (claims.ts). When a later entry wins a field, the field leaves the older entry at once. An entry
- * that has lost all its fields, and hides nothing, is dead. Each replica does this by itself and
- * comes to the same result, so superseding is never sent.
+ * An entry holds exactly the fields it wins, or field states about fields that are more than
+ * registers (claims.ts). When a later entry wins a field, the field leaves the older entry at once.
+ * An entry that has lost all its fields, and hides nothing, is dead. Each replica does this by
+ * itself and comes to the same result, so superseding is never sent.
  */
-import type { Dot, DottedClaim } from '../fields/kind.js'
-import type { Claim } from '../fields/kinds.js'
+import type { Dot, DottedFieldState } from '../fields/kind.js'
+import type { FieldState } from '../fields/kinds.js'
 import { fieldsIn, NO_ROW, type EntryFields, type Row } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 
-/** Properties that only few entries have. */
+/** Properties that few entries have. */
 export interface Extra {
-  /** The version-time from which on its fields read as absent; 0 for never. */
+  /** The time from which its fields read as absent, or 0 for never. */
   readonly expires: number
   /**
-   * The version-time of the event, where the entry's version was raised above tombstones that were
-   * dropped (late-writes.ts); otherwise 0.
+   * The original event time, if the entry's version was raised above purged tombstones
+   * (late-writes.ts). Otherwise 0.
    */
   readonly late: number
-  /** Of a put whose stamp stands for its source position (write.ts): when it was written. */
+  /** The write time of a put whose stamp holds its source position instead (write.ts). */
   readonly written?: number
   /**
-   * Claims about fields that are more than registers. An entry with claims has no fields and does
-   * not clear.
+   * The states of counters, sets and the other field kinds. An entry that has any has no registers,
+   * and does not clear.
    */
-  claims: readonly Claim[]
+  fieldStates: readonly FieldState[]
 }
 
 /** The dot under which an entry was first logged, and how often it was copied since. */
@@ -42,14 +42,14 @@ export interface Lineage extends Dot {
 }
 
 /**
- * There may be millions of tombstones, so an entry takes only 104 bytes. Large numbers are kept as
- * halves of 32 bits, which V8 stores in the object itself. A larger number would be an object of
- * its own, to be allocated, visited by the garbage collector and fetched for each comparison. The
- * upper halves have 21 bits, and share a property:
+ * There may be millions of tombstones, so an entry is packed into 104 bytes. Large numbers are
+ * split into 32-bit halves, which V8 stores inline. A larger number would be a heap object that has
+ * to be allocated, visited by the garbage collector, and fetched for each comparison. The upper
+ * halves have 21 bits, and share one property:
  *
- *   highs     versionHigh (21) | lag (6) | marks (5)
- *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered more than
- *             a day and a half after its event is FAR: its entry takes 40 bytes more
+ *   highs   versionHigh (21) | lag (6) | flags (5)
+ *   lag     stampHigh - versionHigh, in units of 71 minutes. It is FAR if the write entered
+ *           more than a day and a half after its event. Such an entry takes 40 bytes more
  */
 const HALF = 2 ** 32
 const VERSION_SHIFT = 11
@@ -61,40 +61,43 @@ const DEAD = 2
 const HAS_EXTRA = 4
 const HAS_NEXT = 8
 const HAS_BOTH = HAS_EXTRA | HAS_NEXT
-const MARKS = CLEARS | DEAD | HAS_BOTH
+const FLAGS = CLEARS | DEAD | HAS_BOTH
 
-/** Hangs behind an entry that has an extra and a next entry. */
-interface Both {
+/** The value of `rest` in an entry that has both an Extra and a next entry. */
+interface ExtraAndNext {
   readonly extra: Extra
   readonly next: Entry
 }
 
-/** Its properties are only declared. Else they begin as undefined, and V8 forgets their types. */
+/**
+ * The properties use `declare`. Otherwise they would start as undefined, and V8 would lose their
+ * types.
+ */
 export class Entry {
-  /** The next entry of the record, or an extra, or both, as the marks say. */
-  declare private rest: Entry | Extra | Both | null
+  /** The next entry of the record, an Extra, or both. The flags say which. */
+  declare private rest: Entry | Extra | ExtraAndNext | null
   declare private highs: number
   declare shape: Shape
-  /** The values of its registers (row.ts). */
+  /** The encoded values of its registers (row.ts). */
   declare bytes: string
-  /** All entries of a record share one string object: admit() gives it to each. */
+  /** All entries of a record share one string object, which admit() assigns. */
   declare key: string
-  /** In a copy of a packed record (table/record-table.ts), its first entry. Otherwise null. */
+  /** In a copy of a packed record (table/record-table.ts), the first entry. Otherwise null. */
   declare first: Entry | null
   declare clock: number
   declare private dotIncarnation: number
   declare private versionLow: number
   declare private stampLow: number
-  /** Only of entries that are FAR. Others read the 0 of the prototype, which takes no room. */
+  /** Only FAR entries have this property. The others inherit 0 from the prototype, at no cost. */
   declare private stampHighIfFar: number
-  /** Only of copies. Others read the null of the prototype. */
+  /** Only copies have this property. The others inherit null from the prototype. */
   declare copied: Lineage | null
 
   static {
     this.prototype.copied = null
     this.prototype.stampHighIfFar = 0
-    // V8 learns from the first few objects of a class how large its objects are. These are as small
-    // as nearly all others.
+    // V8 sizes the instances of a class after the first few. Create those in the smallest form,
+    // which nearly all entries have.
     Array.from({ length: 16 }, () => new Entry('', 0, 0, NO_ROW, false))
   }
 
@@ -143,7 +146,7 @@ export class Entry {
     return this.stampHigh * HALF + (this.stampLow >>> 0)
   }
 
-  /** When the write entered. */
+  /** The write time. */
   get writtenAt (): number {
     return (this.highs & HAS_EXTRA) === 0 ? this.stamp : (this.extra as Extra).written ?? this.stamp
   }
@@ -164,7 +167,7 @@ export class Entry {
     const lag = stampHigh - versionHigh
     const isFar = lag <= FAR || lag >= -FAR
     this.highs = versionHigh << VERSION_SHIFT | ((isFar ? FAR : lag) & LAG_MASK) << LAG_SHIFT |
-      this.highs & MARKS
+      this.highs & FLAGS
     this.versionLow = version | 0
     this.stampLow = stamp | 0
     if (isFar) this.stampHighIfFar = stampHigh
@@ -192,15 +195,15 @@ export class Entry {
     this.highs = isSet ? this.highs | mark : this.highs & ~mark
   }
 
-  /** Whether its fields are all there is of its record. */
+  /** Whether the entry has neither an Extra nor a next entry. */
   get isPlain (): boolean {
     return (this.highs & HAS_BOTH) === 0
   }
 
-  /** Null unless the entry expires, is late, unsets a field or has claims. */
+  /** Null unless the entry expires, is late, unsets a field or has field states. */
   get extra (): Extra | null {
     if ((this.highs & HAS_EXTRA) === 0) return null
-    return (this.highs & HAS_NEXT) === 0 ? this.rest as Extra : (this.rest as Both).extra
+    return (this.highs & HAS_NEXT) === 0 ? this.rest as Extra : (this.rest as ExtraAndNext).extra
   }
 
   set extra (extra: Extra | null) {
@@ -213,7 +216,7 @@ export class Entry {
    */
   get next (): Entry | null {
     if ((this.highs & HAS_NEXT) === 0) return null
-    return (this.highs & HAS_EXTRA) === 0 ? this.rest as Entry : (this.rest as Both).next
+    return (this.highs & HAS_EXTRA) === 0 ? this.rest as Entry : (this.rest as ExtraAndNext).next
   }
 
   set next (next: Entry | null) {
@@ -230,9 +233,7 @@ export class Entry {
     this.rest = extra === null ? next : next === null ? extra : { extra, next }
   }
 
-  /**
-   * 0 while the entry is pending: below every real incarnation, so that it loses every tie.
-   */
+  /** 0 while the entry is pending. That is below every real incarnation, so it loses every tie. */
   get incarnation (): number {
     return this.dotIncarnation >>> 0
   }
@@ -246,19 +247,19 @@ export class Entry {
     return (this.highs & HAS_EXTRA) !== 0 && (this.extra as Extra).expires > 0
   }
 
-  /** Whether it has claims about fields that are more than registers. */
-  get hasClaims (): boolean {
-    return (this.highs & HAS_EXTRA) !== 0 && (this.extra as Extra).claims.length > 0
+  /** Whether it holds states of counters, sets or other field kinds. */
+  get hasFieldStates (): boolean {
+    return (this.highs & HAS_EXTRA) !== 0 && (this.extra as Extra).fieldStates.length > 0
   }
 
-  /** Gives a pending entry its place in the log. */
+  /** Assigns the dot when a pending entry is logged. */
   setDot (incarnation: number, clock: number): void {
     this.dotIncarnation = incarnation | 0
     this.clock = clock
     const { extra } = this
     if (extra === null) return
-    for (const claim of extra.claims) {
-      if ('clock' in claim && claim.clock === Infinity) (claim as DottedClaim).clock = clock
+    for (const fieldState of extra.fieldStates) {
+      if ('clock' in fieldState && fieldState.clock === Infinity) (fieldState as DottedFieldState).clock = clock
     }
   }
 
@@ -272,8 +273,8 @@ export class Entry {
   }
 
   /**
-   * Makes this object the entry of a later write that replaces it. The log must not hold the old
-   * entry any more.
+   * Reuses this object for a later write that replaces it. The log must no longer hold the old
+   * entry.
    */
   become (
     version: number,
@@ -292,8 +293,8 @@ export class Entry {
   }
 
   /**
-   * The total order of writes: by version, then stamp, then dot. Strict: an entry is not later than
-   * itself. A copy has the place of its original, right behind that and earlier copies.
+   * The strict total order of writes: by version, then stamp, then dot. A copy sorts directly after
+   * its original and earlier copies of it.
    */
   isLaterThan (other: Entry): boolean {
     const { version, stamp } = this
@@ -307,10 +308,10 @@ export class Entry {
   }
 }
 
-/** An equal object, in no record. An entry loses fields and claims where it is admitted. */
-export function twinOf (entry: Entry): Entry {
+/** Returns a copy that is linked into no record. Admitting an entry modifies it. */
+export function cloneEntry (entry: Entry): Entry {
   const { key, version, stamp, row, clears, incarnation, clock, extra, copied } = entry
-  const twin = new Entry(
+  const clone = new Entry(
     key,
     version,
     stamp,
@@ -320,6 +321,6 @@ export function twinOf (entry: Entry): Entry {
     clock,
     extra && { ...extra }
   )
-  if (copied !== null) twin.copied = copied
-  return twin
+  if (copied !== null) clone.copied = copied
+  return clone
 }

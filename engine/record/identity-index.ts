@@ -1,19 +1,19 @@
 /**
- * Finds the entries of a wide record that may have an increment with some identity. It is a hash
- * table in a typed array, because a hot counter has millions of identities. It holds 32 bits of
- * each, so a caller has to look into the entries that it finds.
+ * An index of the entries that may hold an increment with a given identity. It is a hash table in a
+ * typed array, because a hot counter has millions of identities. It stores only a 32-bit hash of
+ * each, so the caller must check the entries that it finds.
  */
 import type { Entry } from './entry.js'
 
 const MIN_SLOTS = 8
 
 export class IdentityIndex {
-  /** Pairs of a hash and the place of an entry, counted from 1. Collisions take the next pair. */
+  /** Pairs of a hash and a one-based index into `#entries`. Collisions use linear probing. */
   #slots = new Int32Array(MIN_SLOTS * 2)
   #entries: Entry[] = []
   #size = 0
 
-  /** The identities that were added, those of dead entries included. */
+  /** The number of identities, including those of dead entries. */
   get size (): number {
     return this.#size
   }
@@ -62,7 +62,7 @@ export class IdentityIndex {
     this.#size++
   }
 
-  /** By the high bits, so that rebuilding the table writes it in order. */
+  /** Uses the high bits of the hash, so that rebuilding the table writes it sequentially. */
   #startOf (hash: number): number {
     return (hash >>> Math.clz32(this.#slots.length) + 2) * 2
   }

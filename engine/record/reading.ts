@@ -2,28 +2,29 @@
  * How a record is read: as the fields of all its entries together, without those that have expired.
  *
  * Which entry wins a field was decided when the entries were admitted (record.ts). Where a record
- * has a register and claims of one name, the claims count. Nearly every record is one plain entry,
- * whose fields are the fields of the record.
+ * has a register and field states of one name, the field states count. Nearly every record is one
+ * plain entry, whose fields are the fields of the record.
  */
 import { isAggregate } from '../fields/aggregate-claims.js'
-import { kindThere, valuesOf } from '../fields/claims.js'
-import type { Claim, FieldKind } from '../fields/kinds.js'
+import { visibleKindOf, valuesOf } from '../fields/claims.js'
+import type { FieldState, FieldKind } from '../fields/kinds.js'
 import { eachValue, fieldsIn, NO_ROW, rowOf, someFieldsIn, type Row } from '../row/row.js'
 import { NO_NAMES, shapeOf } from '../row/shape.js'
-import { lastOf, crowdOf } from './crowds.js'
+import { lastOf, wideRecordOf } from './crowds.js'
 import type { Entry } from './entry.js'
-import { claimsAbout, claimsOf, plainEntriesOf, claimsBeside } from './record.js'
+import { statesOfField, fieldStatesOf, plainEntriesOf, statesOfPart } from './record.js'
 import type { Fields, Value } from '../base/values.js'
 import { kindOf, kindOfOperation } from '../fields/lookup.js'
 import type { Element } from '../fields/set.js'
 
-/** Each order of a record's entries is a shape, and more entries have too many orders. */
+/**
+ * The most entries that joinedRow joins. Each order of entries is a layout, so more yield too many.
+ */
 export const MOST_JOINED = 4
 
 /**
- * The current fields of a record as a fresh object, for a reader that comes once; undefined when
- * the record has no fields.
- * @param now the version-time: fields that expire by then read as absent. With 0 no field does
+ * Returns the current fields of a record as a new object, or undefined if it has none.
+ * @param now fields that expire by this time read as absent. With 0, none does
  */
 export function fieldsOf (head: Entry, now = 0): Fields | undefined {
   if (head.isPlain) return head.shape === NO_NAMES ? undefined : fieldsIn(head) as Fields
@@ -31,17 +32,17 @@ export function fieldsOf (head: Entry, now = 0): Fields | undefined {
   if (row !== undefined) return row === NO_ROW ? undefined : fieldsIn(row) as Fields
   const merged: Record<string, Value> = {}
   let any = false
-  const claims: Claim[] = []
+  const fieldStates: FieldState[] = []
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    claims.push(...claimsOf(entry))
+    fieldStates.push(...fieldStatesOf(entry))
     if (hasExpired(entry, now)) continue
     eachValue(entry, (name, value) => {
       merged[name] = value
       any = true
     })
   }
-  if (claims.length > 0) {
-    for (const [field, { value }] of valuesOf(claims, now)) {
+  if (fieldStates.length > 0) {
+    for (const [field, { value }] of valuesOf(fieldStates, now)) {
       if (value === undefined) continue
       merged[field] = value
       any = true
@@ -50,17 +51,17 @@ export function fieldsOf (head: Entry, now = 0): Fields | undefined {
   return any ? merged : undefined
 }
 
-/** The same as a row, which is that of the entry where there is only one; NO_ROW for none. */
+/** Like fieldsOf, but returns encoded values, or NO_ROW if the record has no fields. */
 export function currentRow (head: Entry, now = 0): Row {
   return head.isPlain ? head.row : joinedRow(head) ?? rowOfMany(head, now)
 }
 
-/** Registers are not decoded for it: they may be megabytes. */
+/** Concatenates the registers without decoding them, because they may be megabytes. */
 function rowOfMany (head: Entry, now: number): Row {
   const names: string[] = []
   let bytes = ''
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    if (entry.hasClaims) return rowOf(fieldsOf(head, now) ?? {})
+    if (entry.hasFieldStates) return rowOf(fieldsOf(head, now) ?? {})
     if (hasExpired(entry, now)) continue
     names.push(...entry.shape.names.slice(0, entry.shape.set))
     bytes += entry.bytes
@@ -68,39 +69,39 @@ function rowOfMany (head: Entry, now: number): Row {
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names), bytes }
 }
 
-/** A reader asks whether a set has an element; or, with neither, whether the record is there. */
+/** Asks whether a set has an element or, if both are absent, whether the record exists. */
 export interface RecordPart {
   readonly field?: string | undefined
   readonly element?: Element | undefined
 }
 
-/** The part of a large record that its reader needs; undefined for all of it. */
+/** Returns the part of a large record that a reader needs, or undefined if it needs all of it. */
 export type LargeRead = (head: Entry, now: number) => Fields | undefined
 
-/** Stands for any record. */
-const THERE: Fields = Object.freeze({ there: true })
+/** A placeholder for a record that exists. */
+const EXISTS: Fields = Object.freeze({ there: true })
 
-/** Fields that answer the question as the whole record would; undefined where there are none. */
+/** Returns fields that answer the request as the whole record would, or undefined if none do. */
 export function partOfRecord (
   head: Entry,
   now: number,
   { field, element }: RecordPart
 ): Fields | undefined {
   if (field !== undefined && element !== undefined) return onlyElement(head, field, element)
-  return isDeleted(head, now) ? undefined : THERE
+  return isDeleted(head, now) ? undefined : EXISTS
 }
 
-/** A set with this element or without, and no other. Undefined where the field may be no set. */
+/** Returns the set reduced to this one element, or undefined if the field may not be a set. */
 function onlyElement (head: Entry, field: string, element: Element): Fields | undefined {
   const kind = kindOfOperation('add')
-  const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
+  const isSet = wideRecordOf(head)?.isOnly(field, kind) === true &&
     !plainEntriesOf(head, [field]).some(({ shape }) => shape.sets(field))
   return isSet
-    ? { [field]: kind.read(claimsBeside(head, field, kind, element), 0) ?? [] }
+    ? { [field]: kind.read(statesOfPart(head, field, kind, element), 0) ?? [] }
     : undefined
 }
 
-/** A row with these fields of the record at least, as currentRow has them at the time 0. */
+/** Like `currentRow(head, 0)`, but it may omit the fields that are not listed. */
 export function rowWith (head: Entry, fields: readonly string[]): Row {
   const row = head.isPlain ? head.row : joinedRow(head)
   if (row !== undefined) return row
@@ -109,13 +110,13 @@ export function rowWith (head: Entry, fields: readonly string[]): Row {
   for (const entry of plainEntriesOf(head, fields)) {
     Object.assign(found, someFieldsIn(entry, wanted))
   }
-  for (const [field, { value }] of valuesOf(fields.flatMap(name => claimsAbout(head, name)))) {
+  for (const [field, { value }] of valuesOf(fields.flatMap(name => statesOfField(head, name)))) {
     if (value !== undefined) found[field] = value
   }
   return rowOf(found)
 }
 
-/** The rows of a few entries behind each other; undefined where one is more than its values. */
+/** Concatenates the rows of a few entries. Undefined if there are more, or one has an Extra. */
 export function joinedRow (head: Entry): Row | undefined {
   let shape = NO_NAMES
   let bytes = ''
@@ -131,8 +132,8 @@ export function joinedRow (head: Entry): Row | undefined {
 
 /** The kind of a field of a record, or undefined when the record has no such field. */
 export function kindIn (head: Entry, field: string, now: number): FieldKind | undefined {
-  const claimed = kindThere(claimsAbout(head, field), now)
-  if (claimed !== undefined) return claimed
+  const stateKind = visibleKindOf(statesOfField(head, field), now)
+  if (stateKind !== undefined) return stateKind
   for (const entry of plainEntriesOf(head, [field])) {
     if (entry.shape.sets(field) && !hasExpired(entry, now)) return 'register'
   }
@@ -153,17 +154,17 @@ export function versionOf (head: Entry): number {
   return lastOf(head).version
 }
 
-/** Whether nothing is left of a record. Its values are not decoded for that. */
+/** Whether a record has no visible fields. This does not decode its values. */
 export function isDeleted (head: Entry, now = 0): boolean {
   if (head.isPlain) return head.shape === NO_NAMES
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     if (entry.shape.set > 0 && !hasExpired(entry, now)) return false
-    for (const claim of claimsOf(entry)) {
-      const kind = kindOf(claim)
-      if (kind.isMute(claim)) continue
-      const all = isAggregate(claim)
-        ? [claim]
-        : claimsBeside(head, claim.field, kind, kind.partOf(claim))
+    for (const fieldState of fieldStatesOf(entry)) {
+      const kind = kindOf(fieldState)
+      if (kind.isMute(fieldState)) continue
+      const all = isAggregate(fieldState)
+        ? [fieldState]
+        : statesOfPart(head, fieldState.field, kind, kind.partOf(fieldState))
       if (kind.isThere(all, now)) return false
     }
   }

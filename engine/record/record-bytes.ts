@@ -1,12 +1,12 @@
-/** The size of a whole record, as entry-size.ts counts that of an entry. */
-import { crowdOf } from './crowds.js'
+/** The size of a whole record, measured as in bytesOfEntry. */
+import { wideRecordOf } from './crowds.js'
 import { bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
 
-/** The record has no more. Of a crowd it is known without a walk, and may be far too many. */
+/** An upper bound. For a wide record it needs no scan, but may be far too high. */
 export function mostBytesOfRecord (head: Entry): number {
-  const crowd = crowdOf(head)
-  if (crowd !== undefined) return crowd.mostBytes
+  const wideRecord = wideRecordOf(head)
+  if (wideRecord !== undefined) return wideRecord.mostBytes
   let bytes = 0
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     bytes += bytesOfEntry(entry)
@@ -14,8 +14,8 @@ export function mostBytesOfRecord (head: Entry): number {
   return bytes
 }
 
-/** Never of a record that is one entry. */
+/** Always false for a record with a single entry. */
 export function isLargerThan (head: Entry, bytes: number): boolean {
   return head.next !== null && mostBytesOfRecord(head) > bytes &&
-    (crowdOf(head)?.countBytes() ?? Infinity) > bytes
+    (wideRecordOf(head)?.countBytes() ?? Infinity) > bytes
 }

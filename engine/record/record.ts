@@ -6,24 +6,24 @@
  * short way.
  *
  *   entry with fields    takes each field from older entries; when it clears, everything older
- *   entry with claims    is held against the claims, registers and clears of the others (claims.ts)
+ *   entry with field states    is held against the field states, registers and clears of the others (claims.ts)
  *
  *   invariants   entries of a record share no register name, and at most one clears, except that a
  *                tombstone stays below an expiring entry (meeting.ts); an entry is live iff it has
- *                a name, a claim or a clear; the outcome depends only on the set of entries
+ *                a name, a field state or a clear; the outcome depends only on the set of entries
  *                admitted
  */
-import { ownText } from '../base/own-text.js'
-import type { Claim, Operation } from '../fields/kinds.js'
+import { detachedText } from '../base/own-text.js'
+import type { FieldState, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
 import { hashOfIdentity, type Identity } from '../fields/operation-rows.js'
 import { NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
-import { claimsOf, Crowd, crowdOf, lastOf, LEAST_OF_CROWD } from './crowds.js'
+import { fieldStatesOf, WideRecord, wideRecordOf, lastOf, WIDE_RECORD_SIZE } from './crowds.js'
 import type { Entry, Extra } from './entry.js'
-import { meetEntries, outlasts, type ConflictSink } from './meeting.js'
+import { mergeEntries, outlasts, type ConflictSink } from './meeting.js'
 
-export { claimsOf } from './crowds.js'
+export { fieldStatesOf } from './crowds.js'
 
 /** The first entry of each record, by key. */
 export interface Index {
@@ -33,56 +33,56 @@ export interface Index {
 }
 
 export interface AdmitSinks extends ConflictSink {
-  /** Takes each entry that is dead from now on, the new one included. */
+  /** Is called for each entry that dies, which may be the new one. */
   onDead(dead: Entry): void
 }
 
-/** For an index that is not that of a shard. */
-export const UNHEARD: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
+/** For an index that does not belong to a shard. */
+export const NO_SINKS: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
 
-/** Places `entry` among those of its record. */
+/** Merges `entry` into its record. */
 export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
   const head = index.get(entry.key)
   if (head === undefined) {
-    if (entry.incarnation === 0) entry.key = ownText(entry.key) // that of a caller
+    if (entry.incarnation === 0) entry.key = detachedText(entry.key) // the key came from a caller
     index.set(entry.key, entry)
     return
   }
-  entry.key = head.key // so that its own, equal string can be collected while it is young
+  entry.key = head.key // lets the entry's own, equal string be collected while it is young
   if (
-    !entry.hasClaims && entry.isLaterThan(head) && replacesAll(head, entry.shape, entry.clears) &&
+    !entry.hasFieldStates && entry.isLaterThan(head) && replacesAll(head, entry.shape, entry.clears) &&
     !outlasts(head, entry)
   ) {
     index.set(entry.key, entry)
-    bury(head, sinks)
+    markSuperseded(head, sinks)
     return
   }
   if (comesLast(head, entry)) admitLast(index, head, entry, sinks)
-  else admitSlowly(index, head, entry, sinks)
+  else admitGeneral(index, head, entry, sinks)
 }
 
-/** Whether it is the latest write of a record of registers alone, as that of a second feed is. */
+/** Whether the entry is the latest write of a record with only registers, as from a second feed. */
 function comesLast (head: Entry, entry: Entry): boolean {
-  if (entry.hasClaims || crowdOf(head) !== undefined) return false
+  if (entry.hasFieldStates || wideRecordOf(head) !== undefined) return false
   let last = head
-  for (let count = 1; !last.hasClaims && last.next !== null; last = last.next) {
-    if (++count >= LEAST_OF_CROWD) return false
+  for (let count = 1; !last.hasFieldStates && last.next !== null; last = last.next) {
+    if (++count >= WIDE_RECORD_SIZE) return false
   }
-  return !last.hasClaims && holdsSomething(entry) && entry.isLaterThan(last)
+  return !last.hasFieldStates && hasContent(entry) && entry.isLaterThan(last)
 }
 
-/** As admitSlowly, without its lists: the entry loses nothing. */
+/** A fast path of admitGeneral for an entry that loses nothing. It builds no lists. */
 function admitLast (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks): void {
   let first = entry
   let last: Entry | null = null
   for (let other: Entry | null = head, next: Entry | null; other !== null; other = next) {
     next = other.next
-    meetEntries(entry, other, sinks)
-    if (holdsSomething(other)) {
+    mergeEntries(entry, other, sinks)
+    if (hasContent(other)) {
       if (last === null) first = other
       else last.next = other
       last = other
-    } else bury(other, sinks)
+    } else markSuperseded(other, sinks)
   }
   if (last !== null) last.next = entry
   if (first !== head) index.set(entry.key, first)
@@ -93,45 +93,45 @@ function admitLast (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks):
  * every field of the record's only entry.
  */
 function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
-  return head.next === null && !head.hasClaims &&
+  return head.next === null && !head.hasFieldStates &&
     (clears || (!head.clears && shape.covers(head.shape)))
 }
 
 /**
- * The entry that a write replaces whatever its dot, where that is all that the write does to its
- * record. The next write of a feed is such a one, where the record has registers alone.
+ * Returns the entry that a write replaces regardless of its dot, if the write has no other effect
+ * on the record. That is typical for the next write of a feed to a record with only registers.
  */
 export function replacedBy (
   head: Entry,
-  date: Pick<Entry, 'version' | 'stamp'> & { readonly expires?: number },
+  time: Pick<Entry, 'version' | 'stamp'> & { readonly expires?: number },
   shape: Shape,
   clears: boolean
 ): Entry | undefined {
-  const write = { isExpiring: (date.expires ?? 0) > 0 }
+  const write = { isExpiring: (time.expires ?? 0) > 0 }
   if (head.next === null) {
-    const isReplaced = isBefore(head, date) && replacesAll(head, shape, clears)
+    const isReplaced = isBefore(head, time) && replacesAll(head, shape, clears)
     return isReplaced && !outlasts(head, write) ? head : undefined
   }
-  if (clears || crowdOf(head) !== undefined) return undefined
+  if (clears || wideRecordOf(head) !== undefined) return undefined
   let replaced: Entry | undefined
   let last = head
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    if (entry.hasClaims) return undefined
+    if (entry.hasFieldStates) return undefined
     const isSame = entry.shape === shape && !entry.clears && !outlasts(entry, write)
     if (isSame && replaced === undefined) replaced = entry
     else if (shape.meets(entry.shape)) return undefined
     last = entry
   }
-  return isBefore(last, date) ? replaced : undefined
+  return isBefore(last, time) ? replaced : undefined
 }
 
-/** As Entry.isOlderThan. The stamp of an entry is computed, and is seldom needed. */
-function isBefore (entry: Entry, date: Pick<Entry, 'version' | 'stamp'>): boolean {
-  const ahead = date.version - entry.version
-  return ahead === 0 ? entry.stamp < date.stamp : ahead > 0
+/** Like Entry.isOlderThan, but reads the stamps only on a tie, because a stamp may be computed. */
+function isBefore (entry: Entry, time: Pick<Entry, 'version' | 'stamp'>): boolean {
+  const ahead = time.version - entry.version
+  return ahead === 0 ? entry.stamp < time.stamp : ahead > 0
 }
 
-/** An entry that replacedBy gave has become the latest of its record. */
+/** Moves an entry that replacedBy returned to the end of its record, as it is now the latest. */
 export function moveLast (index: Index, head: Entry, entry: Entry): void {
   const { next } = entry
   if (next === null) return
@@ -145,61 +145,61 @@ export function moveLast (index: Index, head: Entry, entry: Entry): void {
   lastOf(next).next = entry
 }
 
-function admitSlowly (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks): void {
-  const crowd = membersOf(head)
-  const others = crowd.meeting(entry)
-  // A pending delete and its retry tie, so neither is later: the retry is buried too.
+function admitGeneral (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks): void {
+  const wideRecord = asWideRecord(head)
+  const others = wideRecord.meeting(entry)
+  // A pending delete and its retry tie, so neither is later. The retry is superseded too.
   const hides = (other: Entry): boolean =>
     other.clears && !entry.isLaterThan(other) && !outlasts(entry, other)
-  if (!entry.hasClaims && others.some(hides)) {
-    bury(entry, sinks)
+  if (!entry.hasFieldStates && others.some(hides)) {
+    markSuperseded(entry, sinks)
     return
   }
-  for (const other of others) meetEntries(entry, other, sinks)
-  buryEmpty(crowd, others, sinks)
-  if (holdsSomething(entry)) crowd.add(entry)
-  else bury(entry, sinks)
-  place(index, crowd)
+  for (const other of others) mergeEntries(entry, other, sinks)
+  supersedeEmpty(wideRecord, others, sinks)
+  if (hasContent(entry)) wideRecord.add(entry)
+  else markSuperseded(entry, sinks)
+  updateHead(index, wideRecord)
 }
 
 /**
- * Gives a live entry of the record claims that it did not have, and another version. Its old claims
- * have met the other entries already, so only the new ones are held against them.
- * @param added an entry of the new claims alone, with the new version and stamp
- * @param join puts the old and the new ones together
+ * Adds field states to a live entry, and gives it a new version. Its old states were already merged
+ * with the other entries, so only the new ones are compared.
+ * @param added an entry with only the new states, and with the new version and stamp
+ * @param join combines the old and the new states
  */
-export function addClaims (
+export function addFieldStates (
   index: Index,
   entry: Entry,
   added: Entry,
-  join: (old: readonly Claim[], added: readonly Claim[]) => readonly Claim[],
+  join: (old: readonly FieldState[], added: readonly FieldState[]) => readonly FieldState[],
   sinks: AdmitSinks
 ): void {
-  const crowd = membersOf(index.get(entry.key) as Entry)
-  const others = crowd.meeting(added).filter(other => other !== entry)
-  for (const other of others) meetEntries(added, other, sinks)
-  buryEmpty(crowd, others, sinks)
-  crowd.delete([entry])
+  const wideRecord = asWideRecord(index.get(entry.key) as Entry)
+  const others = wideRecord.meeting(added).filter(other => other !== entry)
+  for (const other of others) mergeEntries(added, other, sinks)
+  supersedeEmpty(wideRecord, others, sinks)
+  wideRecord.delete([entry])
   const { expires, late } = entry.extra as Extra
-  entry.extra = { expires, late, claims: join(claimsOf(entry), claimsOf(added)) }
+  entry.extra = { expires, late, fieldStates: join(fieldStatesOf(entry), fieldStatesOf(added)) }
   entry.moveTo(added.version, added.stamp)
-  if (holdsSomething(entry)) crowd.add(entry, claimsOf(added))
-  else bury(entry, sinks)
-  place(index, crowd)
+  if (hasContent(entry)) wideRecord.add(entry, fieldStatesOf(added))
+  else markSuperseded(entry, sinks)
+  updateHead(index, wideRecord)
 }
 
-function membersOf (head: Entry): Crowd {
-  return crowdOf(head) ?? new Crowd(entriesOf(head))
+function asWideRecord (head: Entry): WideRecord {
+  return wideRecordOf(head) ?? new WideRecord(entriesOf(head))
 }
 
-function buryEmpty (crowd: Crowd, entries: readonly Entry[], sinks: AdmitSinks): void {
-  const empty = entries.filter(each => !holdsSomething(each))
-  crowd.delete(empty)
-  for (const entry of empty) bury(entry, sinks)
+function supersedeEmpty (wideRecord: WideRecord, entries: readonly Entry[], sinks: AdmitSinks): void {
+  const empty = entries.filter(each => !hasContent(each))
+  wideRecord.delete(empty)
+  for (const entry of empty) markSuperseded(entry, sinks)
 }
 
-function holdsSomething (entry: Entry): boolean {
-  return entry.clears || entry.shape !== NO_NAMES || entry.hasClaims
+function hasContent (entry: Entry): boolean {
+  return entry.clears || entry.shape !== NO_NAMES || entry.hasFieldStates
 }
 
 export function entriesOf (head: Entry | undefined): Entry[] {
@@ -208,113 +208,115 @@ export function entriesOf (head: Entry | undefined): Entry[] {
   return entries
 }
 
-/** The entries that clear, or that set or unset one of these fields, at least. */
+/** A superset of the entries that clear the record, or set or unset one of these fields. */
 export function plainEntriesOf (
   head: Entry | undefined,
   names: readonly string[]
 ): readonly Entry[] {
-  return crowdOf(head)?.plain(names) ?? entriesOf(head)
+  return wideRecordOf(head)?.plain(names) ?? entriesOf(head)
 }
 
-/** The entries that a register or a tombstone of these fields may have to do with, at least. */
+/** A superset of the entries that a register or tombstone of these fields conflicts with. */
 export function entriesTouchedBy (
   head: Entry | undefined,
   { names }: Shape,
   clears: boolean
 ): readonly Entry[] {
-  return crowdOf(head)?.touchedBy(names, clears) ?? entriesOf(head)
+  return wideRecordOf(head)?.touchedBy(names, clears) ?? entriesOf(head)
 }
 
-/** The entries of its record that a new entry may have to do with, at least. */
-export function entriesMeeting (index: Pick<Index, 'get'>, entry: Entry): readonly Entry[] {
+/** A superset of the entries that a new entry conflicts with. */
+export function entriesConflictingWith (index: Pick<Index, 'get'>, entry: Entry): readonly Entry[] {
   const head = index.get(entry.key)
-  return crowdOf(head)?.meeting(entry) ?? entriesOf(head)
+  return wideRecordOf(head)?.meeting(entry) ?? entriesOf(head)
 }
 
-/** The fields that an entry has claims about, each once. */
-export function fieldsClaimed (entry: Entry): string[] {
-  return [...new Set(claimsOf(entry).map(({ field }) => field))]
+/** The distinct fields for which an entry has field states. */
+export function fieldsWithStates (entry: Entry): string[] {
+  return [...new Set(fieldStatesOf(entry).map(({ field }) => field))]
 }
 
-/** The live claims about a field that are of such kinds. */
-export function claimsAbout (
+/** The live states of a field that are of the given kinds. */
+export function statesOfField (
   head: Entry | undefined,
   field: string,
-  isMeant: (kind: Kind) => boolean = () => true
-): Claim[] {
-  const found: Claim[] = []
-  for (const entry of crowdOf(head)?.claiming(field, isMeant) ?? entriesOf(head)) {
-    for (const claim of claimsOf(entry)) {
-      if (claim.field === field && isMeant(kindOf(claim))) found.push(claim)
+  matchesKind: (kind: Kind) => boolean = () => true
+): FieldState[] {
+  const found: FieldState[] = []
+  for (const entry of wideRecordOf(head)?.withFieldStates(field, matchesKind) ?? entriesOf(head)) {
+    for (const fieldState of fieldStatesOf(entry)) {
+      if (fieldState.field === field && matchesKind(kindOf(fieldState))) found.push(fieldState)
     }
   }
   return found
 }
 
 /**
- * The live claims that decide what an operation does. For an increment these are the ones that may
- * have its identity, and for a maximum or minimum none.
+ * The live field states that decide what an operation does. For an increment these are the ones
+ * that may have its identity, and for a maximum or minimum none.
  */
-export function claimsMetBy (
+export function statesMetBy (
   head: Entry | undefined,
   operation: Operation,
   identity?: Identity
-): Claim[] {
+): FieldState[] {
   const { field } = operation
   const kind = kindOfOperation(operation.kind)
   if (kind.name === 'set' || kind.name === 'sequenced' || kind.name === 'document') {
-    return claimsBeside(head, field, kind, kind.partOf(operation))
+    return statesOfPart(head, field, kind, kind.partOf(operation))
   }
   if (identity === undefined) return []
-  return (crowdOf(head)?.withIdentity(hashOfIdentity(identity)) ?? entriesOf(head))
-    .flatMap(claimsOf).filter(claim => claim.field === field && kindOf(claim) === kind)
+  return (wideRecordOf(head)?.withIdentity(hashOfIdentity(identity)) ?? entriesOf(head))
+    .flatMap(fieldStatesOf).filter(fieldState => fieldState.field === field && kindOf(fieldState) === kind)
 }
 
-/** The live claims of a kind about a field. @param where a part of it; undefined for all */
-export function claimsBeside (
+/**
+ * The live states of one kind in a field. @param where a part of the field, or undefined for all
+ */
+export function statesOfPart (
   head: Entry | undefined,
   field: string,
   kind: Kind,
   where: unknown
-): Claim[] {
-  const found: Claim[] = []
-  const entries = crowdOf(head)?.claiming(field, each => each === kind, where) ?? entriesOf(head)
+): FieldState[] {
+  const found: FieldState[] = []
+  const entries = wideRecordOf(head)?.withFieldStates(field, each => each === kind, where) ?? entriesOf(head)
   for (const entry of entries) {
-    for (const claim of claimsOf(entry)) {
-      if (where !== undefined && kind.partOf(claim) !== where) continue
-      if (claim.field === field && kindOf(claim) === kind) found.push(claim)
+    for (const fieldState of fieldStatesOf(entry)) {
+      if (where !== undefined && kind.partOf(fieldState) !== where) continue
+      if (fieldState.field === field && kindOf(fieldState) === kind) found.push(fieldState)
     }
   }
   return found
 }
 
-/** There is at least one entry: a loser always has a winner. */
-function place (index: Index, crowd: Crowd): void {
-  const first = crowd.settle()
+/** At least one entry remains, because an entry can only lose to another one. */
+function updateHead (index: Index, wideRecord: WideRecord): void {
+  const first = wideRecord.settle()
   if (first === undefined) throw new Error('a record lost all its entries at once')
   index.set(first.key, first)
 }
 
 /** Puts the entries of a record in order again, after one of them was given its dot. */
-export function sort (index: Index, key: string): void {
-  const crowd = membersOf(index.get(key) as Entry)
-  crowd.sort()
-  place(index, crowd)
+export function sortRecord (index: Index, key: string): void {
+  const wideRecord = asWideRecord(index.get(key) as Entry)
+  wideRecord.sort()
+  updateHead(index, wideRecord)
 }
 
-/** Takes an entry out of its record for good. */
-export function takeOut (index: Index, entry: Entry, sinks: AdmitSinks): void {
+/** Removes an entry from its record permanently. */
+export function removeEntry (index: Index, entry: Entry, sinks: AdmitSinks): void {
   const head = index.get(entry.key) as Entry
   if (head === entry && head.next === null) index.delete(entry.key)
   else {
-    const crowd = membersOf(head)
-    crowd.delete([entry])
-    place(index, crowd)
+    const wideRecord = asWideRecord(head)
+    wideRecord.delete([entry])
+    updateHead(index, wideRecord)
   }
-  bury(entry, sinks)
+  markSuperseded(entry, sinks)
 }
 
-function bury (entry: Entry, sinks: AdmitSinks): void {
+function markSuperseded (entry: Entry, sinks: AdmitSinks): void {
   entry.live = false
   entry.row = NO_ROW // frees the values, even if the entry is still referred to
   entry.next = null

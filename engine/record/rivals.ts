@@ -1,39 +1,43 @@
 /**
- * Which claims of an entry another claim has to be held against. An entry that adds 128 known
- * elements may meet 128 entries of as many: each pair of claims would be two million comparisons.
+ * Narrows down which states of an entry another state must be compared with. An entry that adds 128
+ * existing elements may meet 128 entries of the same size. Comparing all pairs would take two
+ * million comparisons.
  */
 import { groupedBy } from '../base/grouped.js'
-import { NO_CLAIMS } from '../fields/claims.js'
-import type { Claim } from '../fields/kinds.js'
+import { NO_FIELD_STATES } from '../fields/claims.js'
+import type { FieldState } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
 
-/** So many are compared one by one. */
+/** Up to this many states are scanned without grouping. */
 const FEW = 8
 
-interface FieldClaims {
-  readonly all: readonly Claim[]
-  /** Undefined where they are of several. */
+interface StatesOfField {
+  readonly all: readonly FieldState[]
+  /** Undefined if the states are of several kinds. */
   readonly kind: Kind | undefined
-  readonly byPart: ReadonlyMap<unknown, readonly Claim[]>
+  readonly byPart: ReadonlyMap<unknown, readonly FieldState[]>
 }
 
-/** A new entry meets one other after the other. A list of claims is replaced, and never changed. */
-let last = { claims: NO_CLAIMS, byField: new Map<string, FieldClaims>() }
+/**
+ * Caches the last grouping, because a new entry is merged with many others in turn. Lists of field
+ * states are immutable, so their identity is a valid key.
+ */
+let lastGrouping = { fieldStates: NO_FIELD_STATES, byField: new Map<string, StatesOfField>() }
 
-/** Those of `among` that are about the same part as the claim, or of another kind; at least. */
-export function rivalsOf (claim: Claim, among: readonly Claim[]): readonly Claim[] {
+/** A superset of the states in `among` that share its field, and have its part or another kind. */
+export function competitorsOf (fieldState: FieldState, among: readonly FieldState[]): readonly FieldState[] {
   if (among.length <= FEW) return among
-  if (last.claims !== among) last = { claims: among, byField: byFieldOf(among) }
-  const ofField = last.byField.get(claim.field)
-  const kind = kindOf(claim)
-  if (ofField?.kind !== kind) return ofField?.all ?? NO_CLAIMS
-  return ofField.byPart.get(kind.partOf(claim)) ?? NO_CLAIMS
+  if (lastGrouping.fieldStates !== among) lastGrouping = { fieldStates: among, byField: byFieldOf(among) }
+  const ofField = lastGrouping.byField.get(fieldState.field)
+  const kind = kindOf(fieldState)
+  if (ofField?.kind !== kind) return ofField?.all ?? NO_FIELD_STATES
+  return ofField.byPart.get(kind.partOf(fieldState)) ?? NO_FIELD_STATES
 }
 
-function byFieldOf (claims: readonly Claim[]): Map<string, FieldClaims> {
-  return new Map([...groupedBy(claims, ({ field }) => field)].map(([field, all]) => {
-    const first = kindOf(all[0] as Claim)
-    const kind = all.every(claim => kindOf(claim) === first) ? first : undefined
+function byFieldOf (fieldStates: readonly FieldState[]): Map<string, StatesOfField> {
+  return new Map([...groupedBy(fieldStates, ({ field }) => field)].map(([field, all]) => {
+    const first = kindOf(all[0] as FieldState)
+    const kind = all.every(fieldState => kindOf(fieldState) === first) ? first : undefined
     return [field, { all, kind, byPart: groupedBy(all, it => kindOf(it).partOf(it)) }]
   }))
 }

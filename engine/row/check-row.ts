@@ -1,6 +1,6 @@
 /**
- * Whether bytes from outside are a row that a writer could have made: as many values as there are
- * names, each of a plain kind. After this look nothing that reads a row checks anything.
+ * Validation of untrusted bytes as a row: there must be one plain value for each name. This is the
+ * only check, and all later reads of the row rely on it.
  */
 import { isUtf8 } from 'node:buffer'
 import { adoptValue } from '../base/adopting.js'
@@ -12,25 +12,25 @@ import type { ByteRange } from '../bytes/byte-reader.js'
 const BYTES = 2
 const TEXT = 3
 const SIMPLE = 7
-/** From this length on a call of the runtime is quicker than a loop. */
+/** From this length on, a native call is faster than a loop. */
 const LONG_TEXT = 400
 
-/** 'ascii': all texts are. 'wide': a text has other characters, or is long. 'none': no row. */
+/** 'ascii': all strings are ASCII. 'wide': one is not, or is long. 'none': the row is invalid. */
 export type RowKind = 'ascii' | 'wide' | 'none'
 
 /**
- * @param view of all bytes that the piece lies in
- * @param count how many values there have to be
+ * @param view a view of the whole buffer that contains the chunk
+ * @param count the expected number of values
  */
 export function kindOfRow (
-  piece: ByteRange,
+  chunk: ByteRange,
   view: DataView,
   count: number,
   limits: Limits
 ): RowKind {
-  const { bytes, to } = piece
+  const { bytes, to } = chunk
   let kind: RowKind = 'ascii'
-  let at = piece.from
+  let at = chunk.from
   for (let i = 0; i < count; i++) {
     if (at >= to) return 'none'
     const head = view.getUint8(at)
@@ -38,20 +38,20 @@ export function kindOfRow (
     const info = head & 31
     const from = at + 1 + (info < 24 ? 0 : 1 << info - 24)
     if (from > to) return 'none'
-    // No writer has whole numbers or lengths of more than four bytes.
+    // No writer produces integers or lengths of more than four bytes.
     if (major === SIMPLE ? !isSimple(view, at + 1, info) : info > 26) return 'none'
     if (major === SIMPLE || major < BYTES) at = from
     else if (major <= TEXT) at = from + sizeAt(view, at + 1, info)
     else at += lengthOfNested(bytes.subarray(at, to), limits)
     if (at > to || at < from) return 'none'
-    if (major !== TEXT || (at - from < LONG_TEXT && isAscii(view, from, at))) continue
+    if (major !== TEXT || (at - from < LONG_TEXT && isAsciiRange(view, from, at))) continue
     if (!isUtf8(bytes.subarray(from, at))) return 'none'
     kind = 'wide'
   }
   return at === to ? kind : 'none'
 }
 
-function isAscii (view: DataView, from: number, end: number): boolean {
+function isAsciiRange (view: DataView, from: number, end: number): boolean {
   let all = 0
   let at = from
   for (; at + 4 <= end; at += 4) all |= view.getInt32(at, true)
@@ -76,7 +76,7 @@ function isHalf (bits: number): boolean {
   return (bits & 0x7c00) !== 0x7c00 && bits !== 0x8000
 }
 
-/** How long the array or object is that the bytes begin with, or -1. */
+/** The length of the array or object at the start of the bytes, or -1 if it is invalid. */
 function lengthOfNested (bytes: Buffer, limits: Limits): number {
   const length = plainLength(bytes, limits.maxValueDepth)
   if (length === -1) return -1

@@ -3,26 +3,26 @@
  * whose. A row is encoded once, in the process where its write enters, and is then copied as it is.
  * Only a name that a later write takes is cut out of it.
  */
-import { roomFor } from '../base/copying.js'
-import { checkCells, type Fields, type Value } from '../base/values.js'
+import { objectWithCapacity } from '../base/copying.js'
+import { checkFieldLists, type Fields, type Value } from '../base/values.js'
 import type { Limits } from '../limits.js'
 import { constructorOf } from './constructors.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
 import { ValueReader } from './value-reader.js'
 import { encodeValues } from './value-writer.js'
 
-/** Registers by name. One that was unset has the value undefined, because it hides older values. */
+/** Registers by name. An unset register is present as undefined, because it hides older values. */
 export type EntryFields = { readonly [name: string]: Value | undefined }
 
 export interface Row {
   readonly shape: Shape
-  /** A character for each byte. */
+  /** The encoded values, as a string with one character for each byte. */
   readonly bytes: string
-  /** Whether its texts are known to be in ASCII (check-row.ts). */
+  /** Whether all its strings are known to be ASCII (check-row.ts). */
   readonly isAscii?: boolean
 }
 
-/** About the most bytes that the row takes in a message, where rows of one shape share names. */
+/** An approximate upper bound on the row's size in a message, where rows share their names. */
 export function sizeOfRow ({ shape, bytes }: Row): number {
   return shape.nameBytes + bytes.length
 }
@@ -42,30 +42,30 @@ export function rowOf (fields: EntryFields): Row {
     }
   }
   const set = names.length
-  // A value may become an unset later, and needs one place among them (record/meeting.ts).
+  // A value may later become an unset, which needs a canonical position (record/meeting.ts).
   if (unset !== undefined) names.push(...set > 0 ? unset.sort() : unset)
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names, set), bytes: encodeValues(values) }
 }
 
 /**
- * A class, as BareWrite is. Where the objects of a literal once lived long, as writes do in a
- * failover, V8 makes all later ones among the old objects.
+ * This is a class for the same reason as BareWrite. Once the objects of a literal have lived long,
+ * as writes do in a failover, V8 allocates all later ones in the old generation.
  */
 class CheckedRow implements Row {
   constructor (readonly shape: Shape, readonly bytes: string) {}
 }
 
-/** The next record has the same names, as a rule. */
+/** The next record usually has the same field names. */
 let lastChecked = { names: NO_NAMES.names, shape: NO_NAMES }
 
-/** The row of a caller's fields. @throws as checkFields */
+/** Validates and encodes a caller's fields. @throws the errors of checkFields */
 export function checkedRow (fields: unknown, limits: Limits): Row {
-  const { names, values } = checkCells(fields, limits)
+  const { names, values } = checkFieldLists(fields, limits)
   if (names !== lastChecked.names) lastChecked = { names, shape: shapeOf(names) }
   return new CheckedRow(lastChecked.shape, encodeValues(values))
 }
 
-/** Gives each field that has a value to `take`, in their order. */
+/** Calls `take` for each field that has a value, in order. */
 export function eachValue (
   { shape: { names, set }, bytes }: Row,
   take: (name: string, value: Value) => void
@@ -74,12 +74,12 @@ export function eachValue (
   for (let i = 0; i < set; i++) take(names[i] as string, reader.next())
 }
 
-/** The fields as an object that nobody else has; those that are unset are undefined in it. */
+/** Decodes the fields into a new object. Unset fields are undefined in it. */
 export function fieldsIn (row: Row): EntryFields {
   const construct = constructorOf(row.shape)
   if (construct !== undefined) return construct(new ValueReader(row.bytes, row.isAscii))
   const { names, set } = row.shape
-  const fields = roomFor(names.length) as Record<string, Value | undefined>
+  const fields = objectWithCapacity(names.length) as Record<string, Value | undefined>
   eachValue(row, (name, value) => {
     fields[name] = value
   })
@@ -87,7 +87,7 @@ export function fieldsIn (row: Row): EntryFields {
   return fields
 }
 
-/** The values of some fields: those of others are not decoded. */
+/** Decodes only the wanted fields. */
 export function someFieldsIn ({ shape, bytes }: Row, wanted: ReadonlySet<string>): Fields {
   const fields: Record<string, Value> = {}
   const { names, set } = shape
@@ -103,8 +103,8 @@ export function someFieldsIn ({ shape, bytes }: Row, wanted: ReadonlySet<string>
   return fields
 }
 
-/** The row with some of its names: the same object where all are kept. */
-export function keepOf (row: Row, keeps: (name: string) => boolean): Row {
+/** Filters a row by field name. Returns the same object if all fields are kept. */
+export function filterRow (row: Row, keeps: (name: string) => boolean): Row {
   const { shape, shape: { names, set }, bytes } = row
   const kept = names.filter(keeps)
   if (kept.length === names.length) return row
@@ -122,7 +122,7 @@ export function keepOf (row: Row, keeps: (name: string) => boolean): Row {
     keptFrom = reader.at
   }
   left += bytes.slice(keptFrom)
-  // A text that is put together of pieces keeps them all, and with them what was cut out.
+  // A concatenation of substrings would keep the original string alive, so copy it.
   const whole = Buffer.from(left, 'latin1').toString('latin1')
   return { shape: shape.cutTo(kept, set - cut), bytes: whole }
 }

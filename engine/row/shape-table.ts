@@ -1,4 +1,4 @@
-/** The shapes that a piece of bytes uses, numbered by their first use, and the rows in it. */
+/** Rows in a message or blob. Their field layouts are listed once, and numbered by first use. */
 import { isName } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import { ByteReader, latin1Of } from '../bytes/byte-reader.js'
@@ -7,16 +7,16 @@ import { kindOfRow } from './check-row.js'
 import type { Row } from './row.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
 
-/** By the bytes of their names: each delta of a feed brings the same shapes again. */
-const readBefore = new Map<string, Shape>()
-/** Together a few megabytes at most. Other shapes only take longer to read. */
+/** Decoded layouts by the bytes of their names. Each delta of a feed repeats the same layouts. */
+const decodedShapes = new Map<string, Shape>()
+/** These bound the cache to a few megabytes. Layouts that do not fit only take longer to read. */
 const MOST_SHAPES = 512
 const MOST_BYTES_PER_SHAPE = 512
 
 export class ShapeTable {
-  /** Both are made for the second shape: most tables have one. */
+  /** Both maps are created with the second layout, because most tables have only one. */
   #numbers: Map<Shape, number> | undefined
-  /** Equal shapes may be several objects (shape.ts). */
+  /** Equal layouts may be different objects (shape.ts). */
   #byText: Map<string, number> | undefined
   readonly #shapes: Shape[] = []
 
@@ -33,14 +33,14 @@ export class ShapeTable {
     this.#numbers.set(shape, number)
   }
 
-  /** @throws TypeError when the shape was not added: its row would pass for one of another shape */
+  /** @throws TypeError if the layout was not added, since its row would be read with a wrong one */
   numberOf (shape: Shape): number {
     const number = shape === this.#shapes[0] ? 0 : this.#numbers?.get(shape)
     if (number === undefined) throw new TypeError(`the field layout ${shape.text} was not added`)
     return number
   }
 
-  /** A row behind the number of its shape; readRow reads it. */
+  /** Writes the number of the row's layout, and then the row. readRow reverses this. */
   writeRow (writer: ByteWriter, { shape, bytes }: Row): void {
     writer.count(this.numberOf(shape))
     writer.row(bytes)
@@ -57,8 +57,8 @@ export class ShapeTable {
 }
 
 /**
- * @param most names that a shape may have. Default: those of one write; a record may have more
- * @throws RangeError when the bytes end too early, or no writer could have made them
+ * @param most the limit on names per layout. The default is that of a write; a record may have more
+ * @throws RangeError if the bytes are truncated or invalid
  */
 export function readShapes (
   reader: ByteReader,
@@ -70,7 +70,7 @@ export function readShapes (
     throw new RangeError(`expected ${count} field layouts, but only ${reader.left} bytes are left`)
   }
   const shapes: Shape[] = []
-  const met = new Set<string>()
+  const seen = new Set<string>()
   for (let i = 0; i < count; i++) {
     const length = reader.count()
     const set = reader.count()
@@ -81,31 +81,31 @@ export function readShapes (
     if (shape === null || !shape.names.every(name => isName(name, limits))) {
       throw new RangeError('a field layout has invalid names')
     }
-    if (met.has(shape.text)) throw new RangeError('a field layout is listed twice')
-    met.add(shape.text)
+    if (seen.has(shape.text)) throw new RangeError('a field layout is listed twice')
+    seen.add(shape.text)
     shapes.push(shape)
   }
   return shapes
 }
 
-/** Null where a name comes twice. */
+/** Returns null if a name occurs twice. */
 function readShape (reader: ByteReader, length: number, set: number): Shape | null {
   const { bytes, from, to } = reader.pieces(length)
   const text = latin1Of({ bytes, from, to })
-  const known = readBefore.get(text)
+  const known = decodedShapes.get(text)
   if (known?.set === set) return known
   const again = new ByteReader(bytes.subarray(from, to))
   const names = Array.from({ length }, () => again.text())
   if (new Set(names).size < length) return null
   const shape = shapeOf(names, set)
-  if (readBefore.size >= MOST_SHAPES) readBefore.clear()
-  if (text.length <= MOST_BYTES_PER_SHAPE) readBefore.set(text, shape)
+  if (decodedShapes.size >= MOST_SHAPES) decodedShapes.clear()
+  if (text.length <= MOST_BYTES_PER_SHAPE) decodedShapes.set(text, shape)
   return shape
 }
 
 /**
- * The next row of a piece of bytes with these shapes; null when no writer could have made it.
- * @param into the object that becomes the row. An entry must be new: its decoded fields would stay
+ * Reads the next row, or returns null if it is invalid.
+ * @param into the object that receives the row. If it is an entry, it must be a new one
  */
 export function readRow (
   reader: ByteReader,
@@ -114,24 +114,26 @@ export function readRow (
   into = { shape: NO_NAMES, bytes: '' }
 ): Row | null {
   const shape = shapes[reader.count()]
-  const piece = reader.piece()
-  if (shape === undefined || kindOfRow(piece, reader.view, shape.set, limits) === 'none') {
+  const chunk = reader.chunk()
+  if (shape === undefined || kindOfRow(chunk, reader.view, shape.set, limits) === 'none') {
     return null
   }
   into.shape = shape
-  into.bytes = latin1Of(piece)
+  into.bytes = latin1Of(chunk)
   return into
 }
 
-/** As readRow, for a reader that decodes it at once. Null also where it unsets a field. */
+/**
+ * Like readRow, for a caller that decodes the row at once. A row that unsets a field is invalid.
+ */
 export function readRecordRow (
   reader: ByteReader,
   shapes: readonly Shape[],
   limits: Limits
 ): Row | null {
   const shape = shapes[reader.count()]
-  const piece = reader.piece()
+  const chunk = reader.chunk()
   if (shape === undefined || shape.set < shape.names.length) return null
-  const kind = kindOfRow(piece, reader.view, shape.set, limits)
-  return kind === 'none' ? null : { shape, bytes: latin1Of(piece), isAscii: kind === 'ascii' }
+  const kind = kindOfRow(chunk, reader.view, shape.set, limits)
+  return kind === 'none' ? null : { shape, bytes: latin1Of(chunk), isAscii: kind === 'ascii' }
 }

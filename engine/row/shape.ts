@@ -3,33 +3,34 @@
  *
  * Records of one feed have the same few shapes, so that a shape is one object for all of them. It
  * is found by walking from name to name. That is only a saving: equal shapes may be two objects,
- * once more than MOST_STEPS names were walked and the walk was begun anew, or where one was cut.
+ * once more than MAX_TRIE_NODES names were walked and the walk was begun again, or where one was
+ * cut.
  */
 import type { Fields, Value } from '../base/values.js'
 
 export type RecordConstructor = (values: { next(): Value }) => Fields
 
 /**
- * Steps of the walk that are remembered, most of about 60 bytes. Names that are used only once
- * would fill the memory otherwise.
+ * The most trie nodes that are kept, typically of 60 bytes each. Without a limit, names that are
+ * used only once would fill the memory.
  */
-const MOST_STEPS = 65_536
-/** So many are compared one by one: it is quicker than to look them up. */
+const MAX_TRIE_NODES = 65_536
+/** Up to this many names, a linear search is faster than a map. */
 const FEW_NAMES = 12
-/** More names are searched so often before they get a map: a row that is cut has a shape once. */
+/** A wider layout gets a map only after this many searches, since a cut layout may be used once. */
 const FEW_SEARCHES = 16
-/** Other shapes of which one remembers whether it meets them. Later ones are compared anew. */
+/** For how many other layouts the overlap is cached. Further ones are compared each time. */
 const MOST_PAIRS = 16
 
-/** To walk more names takes longer than the rest of a put. */
+/** With more names, the trie lookup takes longer than the rest of a put. */
 const WIDE_NAMES = 32
 
-let made = 0
+let lastShapeId = 0
 
 export class Shape {
-  /** Also the names that are unset, behind the others. */
+  /** The names that have values, followed by those that are unset. */
   readonly names: readonly string[]
-  /** Both belong to constructors.ts. */
+  /** Only constructorOf uses `reads` and `construct`. */
   reads = 0
   construct: RecordConstructor | undefined
 
@@ -38,24 +39,24 @@ export class Shape {
     this.names = names
   }
 
-  /** Only of shapes with many names. */
+  /** The index of each name. Only layouts with many names have this map. */
   #places: Map<string, number> | undefined
   #searches = 0
   #pairs: WeakMap<Shape, { joined?: Shape } | null> | undefined
   #pairCount = 0
-  readonly id = ++made
-  /** The last shape that it did not meet, by its id: the shape itself would stay in memory. */
-  #lastApart = 0
+  readonly id = ++lastShapeId
+  /** The id of the last layout found to be disjoint. A reference would keep that layout alive. */
+  #lastDisjointId = 0
   #wasCut = false
   #text: string | undefined
   #nameBytes: number | undefined
 
-  /** The same for equal shapes, and for no others. */
+  /** A string that is equal exactly for equal layouts. */
   get text (): string {
     return this.#text ??= JSON.stringify([this.set, ...this.names])
   }
 
-  /** How many bytes the names take where they are written, or a few more. */
+  /** The encoded size of the names, slightly overestimated. */
   get nameBytes (): number {
     return this.#nameBytes ??= Buffer.byteLength(this.text)
   }
@@ -79,19 +80,19 @@ export class Shape {
     return this.#places.get(name) ?? -1
   }
 
-  /** Whether it has some name of another one. */
+  /** Whether the two layouts have a name in common. */
   meets (other: Shape): boolean {
-    if (other.id === this.#lastApart) return false
+    if (other.id === this.#lastDisjointId) return false
     if (this.names.length === 1) return other.has(this.names[0] as string)
-    if (this.#with(other) === null) return true
-    this.#lastApart = other.id
+    if (this.#pairWith(other) === null) return true
+    this.#lastDisjointId = other.id
     return false
   }
 
   /**
-   * The shape of some of its names. A wide shape that is cut for the first time may be that of one
-   * row alone, as all that follow from it: these are not worth a walk.
-   * @param names the list becomes the shape's
+   * The layout of a subset of the names. When a wide layout is cut for the first time, it may
+   * belong to a single row, as may all layouts derived from it. The result is then not interned.
+   * @param names the new layout takes ownership of this list
    */
   cutTo (names: readonly string[], set: number): Shape {
     const isShared = this.#wasCut || names.length <= WIDE_NAMES
@@ -99,17 +100,19 @@ export class Shape {
     return isShared ? shapeOf(names, set) : new Shape(names, set)
   }
 
-  /** Its names, then those of another one. Both have values only, and do not meet. */
+  /** Concatenates two layouts. They must be disjoint and have no unset names. */
   followedBy (other: Shape): Shape {
-    const pair = this.#with(other)
+    const pair = this.#pairWith(other)
     if (pair === null) {
       throw new TypeError(`the field layouts ${this.text} and ${other.text} overlap`)
     }
     return pair.joined ??= shapeOf([...this.names, ...other.names])
   }
 
-  /** Null where they meet. The feeds of a record bring the same pair again and again. */
-  #with (other: Shape): { joined?: Shape } | null {
+  /**
+   * Returns null if the layouts overlap. It is cached, as a record's feeds repeat the same pairs.
+   */
+  #pairWith (other: Shape): { joined?: Shape } | null {
     let pair = this.#pairs?.get(other)
     if (pair === undefined) {
       pair = this.names.some(name => other.has(name)) ? null : {}
@@ -118,73 +121,73 @@ export class Shape {
     return pair
   }
 
-  /** Whether it has every name of another one. */
+  /** Whether this layout has every name of the other. */
   covers (other: Shape): boolean {
     return this === other || other.names.every(name => this.has(name))
   }
 }
 
-/** Of an entry without registers: the only shape without names. */
+/** The layout of an entry without registers. It is the only layout without names. */
 export const NO_NAMES = new Shape([], 0)
 
-/** Everything that has been walked up to here. */
-class Step {
-  /** The names so far, all with values. */
+/** A node of the trie that interns layouts. The path to it is a list of names. */
+class TrieNode {
+  /** The layout in which all names on the path have values. */
   whole: Shape | undefined
-  /** The others, by how many of them have values. */
+  /** The layouts with unset names, by their number of values. */
   partial: Map<number, Shape> | undefined
-  /** Nearly every step has one way on, which needs no map. */
-  #usual: Step | undefined
-  #others: Map<string, Step> | undefined
+  /** Nearly every node has a single child, which needs no map. */
+  #firstChild: TrieNode | undefined
+  #otherChildren: Map<string, TrieNode> | undefined
 
   constructor (readonly name = '') {}
 
-  to (name: string): Step {
-    const known = this.#usual?.name === name ? this.#usual : this.#others?.get(name)
+  to (name: string): TrieNode {
+    const known = this.#firstChild?.name === name ? this.#firstChild : this.#otherChildren?.get(name)
     if (known !== undefined) return known
-    const next = new Step(name)
-    if (this.#usual === undefined) this.#usual = next
-    else (this.#others ??= new Map()).set(name, next)
-    steps++
+    const next = new TrieNode(name)
+    if (this.#firstChild === undefined) this.#firstChild = next
+    else (this.#otherChildren ??= new Map()).set(name, next)
+    trieSize++
     return next
   }
 }
 
-let first = new Step()
-let steps = 0
+let trieRoot = new TrieNode()
+let trieSize = 0
 
-/** @param set how many of the names have a value in the row: they are the first ones */
+/** Returns the interned layout. @param set how many of the leading names have a value */
 export function shapeOf (names: readonly string[], set = names.length): Shape {
   if (names.length === 0) return NO_NAMES
-  let step = first
-  for (const name of names) step = step.to(name)
+  let node = trieRoot
+  for (const name of names) node = node.to(name)
   const isWhole = set === names.length
-  const known = isWhole ? step.whole : step.partial?.get(set)
+  const known = isWhole ? node.whole : node.partial?.get(set)
   if (known !== undefined) return known
   const shape = new Shape([...names], set)
-  if (isWhole) step.whole = shape
-  else (step.partial ??= new Map()).set(set, shape)
-  if (steps > MOST_STEPS) {
-    first = new Step()
-    steps = 0
+  if (isWhole) node.whole = shape
+  else (node.partial ??= new Map()).set(set, shape)
+  if (trieSize > MAX_TRIE_NODES) {
+    trieRoot = new TrieNode()
+    trieSize = 0
   }
   return shape
 }
 
-/** What is left of a row once another one has taken its fields. */
+/** What remains of a row after a later row has overwritten some of its fields. */
 export interface Cut {
-  /** The row's own shape if it loses nothing, and NO_NAMES if it loses everything. */
+  /** The row's own layout if it loses nothing, and NO_NAMES if it loses everything. */
   readonly shape: Shape
-  /** For each of the row's names. */
+  /** For each name of the row, whether it remains. */
   readonly keeps: readonly boolean[]
 }
 
-/** The feeds of a record bring the same pairs again and again. A collision replaces the older. */
+/** A direct-mapped cache, because the feeds of a record repeat the same pairs of layouts. */
 const cuts = new Array<Cut & { readonly loser: number, readonly winner: number } | undefined>(4096)
   .fill(undefined)
 const LOSES_ALL: Cut = { shape: NO_NAMES, keeps: [] }
 
-/** @param loser has values for all its names */
+/** @param loser must have no unset names */
 export function cutOf (loser: Shape, winner: Shape): Cut {
   if (loser === winner) return LOSES_ALL
   const at = (Math.imul(loser.id, 61) + winner.id) & cuts.length - 1
@@ -198,6 +201,6 @@ export function cutOf (loser: Shape, winner: Shape): Cut {
     ? NO_NAMES
     : loser.cutTo(kept, kept.length)
   const cut = { shape, keeps, loser: loser.id, winner: winner.id }
-  // Wide shapes would keep too much memory alive.
+  // Caching wide layouts would keep too much memory alive.
   return keeps.length > WIDE_NAMES * 4 ? cut : cuts[at] = cut
 }

@@ -2,32 +2,32 @@
  * Reads the values of a row (value-writer.ts), one after the other. The bytes were checked where
  * they came from outside: here nothing is.
  */
-import { own } from '../base/adopting.js'
+import { frozenCopy } from '../base/adopting.js'
 import { decodeCbor } from '../bytes/cbor.js'
 import type { Value } from '../base/values.js'
 
-/** A text that is cut out keeps the whole row in memory: from longer rows it is copied. */
+/** A substring keeps its whole row in memory, so strings are copied out of longer rows. */
 const SMALL_ROW = 1024
 
-const WIDE = /[\x80-\xff]/
+const NON_ASCII = /[\x80-\xff]/
 
 const float = new DataView(new ArrayBuffer(8))
 
 export class ValueReader {
   readonly #row: string
-  readonly #isCutOut: boolean
+  readonly #canSlice: boolean
   #at = 0
 
   constructor (row: string, isAscii = false) {
     this.#row = row
-    this.#isCutOut = isAscii && row.length <= SMALL_ROW
+    this.#canSlice = isAscii && row.length <= SMALL_ROW
   }
 
   get at (): number {
     return this.#at
   }
 
-  /** The next value, frozen where it is nested. */
+  /** Reads the next value. Arrays and objects are frozen. */
   next (): Value {
     const row = this.#row
     const start = this.#at
@@ -36,7 +36,7 @@ export class ValueReader {
     if (major === 7) return this.#simple(head)
     if (major > 3) {
       this.skip()
-      return own(decodeCbor(Buffer.from(row.slice(start, this.#at), 'latin1')) as Value)
+      return frozenCopy(decodeCbor(Buffer.from(row.slice(start, this.#at), 'latin1')) as Value)
     }
     const count = this.#count(head & 31)
     if (major === 0) return count
@@ -44,10 +44,10 @@ export class ValueReader {
     const from = this.#at
     this.#at += count
     if (major === 2) return Uint8Array.from(Buffer.from(row.slice(from, this.#at), 'latin1'))
-    return this.#isCutOut ? row.slice(from, this.#at) : textIn(row, from, this.#at)
+    return this.#canSlice ? row.slice(from, this.#at) : textIn(row, from, this.#at)
   }
 
-  /** Goes past the next value. */
+  /** Skips the next value. */
   skip (): void {
     let items = 1
     while (items > 0) {
@@ -71,10 +71,10 @@ export class ValueReader {
     if (width === 0) return head === 0xf6 ? null : head === 0xf5
     for (let i = 0; i < width; i++) float.setUint8(i, this.#row.charCodeAt(at + i))
     if (width === 8) return float.getFloat64(0)
-    return width === 4 ? float.getFloat32(0) : wide(float.getUint16(0))
+    return width === 4 ? float.getFloat32(0) : decodeHalf(float.getUint16(0))
   }
 
-  /** Reads the number that belongs to a head, and stops right after it. */
+  /** Reads a CBOR head and returns its argument. */
   #count (info: number): number {
     this.#at++
     if (info < 24) return info
@@ -86,13 +86,13 @@ export class ValueReader {
   }
 }
 
-/** How many bytes follow a head with this information. */
+/** How many bytes follow the first byte of a CBOR head with this additional information. */
 function widthOf (info: number): number {
   return info < 24 ? 0 : 1 << info - 24
 }
 
-/** A number of half precision. */
-function wide (bits: number): number {
+/** Decodes a half-precision float. */
+function decodeHalf (bits: number): number {
   const sign = bits >= 0x8000 ? -1 : 1
   const exponent = bits >> 10 & 31
   const fraction = bits & 1023
@@ -101,5 +101,5 @@ function wide (bits: number): number {
 
 function textIn (row: string, from: number, to: number): string {
   const part = row.slice(from, to)
-  return row.length > SMALL_ROW || WIDE.test(part) ? Buffer.from(part, 'latin1').toString() : part
+  return row.length > SMALL_ROW || NON_ASCII.test(part) ? Buffer.from(part, 'latin1').toString() : part
 }

@@ -1,12 +1,12 @@
 /**
- * The values of a record as bytes: behind each other, each in deterministic CBOR (RFC 8949, 4.2),
- * so that equal values of one order have equal bytes. Nested ones are written by cbor-x, with
- * their names in the order in which the caller gave them.
+ * Encodes the values of a row one after another, each in deterministic CBOR (RFC 8949, 4.2), so
+ * that equal values in the same order have equal bytes. cbor-x writes nested values, with their
+ * properties in the caller's order.
  *
- * The bytes are kept as a string of one character for each: V8 moves and frees it. So the string is
- * made from the buffer at once, where a ByteWriter would first make a copy.
+ * The result is a string with one character for each byte, which V8 moves and frees on its heap.
+ * The string is made directly from the buffer, whereas a ByteWriter would first make a copy.
  */
-import { Buffer } from 'node:buffer' // the global one is behind a getter
+import { Buffer } from 'node:buffer' // the global Buffer is behind a getter
 import { latin1Of } from '../bytes/byte-reader.js'
 import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT,
   type WrittenBuffer } from '../bytes/byte-writer.js'
@@ -22,17 +22,17 @@ const HALF = 0xf9
 const SINGLE = 0xfa
 const DOUBLE = 0xfb
 
-/** Longer whole numbers are written as floats: readers in JavaScript take them for a BigInt. */
-const MOST_WHOLE = 2 ** 32 - 1
+/** Larger integers are written as floats, because JavaScript decoders would return a BigInt. */
+const MAX_INTEGER = 2 ** 32 - 1
 
-/** Bytes that a value takes beside its content. */
+/** The most bytes that the CBOR head of a value takes. */
 const MOST_HEAD_BYTES = 9
 
-/** Used for each record anew. The functions that write into it return where they have ended. */
-let kept = Buffer.alloc(MIN_SPACE_BYTES)
+/** Reused for every record. The functions that write into it return their end offset. */
+let scratchBuffer = Buffer.alloc(MIN_SPACE_BYTES)
 const float = new DataView(new ArrayBuffer(4))
 
-/** @param values checked ones (values.ts) */
+/** @param values must have been validated (values.ts) */
 export function encodeValues (values: readonly Value[]): string {
   let end = 0
   for (let i = 0; i < values.length; i++) {
@@ -44,13 +44,13 @@ export function encodeValues (values: readonly Value[]): string {
     else if (value === null) spaceFor(end)[end++] = NULL
     else end = writeNested(end, value)
   }
-  return latin1Of({ bytes: kept, from: 0, to: end })
+  return latin1Of({ bytes: scratchBuffer, from: 0, to: end })
 }
 
-/** The buffer, with room for so many bytes and a head. */
+/** Returns the buffer, grown to hold this many bytes plus a CBOR head. */
 function spaceFor (bytes: number): Buffer {
-  if (bytes + MOST_HEAD_BYTES > kept.length) kept = Buffer.concat([kept], bytes * 2)
-  return kept
+  if (bytes + MOST_HEAD_BYTES > scratchBuffer.length) scratchBuffer = Buffer.concat([scratchBuffer], bytes * 2)
+  return scratchBuffer
 }
 
 function writeNested (at: number, value: Value & object): number {
@@ -63,7 +63,7 @@ function writeNested (at: number, value: Value & object): number {
 
 function writeText (space: Buffer, at: number, text: string): number {
   const { length } = text
-  const from = writeHead(space, at, TEXT, length) // as if all characters took one byte, as most do
+  const from = writeHead(space, at, TEXT, length) // assumes ASCII, the usual case
   if (length > SHORT_TEXT) {
     if (Buffer.byteLength(text) > length) return writeWideText(space, at, text)
     return from + (space as WrittenBuffer).latin1Write(text, from, length)
@@ -79,7 +79,7 @@ function writeWideText (space: Buffer, at: number, text: string): number {
 }
 
 function writeNumber (space: Buffer, at: number, value: number): number {
-  if (Number.isInteger(value) && Math.abs(value) <= MOST_WHOLE) {
+  if (Number.isInteger(value) && Math.abs(value) <= MAX_INTEGER) {
     return value < 0 ? writeHead(space, at, 1, -1 - value) : writeHead(space, at, 0, value)
   }
   if (Math.fround(value) !== value) {
@@ -92,7 +92,7 @@ function writeNumber (space: Buffer, at: number, value: number): number {
   return half === -1 ? space.writeFloatBE(value, at + 1) : space.writeUInt16BE(half, at + 1)
 }
 
-/** The bits of a single-precision number in half precision, or -1 where that is not exact. */
+/** Converts the bits of a single-precision float to half precision, or returns -1 if inexact. */
 function halfOf (bits: number): number {
   const sign = bits >>> 16 & 0x8000
   const exponent = (bits >>> 23 & 0xff) - 127
@@ -107,7 +107,7 @@ function halfOf (bits: number): number {
   return (whole & (1 << shift) - 1) === 0 ? sign | whole >>> shift : -1
 }
 
-/** @param count at most 32 bits long */
+/** @param count must fit into 32 bits */
 function writeHead (space: Buffer, at: number, major: number, count: number): number {
   const width = count < 24 ? 0 : count < 0x100 ? 1 : count < 0x10000 ? 2 : 4
   space[at] = major << 5 | (width === 0 ? count : 24 + (width >> 1))

@@ -1,23 +1,21 @@
 /**
- * Puts the entries of another replica in the place of damaged ones, under the same dots (SPEC R38).
- * No merge can do that: a shard takes no dot twice.
- *
- *   invariants   entries above the cut stay, and meet the new ones as in a merge. The shard has
- *                seen as much afterwards as before
+ * Repair: replaces damaged entries with those of another replica, under the same dots (SPEC R38). A
+ * merge cannot do that, because a shard never accepts a dot twice. Entries above the cut stay, and
+ * are merged with the new ones. What the shard has seen does not change.
  */
 import type { StateVector } from '../base/state-vector.js'
-import { isMute } from '../garbage/garbage.js'
-import { twinOf, type Entry } from '../record/entry.js'
+import { isTombstone } from '../garbage/garbage.js'
+import { cloneEntry, type Entry } from '../record/entry.js'
 import { entriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { flush } from '../write/flushing.js'
 import { isAboveCut, isComparable } from './tally.js'
 
-export interface Mending {
+export interface RecordRepair {
   readonly cut: StateVector
   /** By key, all live entries that the other replica has; none lies above the cut. */
   readonly records: ReadonlyMap<string, readonly Entry[]>
-  /** Of its floor. */
+  /** The vector of the other replica's GC horizon. */
   readonly below: StateVector
 }
 
@@ -25,8 +23,8 @@ export function dotOf ({ incarnation, clock }: Entry): string {
   return `${incarnation}:${clock}`
 }
 
-/** @returns false where the floor has risen above the cut (nothing changed). */
-export function mendRecords (state: ShardState, { cut, records, below }: Mending): boolean {
+/** @returns false if the GC horizon has risen above the cut (nothing changed) */
+export function repairRecords (state: ShardState, { cut, records, below }: RecordRepair): boolean {
   flush(state)
   if (!isComparable(state, cut)) return false
   for (const [key, theirs] of records) {
@@ -38,8 +36,8 @@ export function mendRecords (state: ShardState, { cut, records, below }: Mending
       if (!stays) state.drop(entry)
     }
     for (const entry of theirs) {
-      if (ownDots.has(dotOf(entry)) || !mayBeDropped(entry, state.floor.below)) {
-        revive(state, twinOf(entry))
+      if (ownDots.has(dotOf(entry)) || !mayBeDropped(entry, state.horizon.below)) {
+        revive(state, cloneEntry(entry))
       }
     }
     state.onRecord?.(key)
@@ -49,14 +47,14 @@ export function mendRecords (state: ShardState, { cut, records, below }: Mending
   return true
 }
 
-/** A replica with this floor may lack the entry for a good reason. */
+/** Whether a replica with this GC horizon may have purged the entry. */
 function mayBeDropped (entry: Entry, below: StateVector): boolean {
-  return isMute(entry) && !isAboveCut(entry, below)
+  return isTombstone(entry) && !isAboveCut(entry, below)
 }
 
 function revive (state: ShardState, entry: Entry): void {
   const { incarnation, clock } = entry
-  // A life is retired once its last entry is missing.
+  // The incarnation may have been retired because its last entry was missing.
   const retired = state.retiredPart(incarnation)
   if (retired.length > 0) state.log.append(retired)
   let other: Entry | undefined
@@ -64,7 +62,7 @@ function revive (state: ShardState, entry: Entry): void {
     if (found.clock === clock) other = found
     return false
   })
-  if (other !== undefined) state.drop(other) // its key is damaged
+  if (other !== undefined) state.drop(other) // The entry at this dot has a damaged key.
   state.log.insert(entry)
   state.admit(entry)
 }

@@ -5,41 +5,41 @@
  * last step looks at all of those at once, and their buckets count as moved.
  */
 import type { StateVector } from '../base/state-vector.js'
-import { twinOf, type Entry } from '../record/entry.js'
+import { cloneEntry, type Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
 import { eachInSteps, type Steps } from '../steps.js'
 import { isAboveCut, isComparable } from './tally.js'
 
-/** A step counts entries. One of more bytes counts for several. */
+/** A step counts entries, and an entry counts as one item for every this many bytes. */
 const ITEM_BYTES = 256
 
-/** @returns false where the shard cannot be compared at this cut. */
-export function* passResident (
-  found: Shard,
+/** @returns false if the shard cannot be compared at this cut */
+export function* scrubResident (
+  shard: Shard,
   cut: StateVector,
   take: (entry: Entry) => void
 ): Steps<boolean> {
-  if (!isComparable(found, cut)) return false
+  if (!isComparable(shard, cut)) return false
   const large: Entry[] = []
-  const walk = found.walking(entry => {
+  const walk = shard.walking(entry => {
     if (isAboveCut(entry, cut)) return true
-    if (entry.bytes.length > ITEM_BYTES) large.push(twinOf(entry))
+    if (entry.bytes.length > ITEM_BYTES) large.push(cloneEntry(entry))
     else take(entry)
     return true
   })
   const weightOf = ({ bytes }: Entry): number => bytes.length / ITEM_BYTES
   for (let isOver = false; !isOver;) {
     isOver = walk.next().done === true
-    yield* eachInSteps(large.splice(0), found.limits, take, weightOf)
+    yield* eachInSteps(large.splice(0), shard.limits, take, weightOf)
     if (!isOver) yield
   }
-  const { log } = found // it flushes
-  let room = found.limits.maxScrubMovedKeys
-  for (const life of log.stateVector.keys()) {
-    log.eachLive(life, cut.get(life) ?? 0, entry => {
-      if (--room >= 0) take(entry)
-      return room >= 0
+  const { log } = shard // This flushes.
+  let capacity = shard.limits.maxScrubMovedKeys
+  for (const incarnation of log.stateVector.keys()) {
+    log.eachLive(incarnation, cut.get(incarnation) ?? 0, entry => {
+      if (--capacity >= 0) take(entry)
+      return capacity >= 0
     })
   }
-  return room >= 0 && isComparable(found, cut)
+  return capacity >= 0 && isComparable(shard, cut)
 }

@@ -17,18 +17,21 @@ import { covers, type StateVector } from '../base/state-vector.js'
 import { encodeCbor } from '../bytes/cbor.js'
 import { kindOf } from '../fields/lookup.js'
 import type { SeenAbove } from '../garbage/floor.js'
-import { isMute } from '../garbage/garbage.js'
+import { isTombstone } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { tupleOf } from '../record/claim-tuples.js'
 import type { Entry } from '../record/entry.js'
-import { claimsOf } from '../record/record.js'
+import { fieldStatesOf } from '../record/record.js'
 
 export const SUM_BYTES = 8
 
-export interface TallyTerms {
+export interface ChecksumParams {
   readonly cut: StateVector
   readonly buckets: number
-  /** Hashes of keys that are left out: a record that is always written would move its bucket. */
+  /**
+   * Hashes of keys to exclude, because a record that is written constantly would always move its
+   * bucket.
+   */
   readonly leftOut: ReadonlySet<number>
 }
 
@@ -39,23 +42,29 @@ export interface Sums {
   readonly moved: readonly number[]
 }
 
-/** A tombstone above the cut that was dropped would have moved its bucket without a trace. */
-export function isComparable ({ known, floor }: SeenAbove, cut: StateVector): boolean {
-  return covers(known, cut) && covers(cut, floor.below)
+/**
+ * Whether a shard can be compared at this cut. A purged tombstone above the cut would have changed
+ * its bucket without marking it as moved.
+ */
+export function isComparable ({ known, horizon }: SeenAbove, cut: StateVector): boolean {
+  return covers(known, cut) && covers(cut, horizon.below)
 }
 
 export function isAboveCut ({ incarnation, clock }: Entry, cut: StateVector): boolean {
   return clock >= (cut.get(incarnation) ?? 0)
 }
 
-/** Of its dot, its dates and all that it shows; 0 for a tombstone. No value is decoded. */
-export function hashOfShown (entry: Entry): bigint {
-  if (isMute(entry)) return 0n
+/**
+ * A hash of an entry's dot, timestamps and visible contents, or 0 for a tombstone. No value is
+ * decoded.
+ */
+export function hashOfContents (entry: Entry): bigint {
+  if (isTombstone(entry)) return 0n
   const { key, incarnation, clock, version, stamp, clears, shape, bytes, extra, copied } = entry
-  const claims = claimsOf(entry).filter(claim => !kindOf(claim).isMute(claim))
+  const fieldStates = fieldStatesOf(entry).filter(fieldState => !kindOf(fieldState).isMute(fieldState))
   const head = [key, incarnation, clock, version, stamp, clears, extra?.expires ?? 0,
     extra?.late ?? 0, copied && [copied.of, copied.clock, copied.copies],
-    shape.names.slice(0, shape.set), claims.length > 0 && digest64(encodeCbor(claims.map(tupleOf)))]
+    shape.names.slice(0, shape.set), fieldStates.length > 0 && digest64(encodeCbor(fieldStates.map(tupleOf)))]
   return hashOfText(JSON.stringify(head) + bytes)
 }
 
@@ -67,7 +76,7 @@ export function movedBuckets (all: readonly Sums[], buckets: number): Set<number
   return new Set(all.flatMap(({ moved }) => moved.map(hash => hash % buckets)))
 }
 
-/** The buckets that have moved in none, and differ. */
+/** The buckets that differ and have moved on neither side. */
 export function differingBuckets (a: Sums, b: Sums): number[] {
   const buckets = a.sums.length / SUM_BYTES
   const moved = movedBuckets([a, b], buckets)
@@ -75,21 +84,23 @@ export function differingBuckets (a: Sums, b: Sums): number[] {
     .filter(bucket => !moved.has(bucket) && sumAt(a, bucket) !== sumAt(b, bucket))
 }
 
-/** Has about four entries in each. */
+/** A bucket count that gives about four entries per bucket. */
 export function bucketsFor (entries: number, { maxScrubBuckets }: Limits): number {
   return Math.min(maxScrubBuckets, Math.max(16, Math.ceil(entries / 4)))
 }
 
-export class ShardTally {
-  readonly #terms: TallyTerms
+export class ShardChecksums {
+  readonly #terms: ChecksumParams
   readonly #most: number
   readonly #onCounted: ((entry: Entry, bucket: number) => void) | undefined
   readonly #sums: DataView
   readonly #moved = new Set<number>()
 
-  /** @param onCounted is shown each entry below the cut that is not left out, tombstones too */
+  /**
+   * @param onCounted called for each entry below the cut that is not excluded, including tombstones
+   */
   constructor (
-    terms: TallyTerms,
+    terms: ChecksumParams,
     limits: Limits,
     onCounted?: (entry: Entry, bucket: number) => void
   ) {
@@ -99,7 +110,10 @@ export class ShardTally {
     this.#sums = new DataView(new ArrayBuffer(terms.buckets * SUM_BYTES))
   }
 
-  /** Takes each live entry below the cut once, and each one above it at least once. */
+  /**
+   * Call this exactly once for each live entry below the cut, and at least once for each one above
+   * it.
+   */
   readonly take = (entry: Entry): void => {
     const { cut, buckets, leftOut } = this.#terms
     const hash = hash53(entry.key)
@@ -109,11 +123,11 @@ export class ShardTally {
       return
     }
     const at = hash % buckets * SUM_BYTES
-    this.#sums.setBigUint64(at, this.#sums.getBigUint64(at) + hashOfShown(entry))
+    this.#sums.setBigUint64(at, this.#sums.getBigUint64(at) + hashOfContents(entry))
     this.#onCounted?.(entry, hash % buckets)
   }
 
-  /** Null where more records have moved than limits.maxScrubMovedKeys. */
+  /** Null if more than limits.maxScrubMovedKeys records have moved. */
   get sums (): Sums | null {
     if (this.#moved.size > this.#most) return null
     return { sums: new Uint8Array(this.#sums.buffer), moved: [...this.#moved] }

@@ -1,22 +1,21 @@
 /**
- * The sketch of one placement group. Each shard is two items: its entries, and its committed
- * cursors. Sketches add up, so any pair of nodes has one sketch of all the groups that it shares.
+ * The sketch of one placement group. Each shard contributes two items: its entries and its
+ * committed cursors. Sketches add up, so two nodes can compare all their shared groups with one
+ * sketch.
  *
- * Every change of a digest marks its item, and the next round brings the marked ones up to date. A
- * shard that changes a thousand times between two rounds costs one update.
- *
- *   invariants   after `update`, values, symbols and probes are those of the present digests
- *                memory: 66 bytes for each shard
+ * A change of a digest only marks its item as dirty, and the next round updates the dirty items. A
+ * shard that changes a thousand times between two rounds costs one update. After `update`, the
+ * values, symbols and probes match the current digests. A sketch takes 66 bytes per shard.
  */
 import { PROBE_BYTES, toggleProbe } from './probes.js'
-import { addItem, addSymbols, minus, noSymbols, valueOfItem, type ItemValue,
+import { addItem, addSymbols, subtractMod, emptySymbols, valueOfItem, type ItemValue,
   type Symbols } from './symbols.js'
 
 export type ItemKind = 'entries' | 'cursors'
 export const ITEMS_PER_SHARD = 2
 export const VALUE_BYTES = 8
 
-/** Of 30,000 shards in 64 groups, enough for 900 that differ. Later symbols take a pass. */
+/** With 30,000 shards in 64 groups, enough for 900 differences. More symbols need a full pass. */
 const KEPT_SYMBOLS_PER_SHARD = 4
 
 export function itemOf (shard: number, kind: ItemKind): number {
@@ -35,15 +34,15 @@ export class GroupSketch {
   readonly probes = new Uint8Array(PROBE_BYTES)
   readonly #shards: readonly number[]
   readonly #kept: Symbols
-  /** Two halves for each place. Items have places in the order of their numbers. */
+  /** The two halves of each item's value, in the order of the item numbers. */
   readonly #values: Uint32Array
   readonly #isMarked: Uint8Array
   #filled = 0
 
-  /** @param shards of the group, ascending */
+  /** @param shards the shards of the group, ascending */
   constructor (shards: readonly number[]) {
     this.#shards = shards
-    this.#kept = noSymbols(shards.length * KEPT_SYMBOLS_PER_SHARD)
+    this.#kept = emptySymbols(shards.length * KEPT_SYMBOLS_PER_SHARD)
     this.#values = new Uint32Array(this.places * 2)
     this.#isMarked = new Uint8Array(this.places).fill(1)
   }
@@ -53,17 +52,17 @@ export class GroupSketch {
     return this.#shards.length * ITEMS_PER_SHARD
   }
 
-  /** How many of them have something. */
+  /** How many items are not empty. */
   get filled (): number {
     return this.#filled
   }
 
-  /** @param placeInGroup of the shard whose digest has changed */
+  /** Marks an item as dirty. @param placeInGroup the index of its shard within the group */
   mark (placeInGroup: number, kind: ItemKind): void {
     this.#isMarked[itemOf(placeInGroup, kind)] = 1
   }
 
-  /** @param digestOf as valueOfItem takes it */
+  /** @param digestOf returns the digest of an item, or null if the item is empty */
   update (digestOf: (shard: number, kind: ItemKind) => string | null): void {
     const marks = this.#isMarked
     for (let place = marks.indexOf(1); place >= 0; place = marks.indexOf(1, place + 1)) {
@@ -72,7 +71,7 @@ export class GroupSketch {
       const [low, high] = valueOfItem(item, digestOf(shardOfItem(item), kindOfItem(item)))
       const [oldLow, oldHigh] = this.valueAt(place)
       if (low === oldLow && high === oldHigh) continue
-      addItem(this.#kept, item, minus(low, oldLow), minus(high, oldHigh))
+      addItem(this.#kept, item, subtractMod(low, oldLow), subtractMod(high, oldHigh))
       toggleProbe(this.probes, item, high ^ oldHigh)
       this.#filled += Number(low + high > 0) - Number(oldLow + oldHigh > 0)
       this.#values[2 * place] = low
@@ -88,7 +87,7 @@ export class GroupSketch {
     return [this.#values[2 * place] as number, this.#values[2 * place + 1] as number]
   }
 
-  /** Adds the group's symbols to these, however many they are. */
+  /** Adds the group's sketch to `symbols`, which may have any length. */
   addTo (symbols: Symbols): void {
     if (symbols.length <= this.#kept.length) return addSymbols(symbols, this.#kept)
     for (let place = 0; place < this.places; place++) {

@@ -1,12 +1,12 @@
 /**
- * Probes tell about how many items differ between two replicas, so that the first answer has
- * enough symbols. Each item is in one probe, a byte that is the exclusive or of its items. Half of
- * all items share the first 16 probes, a quarter the next 16, and so on. The more items differ, the
- * more probes do. The error is about a fifth.
+ * Probes estimate how many items differ between two replicas, so that the first answer has enough
+ * symbols. Each item belongs to one probe, a byte that is the XOR of its items. Half of all items
+ * share the first 16 probes, a quarter the next 16, and so on. The more items differ, the more
+ * probes do. The error is about 20 %.
  *
  * Source: Flajolet & Martin, "Probabilistic Counting Algorithms for Data Base Applications" (1985).
  */
-import { scrambled } from './symbols.js'
+import { mixBits } from './symbols.js'
 
 const PROBES_PER_LEVEL = 16
 /** Enough for 2^17 items: the shards and the cursors of the largest cache. */
@@ -17,9 +17,9 @@ export const PROBE_BYTES = PROBES_PER_LEVEL * LEVELS
 const SEEN_SHARE = 255 / 256
 const GUESS_STEP = 1.05
 
-/** Puts a half of the item's value into its probe, or takes it out again. */
+/** XORs one half of an item's value into its probe. A second call removes it again. */
 export function toggleProbe (probes: Uint8Array, item: number, half: number): void {
-  const bits = scrambled(~item)
+  const bits = mixBits(~item)
   const level = Math.min(Math.clz32(bits), LEVELS - 1)
   const at = level * PROBES_PER_LEVEL + bits % PROBES_PER_LEVEL
   probes[at] = probes[at] as number ^ half
@@ -29,8 +29,8 @@ export function addProbes (probes: Uint8Array, others: Uint8Array): void {
   for (let at = 0; at < PROBE_BYTES; at++) probes[at] = probes[at] as number ^ others[at] as number
 }
 
-/** The number of differing items at which as many probes are expected to differ; up to `most`. */
-export function estimateOf (theirs: Uint8Array, ours: Uint8Array, most: number): number {
+/** Estimates the number of differing items from the differing probes, up to `most`. */
+export function estimateDifferences (theirs: Uint8Array, ours: Uint8Array, most: number): number {
   const differing = theirs.reduce((sum, probe, at) => sum + Number(probe !== ours[at]), 0)
   let items = Math.max(1, differing)
   while (items < most && expectedAt(items) < differing) items *= GUESS_STEP

@@ -1,9 +1,7 @@
 /**
- * The cursors of parents, as those of their heirs (SPEC R64). Each child of a split has the cursor
- * of its parent. A merged shard has those of both siblings side by side. Where one of them is
- * lacking, the keys of that sibling count as unread.
- *
- *   invariants   an inherited cursor promises nothing that its parents had not promised
+ * Inheriting cursors (SPEC R64). Each child of a split gets the cursor of its parent. A merged
+ * shard combines the cursors of both siblings, and if one is missing, the keys of that sibling
+ * count as unread. An inherited cursor never promises more than those of its parents did.
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { EMPTY_VECTOR, join, type StateVector } from '../base/state-vector.js'
@@ -17,11 +15,12 @@ type Side = readonly [cursor: Cursor, shift: number]
 type Encoded = readonly [shard: number, cursor: Uint8Array]
 
 /**
- * @param cursors of one reader, at most one for each shard or parent
- * @param pick chooses where a shard has one of its own. Default: that one, which has come further
- * @returns cursors of shards only
+ * Converts the cursors of parent shards to those of their current descendants.
+ * @param cursors the cursors of one reader, at most one for each shard or parent
+ * @param pick chooses if a shard already has its own cursor. Default: that one, which is further on
+ * @returns cursors of current shards only
  */
-export function passedOn (
+export function inheritCursors (
   cursors: readonly Cursor[],
   { generations }: Topology,
   pick = (own: Cursor, _inherited: Cursor): Cursor => own
@@ -46,8 +45,11 @@ export function passedOn (
   return [...byShard.values()]
 }
 
-/** The same for encoded ones. Those of shards stay as they are. @throws CursorError */
-export function inheritedCursors (
+/**
+ * The same for encoded cursors. Those of current shards stay unchanged.
+ * @throws CursorError
+ */
+export function inheritEncodedCursors (
   cursors: readonly Encoded[],
   topology: Topology,
   limits: Limits
@@ -56,7 +58,7 @@ export function inheritedCursors (
     .map(([shard, bytes]) => decodeCursor(bytes, shard, limits))
   return [
     ...new Map([
-      ...passedOn(parents, topology).map((it): Encoded => [it.shard, encodeCursor(it)]),
+      ...inheritCursors(parents, topology).map((it): Encoded => [it.shard, encodeCursor(it)]),
       ...cursors.filter(([shard]) => !topology.isParent(shard))
     ])
   ]
@@ -65,7 +67,8 @@ export function inheritedCursors (
 function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
   const cursors = sides.map(([cursor]) => cursor)
   const [later = 0, earlier = 0] = cursors.map(it => it.generation).sort((a, b) => b - a)
-  // A new start of either side has to give a later one. Of a date only the starts since then count.
+  // A restart on either side must give a greater sum. If a generation is a timestamp, only the
+  // restarts since then are added.
   const generation = later + earlier % VERSION_UNITS_PER_MS
   const [usedAt = 0, switchedAt = 0, term = 0, latestTerm = 0] =
     (['usedAt', 'switchedAt', 'term', 'latestTerm'] as const)
@@ -75,21 +78,21 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
     const isExpired = cursors.some(it => it.isExpired === true)
     return { ...forgottenAt(shard, generation), ...fence, ...isExpired && { isExpired } }
   }
-  const dates = {
+  const timestamps = {
     ...usedAt > 0 && { usedAt },
     ...switchedAt > generation && { switchedAt },
     ...fence
   }
-  // Its program has yet to be told of a reset, and only a start tells that.
+  // The program still has to be notified of a reset, and only a start cursor does that.
   const starts = cursors.filter(it => it.generation > 0 && isStart(it))
   if (starts.length > 0) {
     const isReplay = starts.every(it => it.isReplay === true)
-    return { ...startOf(shard, generation), ...dates, ...isReplay && { isReplay } }
+    return { ...startOf(shard, generation), ...timestamps, ...isReplay && { isReplay } }
   }
   const both = (of: (cursor: Cursor) => StateVector | undefined): StateVector =>
     sides.map(([it, shift]) => shiftedVector(of(it) ?? EMPTY_VECTOR, shift)).reduce(join)
   const skipped = both(it => it.origin?.skipped)
-  // Of a side without a round nobody knows where that would end, so no round can stand for both.
+  // If one side has no round, it is unknown where its round would end, so no round can cover both.
   const hasRound = cursors.length > 1 && cursors.every(it => it.round !== undefined)
   const round = hasRound && {
     since: both(it => it.round?.since),
@@ -100,12 +103,12 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
     shard,
     generation,
     seen: both(it => it.seen),
-    witness: both(it => it.witness),
-    floor: both(it => it.floor),
+    readDependency: both(it => it.readDependency),
+    horizon: both(it => it.horizon),
     retired: both(it => it.retired),
     ...round && { round },
-    ...skipped.size > 0 && { origin: { began: both(it => it.origin?.began ?? it.floor), skipped } },
+    ...skipped.size > 0 && { origin: { began: both(it => it.origin?.began ?? it.horizon), skipped } },
     ...term > 0 && { term },
-    ...dates
+    ...timestamps
   }, generation)
 }

@@ -1,34 +1,35 @@
 /**
- * An heir takes all dots of its parent (SPEC R60), and those of other keys stand in it as
- * superseded. So its state vector is that of its parent, or the two of merged siblings side by
- * side. Every replica comes to the same heirs, whenever it follows.
+ * Partitioning updates. A child shard inherits all dots of its parent (SPEC R60), and those of
+ * other keys count as superseded in it. Its state vector is thus that of its parent, or the union
+ * of those of two merged siblings. Every replica arrives at the same child shards, whenever it
+ * applies the change.
  */
 import { filterTable, routeAt, type TombstoneTable } from '../archive/table.js'
 import { decodeImported, encodeImported } from '../log/imported-tombstones.js'
 import type { Limits } from '../limits.js'
-import { partsOfDelta, withPremise } from '../log/premise.js'
+import { partsOfDelta, withDependency } from '../log/premise.js'
 import { type Run, runsOf } from '../log/run.js'
 import { decodeUpdate, encodeUpdate } from '../log/update.js'
 import type { Route } from '../topology/generations.js'
 import type { Topology } from '../topology/topology.js'
 import { shiftedEntry, shiftedId, shiftedVector } from './shifting.js'
-import type { Inheriting } from '../blocks/salvage.js'
+import type { BlobConverter } from '../blocks/salvage.js'
 
-/** For each of these ways from a parent, the update that has its part of the runs. */
-export function partedRuns (
+/** For each route from a parent to a child, the update that holds that child's part of the runs. */
+export function partitionRuns (
   runs: readonly Run[],
   parent: number,
   routes: readonly Route[],
   topology: Topology
 ): Uint8Array[] {
   const { generations } = topology
-  const ways = runs.map(({ entries }) =>
+  const entryRoutes = runs.map(({ entries }) =>
     entries?.map(({ key }): Route => [topology.shardOf(key), generations.shiftOf(parent, key)])
   )
-  return routes.map(([heir, shift]) =>
+  return routes.map(([child, shift]) =>
     encodeUpdate(runs.flatMap(({ incarnation, clock, length, entries }, i) => {
       const own = (entries ?? [])
-        .filter((_, place) => ways[i]?.[place]?.[0] === heir && ways[i][place][1] === shift)
+        .filter((_, place) => entryRoutes[i]?.[place]?.[0] === child && entryRoutes[i][place][1] === shift)
         .map(entry => shiftedEntry(entry, shift))
       return runsOf(shiftedId(incarnation, shift), clock, clock + length, own)
     }))
@@ -36,10 +37,11 @@ export function partedRuns (
 }
 
 /**
- * The same for a delta that a replica has made before it followed. That of a shard stays as it is.
+ * The same for a delta that a replica made before it applied the change. The delta of a current
+ * shard is returned unchanged.
  * @throws UpdateRefusedError, NewerReleaseError
  */
-export function partedDelta (
+export function partitionDelta (
   [parent, delta]: readonly [shard: number, delta: Uint8Array],
   topology: Topology,
   limits: Limits,
@@ -48,25 +50,25 @@ export function partedDelta (
   if (!topology.isParent(parent)) return [[parent, delta]]
   const imported = decodeImported(delta)
   if (imported !== undefined) {
-    return routes.map(([heir, shift]) => {
+    return routes.map(([child, shift]) => {
       const incarnation = shiftedId(imported.incarnation, shift)
       const table = filterTable(
         imported.table,
-        row => isOfShard(imported.table, row, heir, topology)
+        row => isOfShard(imported.table, row, child, topology)
       )
-      return [heir, encodeImported({ ...imported, incarnation, table })]
+      return [child, encodeImported({ ...imported, incarnation, table })]
     })
   }
-  const { premise, update } = partsOfDelta(delta, limits)
-  const parts = update && partedRuns(decodeUpdate(update, limits), parent, routes, topology)
-  return routes.map(([heir, shift], i) => {
+  const { dependency, update } = partsOfDelta(delta, limits)
+  const parts = update && partitionRuns(decodeUpdate(update, limits), parent, routes, topology)
+  return routes.map(([child, shift], i) => {
     const part = parts?.[i] ?? null
-    if (part !== null && premise.size === 0) return [heir, part]
-    return [heir, withPremise({ premise: shiftedVector(premise, shift), update: part })]
+    if (part !== null && dependency.size === 0) return [child, part]
+    return [child, withDependency({ dependency: shiftedVector(dependency, shift), update: part })]
   })
 }
 
-/** A compacted tombstone without a route may be of any shard. */
+/** A compacted tombstone without a route may belong to any shard. */
 export function isOfShard (
   table: TombstoneTable,
   row: number,
@@ -77,11 +79,11 @@ export function isOfShard (
   return route === undefined || topology.shardOfRoute(route) === shard
 }
 
-/** For a salvage, which takes one way from a parent at a time. */
-export function inheriting (parent: number, route: Route, topology: Topology): Inheriting {
+/** The converter for a salvage, which handles one route from a parent at a time. */
+export function blobConverterFor (parent: number, route: Route, topology: Topology): BlobConverter {
   return {
     delta: (delta, limits) =>
-      partedDelta([parent, delta], topology, limits, [route])[0]?.[1] ?? delta,
+      partitionDelta([parent, delta], topology, limits, [route])[0]?.[1] ?? delta,
     vector: vector => shiftedVector(vector, route[1])
   }
 }

@@ -1,123 +1,131 @@
 /**
- * Makes the heirs of parents, a block at a time, while these go on taking writes (SPEC R60, R61).
+ * Makes the child shards of parents, a block at a time, while these go on taking writes (SPEC R60,
+ * R61).
  *
- *   copy the logs into the heirs --> fold them --> done, in a step in which nothing is left
+ *   copy the logs into the child shards --> fold them --> done, in a step in which nothing is left
  *        ^                               |
  *        +-- a parent has logged more ---+
  *
- *   invariants   nobody but this object uses the heirs before its last step
+ *   invariants   nobody but this object uses the child shards before its last step
  *                after that step their snapshots have all that the parents have logged
  *                each step leaves less to do than the one before, whatever the parents log
  */
 import { filterArchive } from '../archive/archive.js'
 import { entriesBelow } from '../cursor.js'
 import { cutBlock } from '../blocks/block.js'
-import { type FoldedShard, ShardFold } from '../blocks/fold.js'
+import { type CompactedShard, ShardCompaction } from '../blocks/fold.js'
 import { LogError } from '../errors.js'
-import type { Floor } from '../garbage/floor.js'
+import type { Horizon } from '../garbage/floor.js'
 import type { Shard } from '../shard.js'
 import { finish } from '../steps.js'
 import type { Route } from '../topology/generations.js'
 import type { Topology } from '../topology/topology.js'
-import { isOfShard, partedRuns } from './parting.js'
-import { shiftedFloor } from './shifting.js'
+import { isOfShard, partitionRuns } from './parting.js'
+import { shiftedHorizon } from './shifting.js'
 
-interface Heir {
+interface Child {
   readonly found: Shard
   readonly blocks: Uint8Array[]
-  fold?: ShardFold
-  /** Null while the blocks lack something of the heir. */
+  fold?: ShardCompaction
+  /** Null while the blocks do not cover the whole child shard. */
   snapshot: Uint8Array | null
 }
 
-export interface Bequest {
+export interface SplitSource {
   readonly parent: Shard
-  /** The ways on which it gives something. */
+  /** The routes from this parent to its children. */
   readonly routes: readonly Route[]
 }
 
-interface Copying extends Bequest {
+interface Copying extends SplitSource {
   readonly copied: Map<number, number>
-  readonly floor: Floor
-  /** The dots that the last step has left to be copied. */
+  readonly horizon: Horizon
+  /** How many dots were still to be copied after the last step. */
   left: number
 }
 
 export class ShardSplit {
   readonly #parents: readonly Copying[]
-  readonly #heirs: ReadonlyMap<number, Heir>
+  readonly #children: ReadonlyMap<number, Child>
   readonly #history: string
-  #hasFloors = false
+  #hasHorizons = false
 
   /**
-   * @param heirs empty shards, one at the end of each way
-   * @param isFolded whether a store needs them
-   * @throws StoreError if the tombstone pages of a parent cannot be read now. The parent stays
+   * @param children empty shards, one for the end of each route
+   * @param isFolded whether to compact the children into blocks for a store
+   * @throws StoreError if the tombstone pages of a parent cannot be read now. The parent is
+   *   unaffected
    */
   constructor (
-    bequests: readonly Bequest[],
-    heirs: readonly Shard[],
+    sources: readonly SplitSource[],
+    children: readonly Shard[],
     private readonly topology: Topology,
     private readonly isFolded: boolean
   ) {
-    for (const { parent } of bequests) finish(parent.loadingArchive())
-    this.#parents = bequests.map(it => ({
+    for (const { parent } of sources) finish(parent.loadingArchive())
+    this.#parents = sources.map(it => ({
       ...it,
       copied: new Map(),
-      floor: it.parent.floor,
+      horizon: it.parent.horizon,
       left: Infinity
     }))
-    this.#heirs = new Map(heirs.map(found => [found.shard, { found, blocks: [], snapshot: null }]))
+    this.#children = new Map(children.map(found => [found.shard, { found, blocks: [], snapshot: null }]))
     this.#history = topology.history
   }
 
-  /** Else it has to begin anew: a copied entry may be one that a dropped tombstone hid. */
-  isValidFor (bequests: readonly Bequest[]): boolean {
-    return this.topology.history === this.#history && bequests.length === this.#parents.length &&
-      this.#parents.every(({ parent, floor }, i) =>
-        parent === bequests[i]?.parent && parent.floor === floor
+  /**
+   * Whether the split can continue. If not, it has to restart, because a purged tombstone may have
+   * hidden a copied entry.
+   */
+  isValidFor (sources: readonly SplitSource[]): boolean {
+    return this.topology.history === this.#history && sources.length === this.#parents.length &&
+      this.#parents.every(({ parent, horizon }, i) =>
+        parent === sources[i]?.parent && parent.horizon === horizon
       )
   }
 
-  /** After the last step, each with what its store needs, where it has one. */
-  get heirs (): Array<readonly [found: Shard, folded: FoldedShard | null]> {
-    return [...this.#heirs.values()].map(({ found, blocks, snapshot }) => [
+  /** The children after the last step, each with its blocks and snapshot if a store needs them. */
+  get children (): Array<readonly [found: Shard, folded: CompactedShard | null]> {
+    return [...this.#children.values()].map(({ found, blocks, snapshot }) => [
       found,
       snapshot && { snapshot, blocks }
     ])
   }
 
-  /** @returns whether it was the last. */
+  /** @returns whether this was the last step */
   step (): boolean {
     let blocks = 0
     for (const it of this.#parents) {
       blocks += this.#catchUp(it)
       if (it.left > 0) return false
     }
-    for (const { routes, floor } of this.#hasFloors ? [] : this.#parents) {
-      for (const [heir, shift] of routes) {
+    for (const { routes, horizon } of this.#hasHorizons ? [] : this.#parents) {
+      for (const [child, shift] of routes) {
         const archive = filterArchive(
-          floor.archive,
-          (table, row) => isOfShard(table, row, heir, this.topology)
+          horizon.archive,
+          (table, row) => isOfShard(table, row, child, this.topology)
         )
-        this.#heirs.get(heir)?.found.restoreFloor({ ...shiftedFloor(floor, shift), archive })
+        this.#children.get(child)?.found.restoreHorizon({ ...shiftedHorizon(horizon, shift), archive })
       }
     }
-    this.#hasFloors = true
+    this.#hasHorizons = true
     if (!this.isFolded) return true
-    const heirs = [...this.#heirs.values()]
-    for (const heir of heirs) {
-      heir.fold ??= new ShardFold(heir.found, heir.found.limits)
-      for (let left = blocks; left > 0 && heir.snapshot === null; left--) {
-        const { block, snapshot } = heir.fold.step()
-        heir.blocks.push(block)
-        heir.snapshot = snapshot
+    const children = [...this.#children.values()]
+    for (const child of children) {
+      child.fold ??= new ShardCompaction(child.found, child.found.limits)
+      for (let left = blocks; left > 0 && child.snapshot === null; left--) {
+        const { block, snapshot } = child.fold.step()
+        child.blocks.push(block)
+        child.snapshot = snapshot
       }
     }
-    return heirs.every(({ snapshot }) => snapshot !== null)
+    return children.every(({ snapshot }) => snapshot !== null)
   }
 
-  /** Copies as much as was logged since the last step, and a block more. @returns how many */
+  /**
+   * Copies as much as was logged since the last step, plus one block.
+   * @returns the number of blocks
+   */
   #catchUp (it: Copying): number {
     const left = (): number => entriesBelow(it.parent.stateVector) - entriesBelow(it.copied)
     let blocks = 0
@@ -129,13 +137,13 @@ export class ShardSplit {
 
   #copy ({ parent: { shard, stateVector, log, limits }, routes, copied }: Copying): void {
     const runs = cutBlock(log, copied, stateVector, limits)
-    for (const [i, part] of partedRuns(runs, shard, routes, this.topology).entries()) {
-      const heir = this.#heirs.get((routes[i] as Route)[0]) as Heir
-      const result = heir.found.merge(part, true)
+    for (const [i, part] of partitionRuns(runs, shard, routes, this.topology).entries()) {
+      const child = this.#children.get((routes[i] as Route)[0]) as Child
+      const result = child.found.merge(part, true)
       if (result.outcome === 'gap' || result.outcome === 'refused') {
         throw new LogError(`shard ${shard} could not be copied to its new shards`, result)
       }
-      heir.snapshot = null
+      child.snapshot = null
     }
     for (const run of runs) copied.set(run.incarnation, run.clock + run.length)
   }

@@ -1,9 +1,9 @@
 /**
- * A hash table from the hashes of keys to the ids of records, and from ids to places. It holds no
- * keys: the caller compares them. An id stays the same for as long as its record exists.
+ * A hash table from key hashes to record ids, and from ids to places. It holds no keys, so the
+ * caller compares them. An id stays the same for as long as its record exists.
  *
- * It uses linear hashing (Litwin, 1980): each new id splits one bucket, so the table is never
- * rebuilt in one pause. One array holds everything, in rows of four numbers. Row n has the hash,
+ * It uses linear hashing (Litwin, 1980): each new id splits one bucket, so there is never a pause
+ * to rebuild the table. One array holds everything, in rows of four numbers. Row n has the hash,
  * the next id in the same bucket and the place of id n, and the first id in bucket n.
  */
 import type { Places } from './pages.js'
@@ -17,9 +17,9 @@ const GROWTH = 1.5
 
 export class KeyIndex implements Places {
   size = 0
-  /** All ids are below it. It is also the number of buckets. */
+  /** An exclusive upper bound on the ids. It is also the number of buckets. */
   end = 1
-  /** At most 64 bytes, which V8 allocates cheaply on its heap. */
+  /** It starts at 64 bytes, the most that V8 allocates cheaply on its heap. */
   #rows = new Int32Array(4 * ROW)
   /** The greatest power of two up to `end`. */
   #level = 1
@@ -69,7 +69,7 @@ export class KeyIndex implements Places {
     this.size--
   }
 
-  /** Where the first id of the hash's bucket is. */
+  /** The index in `#rows` of the first id in the hash's bucket. */
   #headOf (hash: number): number {
     const bucket = hash & this.#level * 2 - 1
     return (bucket < this.end ? bucket : bucket - this.#level) * ROW + FIRST

@@ -20,11 +20,11 @@ const USED_AT = 6
 /** A page with at most this share in use is worth compacting. */
 const SPARSE = 0.75
 const GROWTH = 1.5
-/** The heap objects of a page. */
+/** The size of the heap objects of a page. */
 const PAGE_OVERHEAD_BYTES = 330
 
 export const CELL_HEADER_BYTES = 8
-/** It fits into any sparse page. */
+/** A cell of this size fits into any sparse page. */
 export const MAX_CELL_BYTES = PAGE_BYTES * (1 - SPARSE) - ALIGNMENT
 
 export class Page {
@@ -62,20 +62,20 @@ function aligned (bytes: number): number {
   return bytes + ALIGNMENT - 1 & -ALIGNMENT
 }
 
-/** Knows where each cell is. */
+/** Maps the id of each cell to its place. */
 export interface Places {
   placeOf(id: number): number
   setPlace(id: number, place: number): void
 }
 
 export class Pages {
-  /** All the memory that it holds. */
+  /** The total memory of all pages. */
   bytes = 0
   liveBytes = 0
   readonly #places: Places
   #pages: Array<Page | undefined> = []
   #current = 0
-  /** Pages that were sparse when a cell of theirs was released, the earliest first. */
+  /** A FIFO queue of the pages that were sparse when one of their cells was released. */
   readonly #sparse: number[] = []
 
   constructor (places: Places) {

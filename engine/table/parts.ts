@@ -2,15 +2,15 @@
  * A part is one entry of a packed record.
  *
  *   part   head (4) | incarnation (4) | clock (6) | version (8) | more numbers (8 each) | values
- *   head   length of the values (14 bits) | flags (5 bits) | number of the shape (13 bits)
+ *   head   length of the values (14 bits) | flags (5 bits) | number of the field layout (13 bits)
  *
- * The further numbers are the stamp where it differs from the version, the expiry, the write time
- * of a put with a position, and the three numbers of a copy's lineage. These bytes never leave
- * memory, so their layout may change freely.
+ * The optional numbers are the stamp if it differs from the version, the expiry, the write time of
+ * a put with a position, and the three numbers of a copy's lineage. These bytes never leave memory,
+ * so their layout may change freely.
  */
 import { latin1Of } from '../bytes/byte-reader.js'
 import type { WrittenBuffer } from '../bytes/byte-writer.js'
-import { NO_CLAIMS } from '../fields/claims.js'
+import { NO_FIELD_STATES } from '../fields/claims.js'
 import { Entry } from '../record/entry.js'
 import { NO_ROW } from '../row/row.js'
 import type { Cut, Shape } from '../row/shape.js'
@@ -31,7 +31,9 @@ export const PART_HEADER_BYTES = 22
 const NUMBER_BYTES = 8
 const HALF = 2 ** 32
 
-/** Whether a part can hold the entry: it has values, and neither unsets nor was raised. */
+/**
+ * Whether the entry can be packed: it has values, has no unsets, and its version was not raised.
+ */
 export function isPackable ({ shape, extra }: Entry): boolean {
   return shape.set > 0 && shape.set === shape.names.length && (extra === null || extra.late === 0)
 }
@@ -51,7 +53,7 @@ export function sizeOfPart (entry: Entry): number {
   return valuesOffset(flagsOf(entry)) + entry.bytes.length
 }
 
-/** The functions below that take a head are given this number. */
+/** Reads the head of a part, which the functions below take as `head`. */
 export function headAt ({ view }: Page, at: number): number {
   return view.getInt32(at, true)
 }
@@ -119,13 +121,13 @@ function writeNumber (view: DataView, at: number, number: number): number {
   return at + NUMBER_BYTES
 }
 
-/** Some bytes of a page, with a character for each. One call of the runtime serves all parts. */
+/** A range of a page as a Latin-1 string, so that one native call serves all parts of a record. */
 export interface PageText {
   readonly text: string
   readonly from: number
 }
 
-/** @param text has the part. Without it, the values get a string of their own */
+/** @param text a string that contains the part. Without it, the values get their own string */
 export function readPart (
   page: Page,
   at: number,
@@ -147,8 +149,8 @@ export function readPart (
     const after = (flags: number): number => view.getFloat64(at + valuesOffset(head & flags), true)
     const expires = (head & EXPIRES) === 0 ? 0 : after(HAS_STAMP)
     entry.extra = (head & HAS_WRITTEN) === 0
-      ? { expires, late: 0, claims: NO_CLAIMS }
-      : { expires, late: 0, written: after(HAS_STAMP | EXPIRES), claims: NO_CLAIMS }
+      ? { expires, late: 0, fieldStates: NO_FIELD_STATES }
+      : { expires, late: 0, written: after(HAS_STAMP | EXPIRES), fieldStates: NO_FIELD_STATES }
   }
   if ((head & IS_COPY) !== 0) {
     const before = (numbers: number): number => view.getFloat64(from - numbers * NUMBER_BYTES, true)
@@ -159,8 +161,8 @@ export function readPart (
 
 /**
  * Moves a part down to `to`, with only the values that the cut keeps.
- * @param shapeNumber of the cut's shape
- * @returns where the part ends now
+ * @param shapeNumber the number of the cut's field layout
+ * @returns the new end of the part
  */
 export function cutPart (
   page: Page,

@@ -26,12 +26,12 @@ import { clears, clockAt, cutPart, headAt, incarnationAt, isExpiring, isPackable
   type PageText } from './parts.js'
 import { ShapeNumbers } from './shape-numbers.js'
 
-/** Each write looks at all parts of its record. */
+/** This is limited because each write scans all parts of its record. */
 const MAX_PARTS = 32
 const SMALL_CELL_BYTES = 1024
 const KEY_AT = CELL_HEADER_BYTES + 2
 
-/** The records of a shard, for readers. A change to a copy changes nothing in the shard. */
+/** Read access to a shard's records. Packed ones are copied, so changing them has no effect. */
 export interface Records extends Iterable<[key: string, head: Entry]> {
   readonly size: number
   /** The first entry of a record. */
@@ -39,24 +39,24 @@ export interface Records extends Iterable<[key: string, head: Entry]> {
   /** The first entry of the record that an entry of the log belongs to. */
   headOf(entry: Entry): Entry
   has(key: string): boolean
-  /** An iteration sees each record once that exists throughout it. */
+  /** An iteration visits each record that exists throughout it exactly once. */
   keys(): IterableIterator<string>
   values(): IterableIterator<Entry>
 }
 
 export interface PartSink {
-  /** A part has lost its last field. The incarnation is 0 if it was pending. */
+  /** Reports that a part has lost its last field. The incarnation is 0 if it was pending. */
   onSuperseded(incarnation: number, clock: number): void
 }
 
 /**
- * The last lookup: a write looks its key up several times. There is one for all tables, because a
- * caller's key may keep a long text in memory (base/own-text.ts).
+ * Caches the last lookup, because a write looks up its key several times. All tables share it,
+ * since a caller's key may keep a long string alive (see detachedText).
  */
 const last = { index: undefined as KeyIndex | undefined, key: '', hash: 0, id: 0 }
 
 export class RecordTable implements Records {
-  /** A place below 0 is the negated handle of a first entry. */
+  /** A negative place is the negated handle of the first entry of an unpacked record. */
   readonly #index = new KeyIndex()
   readonly #pages = new Pages(this.#index)
   readonly #shapes = new ShapeNumbers()
@@ -64,7 +64,7 @@ export class RecordTable implements Records {
   readonly #limits: Pick<Limits, 'maxRecordBytes'>
   readonly #seed: number
 
-  /** @param seed random, so that nobody can choose keys that collide */
+  /** @param seed should be random, so that callers cannot choose colliding keys */
   constructor (limits: Pick<Limits, 'maxRecordBytes'>, seed: number) {
     this.#limits = limits
     this.#seed = seed | 0
@@ -113,7 +113,7 @@ export class RecordTable implements Records {
     return isSame || keyIn(page, cell) === key
   }
 
-  /** For the key that `find` has just missed. */
+  /** Allocates an id for the key that `find` has just missed. */
   #newId (): number {
     return last.id = this.#index.add(last.hash)
   }
@@ -181,12 +181,12 @@ export class RecordTable implements Records {
     for (const head of this.values()) yield [head.key, head]
   }
 
-  /** As `values`, with null for each packed record. */
+  /** Like `values`, but yields null for each packed record. */
   *objects (): IterableIterator<Entry | null> {
     for (const id of this.#ids()) yield this.isPacked(id) ? null : this.headAt(id)
   }
 
-  /** Whether there is no such record, or it is packed and all of it is older than this write. */
+  /** Whether the record is absent, or is packed and entirely older than this write. */
   isLatest (key: string, version: number, stamp: number): boolean {
     const id = this.find(key)
     const place = this.#index.placeOf(id)
@@ -199,12 +199,13 @@ export class RecordTable implements Records {
   }
 
   /**
-   * Merges an entry that loses nothing into a record that is new or packed, and stays packed. The
-   * result is that of `admit` in record/record.ts. The object is not kept.
-   * @returns the id of the record; 0 in any other case, and then nothing has changed
+   * The fast path of a write. It applies if the entry loses nothing, and the record is new or
+   * packed and can stay packed. The result equals that of `admit` in record/record.ts. The entry
+   * object is not retained.
+   * @returns the id of the record, or 0 if the fast path does not apply and nothing has changed
    */
   put (entry: Entry, sink: PartSink): number {
-    if (!isPackable(entry) || !this.#shapes.hasRoom(MAX_PARTS)) return 0
+    if (!isPackable(entry) || !this.#shapes.hasCapacity(MAX_PARTS)) return 0
     const [id, size] = [this.find(entry.key), sizeOfPart(entry)]
     if (id === 0) return this.#store(0, entry, size)
     const place = this.#index.placeOf(id)
@@ -235,7 +236,7 @@ export class RecordTable implements Records {
       head = headAt(page, at)
       const [other, order] = [this.#shapes.at(shapeNumberOf(head)),
         orderAgainst(page, at, version, stamp)]
-      if (order === 0) return -1 // dots decide
+      if (order === 0) return -1 // the dots break the tie
       if (order < 0) {
         if (clears(head) || cutOf(other, shape).shape !== other) return -1
         laterBytes += lengthOf(head)
@@ -279,8 +280,8 @@ export class RecordTable implements Records {
 
   /**
    * Writes linked entries into a new cell.
-   * @param known the id of their record, which is objects; 0 for a new record
-   * @param partBytes of all entries
+   * @param known the id of their unpacked record, or 0 for a new record
+   * @param partBytes the packed size of all entries
    * @returns the id, or 0 if they are too large
    */
   #store (known: number, head: Entry, partBytes: number): number {
@@ -330,9 +331,11 @@ export class RecordTable implements Records {
     return head
   }
 
-  /** Packs a record if it can be. @returns its first entry then, which has become a copy */
+  /**
+   * Packs a record if possible. @returns its first entry, now a copy, or undefined if it did not
+   */
   pack (id: number): Entry | undefined {
-    if (this.#index.placeOf(id) >= 0 || !this.#shapes.hasRoom(MAX_PARTS)) return undefined
+    if (this.#index.placeOf(id) >= 0 || !this.#shapes.hasCapacity(MAX_PARTS)) return undefined
     const head = this.headAt(id)
     let [parts, bytes] = [0, 0]
     for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
@@ -344,7 +347,7 @@ export class RecordTable implements Records {
     return head
   }
 
-  /** Sets the first entry of a record that is new or is objects. @returns its id */
+  /** Sets the first entry of a new or unpacked record. @returns its id */
   setObjects (head: Entry): number {
     const id = this.find(head.key) || this.#newId()
     const place = this.#index.placeOf(id)
@@ -353,7 +356,7 @@ export class RecordTable implements Records {
     return id
   }
 
-  /** Removes a record that is objects. */
+  /** Removes an unpacked record. */
   deleteObjects (key: string): void {
     const id = this.find(key)
     this.#objects.delete(-this.#index.placeOf(id))
@@ -361,7 +364,9 @@ export class RecordTable implements Records {
     last.id = 0
   }
 
-  /** Gives back memory of which much is unused. The work is bounded by what was freed since. */
+  /**
+   * Releases memory if much of it is unused. The work is bounded by what was freed since last time.
+   */
   shrink (): void {
     while (this.#pages.shrink()) continue
   }
@@ -378,14 +383,14 @@ function partsAt ({ view }: Page, cell: number): number {
   return cell + KEY_AT + view.getUint16(cell + CELL_HEADER_BYTES, true)
 }
 
-/** Undefined for a large cell: any piece of its text would keep all of it in memory. */
+/** Returns undefined for a large cell, because any substring would keep all of it in memory. */
 function textOfCell (page: Page, cell: number): PageText | undefined {
   const from = cell + KEY_AT
   if (page.endOf(cell) - from > SMALL_CELL_BYTES) return undefined
   return { text: latin1Of({ bytes: page.bytes, from, to: page.endOf(cell) }), from }
 }
 
-/** @param text of the cell, to cut the key out of */
+/** @param text the cell as a string, from which the key can be sliced */
 function keyIn (page: Page, cell: number, text?: PageText): string {
   const [{ bytes }, from, to] = [page, cell + KEY_AT, partsAt(page, cell)]
   let all = text === undefined ? 0x80 : 0

@@ -1,13 +1,13 @@
 /**
- * The field layouts that the packed records of a shard use, by number. Uses are counted, so a feed
- * with ever new field names does not fill the table.
+ * Numbers for the field layouts of a shard's packed records. They are reference counted, so a feed
+ * that keeps inventing field names does not fill the table.
  */
 import type { Shape } from '../row/shape.js'
 
 export const SHAPE_BITS = 13
-/** So many are searched one by one. Most shards have no more, and save a Map. */
+/** Up to this many layouts are searched linearly. Most shards have no more, and need no Map. */
 const FEW = 16
-/** A shape with its text, and each name in it beside its characters. */
+/** The heap overhead of a layout with its `text`, and of each name apart from its characters. */
 const SHAPE_BYTES = 230
 const NAME_BYTES = 16
 
@@ -17,7 +17,7 @@ export class ShapeNumbers {
   #numbers: Map<Shape, number> | undefined
   #size = 0
 
-  hasRoom (count: number): boolean {
+  hasCapacity (count: number): boolean {
     return this.#size + count <= 2 ** SHAPE_BITS
   }
 
@@ -57,7 +57,7 @@ export class ShapeNumbers {
   }
 }
 
-/** About what a shape takes of the heap. */
+/** The approximate heap size of a field layout. */
 export function heapOfShape ({ names, nameBytes }: Shape): number {
   return SHAPE_BYTES + names.length * NAME_BYTES + 2 * nameBytes
 }

@@ -1,10 +1,11 @@
 /**
- * The arithmetic of placement: key -> shard -> placement group. Pure and stable for ever, because
- * changing either function moves data. Private to this folder: other code asks a Topology.
+ * The arithmetic that maps a key to a shard, and a shard to a placement group. These functions are
+ * pure and must never change, because a change would move data. They are private to this folder:
+ * other code uses a Topology.
  *
- * Keys that share a `{tag}` land in one shard, so that records which belong together can be scanned
- * together. As in Redis Cluster, only the part between the first '{' and the next '}' is hashed, if
- * there is anything in it.
+ * Keys that share a `{tag}` land in one shard, so that related records can be scanned together. As
+ * in Redis Cluster, only the part between the first '{' and the next '}' is hashed, if it is not
+ * empty.
  */
 import { hash32 } from '../base/hash.js'
 
@@ -16,7 +17,7 @@ export function routingPart (key: string): string {
   return close <= open + 1 ? key : key.slice(open + 1, close)
 }
 
-/** The number from which the shard of a key follows, for any number of shards. */
+/** The routing hash of a key, which determines its shard for any number of shards. */
 export function routeOf (key: string): number {
   return hash32(routingPart(key))
 }
@@ -27,8 +28,8 @@ export function shardOf (key: string, shards: number): number {
 }
 
 /**
- * The place of a key among all shards after so many splits. Each split takes the next bit of the
- * part of the hash that shardOf leaves over.
+ * The index of a key's shard within its generation, after `splits` splits. Each split uses the next
+ * bit of the part of the hash that shardOf leaves unused.
  */
 export function pathOf (key: string, first: number, splits: number): number {
   return pathOfRoute(routeOf(key), first, splits)

@@ -7,7 +7,7 @@
  * of a shard (SPEC E13). Stored data and committed cursors are filed under these numbers; golden
  * values in the test hold them.
  *
- * A split doubles the shards, and a merge halves them again (generations.ts). Heirs have new
+ * A split doubles the shards, and a merge halves them again (generations.ts). Child shards have new
  * numbers, and stay in the placement group and the slice of their parents. Shard numbers are names:
  * callers iterate over allShards() or shardsOf(), and never count from 0, compute a sibling, or
  * take a remainder.
@@ -17,25 +17,27 @@ import { groupOf, pathOf, pathOfRoute, shardOf, shardsOfGroup } from './routing.
 
 export { routeOf } from './routing.js'
 
-/** A cache has so many slices at least, or one for each first shard: members that can have work. */
+/**
+ * The minimum number of slices, and so of busy consumers, unless there are fewer initial shards.
+ */
 export const LEAST_SLICES = 256
 
 /** The settings that decide where keys live. Nodes differ in `history` only, and not for long. */
 export interface TopologyShape {
-  /** From 1 up, after all splits and merges. */
+  /** The current number of shards, after all splits and merges. At least 1. */
   readonly shards: number
-  /** Placement groups, from 1 to the first shards. */
+  /** The number of placement groups, from 1 to the initial number of shards. */
   readonly groups: number
-  /** A letter for each split and each merge, in their order. Left out for none. */
+  /** A letter for each split and merge, in order. Absent if there were none. */
   readonly history?: string | undefined
 }
 
-/** How many shards the cache began with: its setting `shards`. */
+/** The initial number of shards, which is the cache's `shards` setting. */
 export function firstShards ({ shards, history }: Omit<TopologyShape, 'groups'>): number {
   return history === undefined ? shards : shards / 2 ** doublingsOf(history)
 }
 
-/** Whether both are of one cache, one perhaps before a split or a merge that the other has made. */
+/** Whether both describe the same cache. One may lack splits or merges that the other has made. */
 export function isSameTopology (a: TopologyShape, b: TopologyShape): boolean {
   const [mine, theirs] = [a.history ?? '', b.history ?? '']
   return firstShards(a) === firstShards(b) && a.groups === b.groups &&
@@ -47,7 +49,7 @@ export class Topology {
   readonly #groups: number
   readonly #slices: number
   #generations: Generations
-  /** Lists of shards by placement group, made when they are first asked for. */
+  /** The shards of each placement group, computed on first use. */
   readonly #members = new Map<number, readonly number[]>()
 
   constructor (shape: TopologyShape) {
@@ -57,7 +59,9 @@ export class Topology {
     this.#generations = new Generations(this.#first, shape.history ?? '')
   }
 
-  /** Only a replica calls it, on its own topology. Readers make a new one (router.ts). */
+  /**
+   * Applies a new history in place. Only a replica does this; readers build a new one (router.ts).
+   */
   follow (history: string): void {
     this.#generations = new Generations(this.#first, history)
     this.#members.clear()
@@ -80,7 +84,7 @@ export class Topology {
     return history === '' ? { shards, groups } : { shards, groups, history }
   }
 
-  /** Every number of a shard or a parent is below it: the length of an array by shard. */
+  /** One more than the highest shard number: the length of an array that is indexed by shard. */
   get numbers (): number {
     return this.#generations.numbers
   }
@@ -91,18 +95,18 @@ export class Topology {
     return least === 0 ? shardOf(key, this.#first) : least + pathOf(key, this.#first, level)
   }
 
-  /** The shard of the keys that have this `routeOf`. */
+  /** The shard of the keys with this routing hash (`routeOf`). */
   shardOfRoute (route: number): number {
     const { least, level } = this.#generations
     return least + pathOfRoute(route, this.#first, level)
   }
 
-  /** The shard at a place among all, from 0. */
+  /** The current shard at a zero-based index. */
   shardAt (place: number): number {
     return this.#least + place
   }
 
-  /** The shard that a shard or a parent descends from, among those that the cache began with. */
+  /** The initial shard from which a shard or parent descends. */
   firstOf (shard: number): number {
     return this.#generations.firstOf(shard)
   }
@@ -114,20 +118,23 @@ export class Topology {
     return [...all].slice(1)
   }
 
-  /** The shards that may have keys of a parent, ascending. Any other number is its own heir. */
-  heirsOf (shard: number): number[] {
-    // Each write to a parent asks. Heirs follow each other, so the two outermost ones tell all.
+  /**
+   * The current shards that may hold keys of a parent, ascending. Any other number yields itself.
+   */
+  childrenOf (shard: number): number[] {
+    // This runs for each write to a parent. Child shards are consecutive, so it is enough to find
+    // the first and the last.
     let [first, last] = [shard, shard]
     while (this.isParent(first)) {
       first = (this.#generations.childrenOf(first)[0] as Route)[0]
       last = (this.#generations.childrenOf(last).at(-1) as Route)[0]
     }
-    const heirs = [first]
-    while (first < last) heirs.push(++first)
-    return heirs
+    const children = [first]
+    while (first < last) children.push(++first)
+    return children
   }
 
-  /** Whether a shard of this number was split, or merged. */
+  /** Whether the shard with this number was split or merged. */
   isParent (shard: number): boolean {
     return shard < this.#least && shard >= 0 && Number.isInteger(shard)
   }
@@ -142,7 +149,7 @@ export class Topology {
     return groupOf(shardOf(key, this.#first), this.#groups)
   }
 
-  /** The shards of a placement group, ascending; none when there is no such group. */
+  /** The shards of a placement group, ascending. Empty if there is no such group. */
   shardsOf (group: number): readonly number[] {
     if (!this.includesGroup(group)) return []
     let members = this.#members.get(group)
@@ -154,7 +161,7 @@ export class Topology {
 
   #every (from: number, step: number): number[] {
     const firsts = shardsOfGroup(from, this.#first, step)
-    return this.#least === 0 ? firsts : firsts.flatMap(first => this.heirsOf(first))
+    return this.#least === 0 ? firsts : firsts.flatMap(first => this.childrenOf(first))
   }
 
   /** All shards of a placement group that were split or merged, ascending. */
@@ -166,11 +173,11 @@ export class Topology {
 
   /** The index of a shard among those of its placement group. */
   placeInGroup (shard: number): number {
-    const [place, heirs] = [shard - this.#least, 2 ** this.#generations.level]
-    return Math.floor(place / heirs / this.#groups) * heirs + place % heirs
+    const [place, children] = [shard - this.#least, 2 ** this.#generations.level]
+    return Math.floor(place / children / this.#groups) * children + place % children
   }
 
-  /** The slice of a shard: the least part of a placement group that a member is assigned. */
+  /** The slice of a shard: the smallest part of a placement group that a consumer is assigned. */
   sliceOf (shard: number): number {
     return groupOf(this.firstOf(shard), this.#slices)
   }
@@ -187,12 +194,12 @@ export class Topology {
     return Number.isInteger(slice) && slice >= 0 && slice < this.#slices
   }
 
-  /** How many placement groups have about so many shards; 1 at least. */
+  /** How many placement groups together hold about this many shards, rounded up. */
   groupsFor (shards: number): number {
     return Math.ceil(shards * this.#groups / (this.numbers - this.#least))
   }
 
-  /** Whether there is a shard of this number. A parent is none any more. */
+  /** Whether this is the number of a current shard. Parents do not count. */
   includes (shard: number): boolean {
     return Number.isInteger(shard) && shard >= this.#least && shard < this.numbers
   }

@@ -1,19 +1,19 @@
 /**
- * Counts the records that wait above a cursor, a page at a time (SPEC C27). A record counts at one
- * of its entries, so pages need no memory of each other.
+ * Consumer lag: counts the records that wait above a cursor, a page at a time (SPEC C27). Each
+ * record is counted at exactly one of its entries, so pages share no state.
  */
 import type { StateVector } from '../base/state-vector.js'
 import type { Round } from '../cursor.js'
-import { bringsNothing } from '../cursor-rounds.js'
+import { isAlreadyDelivered } from '../cursor-rounds.js'
 import type { Entry } from '../record/entry.js'
 import { isDeleted } from '../record/reading.js'
 import type { Shard } from '../shard.js'
 
 export interface LagPage {
   readonly keys: number
-  /** Those of them that are deleted. */
+  /** How many of those records are deleted. */
   readonly deletes: number
-  /** Of the live entries that were counted; Infinity for none. */
+  /** The oldest write time among the counted entries, or Infinity if there are none. */
   readonly oldestStamp: number
   readonly entries: number
   /** Where the next page begins. */
@@ -21,14 +21,14 @@ export interface LagPage {
 }
 
 export interface LagWalk {
-  /** Those of the cursor. */
+  /** `seen` and `round` are those of the cursor. */
   readonly seen: StateVector
   readonly round?: Round | undefined
   /** Where this page begins: at `seen`, or above. */
   readonly from: StateVector
 }
 
-/** @param until as in changesSince */
+/** @param until how far a partial shard has all entries. Default: to the end */
 export function countLag (
   { log, index, stateVector }: Shard,
   { seen, from, round }: LagWalk,
@@ -40,30 +40,30 @@ export function countLag (
   const firstAbove = (head: Entry): Entry | null => {
     for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
       if (entry.clock < (seen.get(entry.incarnation) ?? 0)) continue
-      if (round === undefined || !bringsNothing(head, entry, seen, round, given)) return entry
+      if (round === undefined || !isAlreadyDelivered(head, entry, seen, round, given)) return entry
     }
     return null
   }
-  /** A record may have thousands of entries, each of which is met. */
+  /** A cache, because a record may have thousands of entries and each is visited. */
   const firsts = new Map<Entry, Entry | null>()
   const firstOf = (head: Entry): Entry | null => {
     if (head.next === null || head.first !== null) return firstAbove(head)
     if (!firsts.has(head)) firsts.set(head, firstAbove(head))
     return firsts.get(head) ?? null
   }
-  for (const [life, end] of until) {
-    const clock = from.get(life) ?? 0
+  for (const [incarnation, end] of until) {
+    const clock = from.get(incarnation) ?? 0
     if (clock >= end) continue
-    page.passed.set(life, end)
-    log.eachLive(life, clock, entry => {
+    page.passed.set(incarnation, end)
+    log.eachLive(incarnation, clock, entry => {
       if (entry.clock >= end) return false
       if (page.entries >= most) {
-        page.passed.set(life, entry.clock)
+        page.passed.set(incarnation, entry.clock)
         return false
       }
       const head = index.headOf(entry)
       const first = firstOf(head)
-      if (first?.incarnation === life && first.clock === entry.clock) {
+      if (first?.incarnation === incarnation && first.clock === entry.clock) {
         page.keys++
         if (isDeleted(head)) page.deletes++
       }

@@ -4,20 +4,22 @@
  * These are the general rules, for records as objects. A write that replaces exactly one entry
  * takes over its object, which the garbage collector may have moved to the old generation already.
  */
-import { NO_CLAIMS } from '../fields/claims.js'
-import { crowdOf } from '../record/crowds.js'
+import { NO_FIELD_STATES } from '../fields/claims.js'
+import { wideRecordOf } from '../record/crowds.js'
 import { Entry, type Extra } from '../record/entry.js'
-import { keepOf, NO_ROW, type Row } from '../row/row.js'
+import { filterRow, NO_ROW, type Row } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 import { KindError } from '../errors.js'
-import { isMute } from '../garbage/garbage.js'
+import { isTombstone } from '../garbage/garbage.js'
 import { kindIn } from '../record/reading.js'
 import { entriesOf, moveLast, replacedBy } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { isClearing, type Write } from './write.js'
 
 /**
- * @param isChecked whether assertRegisters was called for it, or it replaces fields of any kind
+ * Buffers a put, unset, delete or replacement.
+ * @param isChecked whether `assertRegisters` was already called for the write, or it replaces
+ *   fields of any kind
  * @returns whether it changed anything
  * @throws KindError (nothing changed)
  */
@@ -48,12 +50,12 @@ export function bufferFields (
   state.pending.add(entry)
   state.admit(entry)
   if (keepLoser && (!entry.live || entry.shape !== row.shape)) {
-    keepWhatLost(state, write, row, clears)
+    logLosingWrite(state, write, row, clears)
   }
   return entry.live
 }
 
-/** @throws KindError when a field that is to be set to a value is no register */
+/** @throws KindError if a field that is to be set to a value is not a register */
 export function assertRegisters (
   { index, now }: ShardState,
   key: string,
@@ -61,8 +63,8 @@ export function assertRegisters (
 ): void {
   const head = index.get(key)
   if (head === undefined) return
-  // Of a crowd it is known.
-  if (crowdOf(head) === undefined && !entriesOf(head).some(entry => entry.hasClaims)) return
+  // A wide record has an index, so it needs no scan of its entries.
+  if (wideRecordOf(head) === undefined && !entriesOf(head).some(entry => entry.hasFieldStates)) return
   for (const name of names.slice(0, set)) {
     const kind = kindIn(head, name, now())
     if (kind !== undefined && kind !== 'register') {
@@ -75,59 +77,62 @@ export function assertRegisters (
 }
 
 /**
- * Whether only dots decide what a delete or replacement hides: the record has an entry of the same
- * version and stamp, from another writer. Of two puts that tie the later dot takes the fields that
- * both have; a delete cannot be taken apart like that. An entry that ties and clears as well is the
- * same write, taken before. Claims never tie with a delete: it is compared with their epochs.
+ * Whether only the dots can decide what a delete or replacement hides. That is so if the record has
+ * an entry from another writer with the same version and write time.
+ *
+ * If two puts tie, the later dot wins the fields that both have, but a delete cannot be taken apart
+ * like that. A tied entry that also clears the record is the same write, applied earlier. Field
+ * states never tie with a delete, which is compared with their epochs.
  */
 function isUndecided (head: Entry, { version, stamp }: Entry): boolean {
   const tied = entriesOf(head).filter(other =>
-    !other.hasClaims && other.version === version && other.stamp === stamp
+    !other.hasFieldStates && other.version === version && other.stamp === stamp
   )
   return tied.length > 0 && !tied.some(other => other.clears)
 }
 
 /**
- * Keeps what replicas have to confirm of a write that lost. Fields that a tombstone hides are not
- * logged: a replica that has dropped the tombstone would show them. The tombstone is logged once
- * more instead, as a retry of itself: a replica that confirms the retry confirms that the write is
- * hidden. The retry has the stamp of the tombstone, because with a later one it could hide what was
- * written after the tombstone.
+ * Logs what replicas need in order to confirm a write that lost.
+ *
+ * Fields that a tombstone hides are not logged, because a replica that has purged the tombstone
+ * would show them. Instead the tombstone is logged again, as a retry of itself. A replica that
+ * confirms the retry thereby confirms that the write is hidden. The retry keeps the tombstone's
+ * write time, because with a later one it could hide what was written after the tombstone.
  */
-function keepWhatLost (
+function logLosingWrite (
   { index, pending }: ShardState,
   write: Write,
   row: Row,
   clears: boolean
 ): void {
   const head = index.get(write.key)
-  const hiders = head === undefined
+  const tombstones = head === undefined
     ? []
     : entriesOf(head).filter(entry =>
-      !entry.hasClaims && isMute(entry) && (entry.clears || !clears) &&
+      !entry.hasFieldStates && isTombstone(entry) && (entry.clears || !clears) &&
       !entry.isOlderThan(write.version, write.stamp)
     )
-  const left = withoutHidden(row, hiders)
-  for (const hider of hiders) logAgain({ pending }, hider)
+  const left = withoutHidden(row, tombstones)
+  for (const tombstone of tombstones) logAgain({ pending }, tombstone)
   if (left !== null) pending.keep(entryOfWrite(write, left, clears))
 }
 
-/** Logs a tombstone once more, with the same date. */
+/** Logs a tombstone again, with the same version and write time. */
 export function logAgain ({ pending }: Pick<ShardState, 'pending'>, tombstone: Entry): void {
   if (tombstone.incarnation !== 0) pending.keepOnce(tombstone, retryOf(tombstone))
 }
 
 function retryOf ({ key, version, stamp, row, clears, extra }: Entry): Entry {
   const { late = 0, expires = 0, written } = extra ?? {}
-  const dated = { key, version, stamp, late, expires, ...written !== undefined && { written } }
-  return entryOfWrite(dated, clears ? NO_ROW : row, clears)
+  const timed = { key, version, stamp, late, expires, ...written !== undefined && { written } }
+  return entryOfWrite(timed, clears ? NO_ROW : row, clears)
 }
 
-/** The fields that none of the tombstones hides, or null when no value is left. */
-function withoutHidden (row: Row, hiders: readonly Entry[]): Row | null {
-  if (hiders.length === 0) return row
-  if (hiders.some(entry => entry.clears)) return null
-  const left = keepOf(row, name => !hiders.some(entry => entry.shape.has(name)))
+/** The fields that none of the tombstones hides, or null if no value is left. */
+function withoutHidden (row: Row, tombstones: readonly Entry[]): Row | null {
+  if (tombstones.length === 0) return row
+  if (tombstones.some(entry => entry.clears)) return null
+  const left = filterRow(row, name => !tombstones.some(entry => entry.shape.has(name)))
   return left.shape.set === 0 ? null : left
 }
 
@@ -140,6 +145,6 @@ function extraOf (
   { expires = 0, late = 0, written }: Pick<Write, 'expires' | 'late' | 'written'>,
   { names, set }: Shape
 ): Extra | null {
-  if (written !== undefined) return { expires, late, written, claims: NO_CLAIMS }
-  return expires > 0 || late > 0 || set < names.length ? { expires, late, claims: NO_CLAIMS } : null
+  if (written !== undefined) return { expires, late, written, fieldStates: NO_FIELD_STATES }
+  return expires > 0 || late > 0 || set < names.length ? { expires, late, fieldStates: NO_FIELD_STATES } : null
 }

@@ -1,41 +1,42 @@
 /**
- * Operations in the write buffer: adding to a counter, to a set and the like, as claims about
+ * Operations in the write buffer: adding to a counter, to a set and the like, as field states about
  * fields (claims.ts).
  *
  * Operations on one record share one entry until that entry is logged, so a hammered counter costs
- * one entry too. The shared entry is the one that has claims and no dot.
+ * one entry too. The shared entry is the one that has field states and no dot.
  *
- *   invariants   a record has at most one pending entry with claims
+ *   invariants   a record has at most one pending entry with field states
  */
-import { packed } from '../base/pieces.js'
-import type { Claim } from '../fields/kinds.js'
-import { addTo } from '../fields/claims.js'
-import { crowdOf } from '../record/crowds.js'
+import { packIntoBatches } from '../base/pieces.js'
+import type { FieldState } from '../fields/kinds.js'
+import { addFieldState } from '../fields/claims.js'
+import { wideRecordOf } from '../record/crowds.js'
 import { Entry, type Extra } from '../record/entry.js'
 import { NO_ROW } from '../row/row.js'
-import { forgottenOf, graveOf, lastDropped, type Floor } from '../garbage/floor.js'
+import { forgottenOf, purgedVersionOf, lastDropped, type Horizon } from '../garbage/floor.js'
 import { isReplay } from '../garbage/identities.js'
 import { purgedRemovalOf } from '../garbage/removals.js'
 import { isEmpty } from '../archive/archive.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { EventTooOldError } from '../errors.js'
 import { isAggregate } from '../fields/aggregate-claims.js'
-import { isDocumentClaim } from '../fields/document-claims.js'
+import { isDocumentState } from '../fields/document-claims.js'
 import { isRemembered, type OperationRow } from '../fields/operation-rows.js'
 import type { Operation } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { claimsFor, fitTogether, isEventOperation, isOutOfRange,
-  mergeClaims } from './operations.js'
+import { fieldStatesFor, fitTogether, isEventOperation, isOutOfRange,
+  mergeFieldStates } from './operations.js'
 import { versionOf } from '../record/reading.js'
-import { addClaims, claimsOf } from '../record/record.js'
+import { addFieldStates, fieldStatesOf } from '../record/record.js'
 import { flush } from './flushing.js'
 import type { ShardState } from '../shard-state.js'
 import type { Write } from './write.js'
 
-type DatedKey = Pick<Write, 'key' | 'version' | 'stamp'>
+type TimedKey = Pick<Write, 'key' | 'version' | 'stamp'>
 
 /**
- * @param keepLoser log also what an earlier write beats
+ * Buffers the operations of one write.
+ * @param keepLoser also log operations that lose to an existing write
  * @returns whether it changed anything
  * @throws KindError, LimitError, EventTooOldError (nothing changed)
  */
@@ -45,144 +46,147 @@ export function bufferOperations (
   operations: readonly Operation[],
   keepLoser: boolean
 ): boolean {
-  const { limits, index, incarnation, floor } = state
+  const { limits, index, incarnation, horizon } = state
   const { key, stamp } = asked
   const head = index.get(key)
-  // Claims decide by what they say, not by the version of their entry. So the version can be raised
-  // to that of the record, which then never goes back because of one writer's clock.
+  // Field states merge by their contents, not by the version of their entry. So that version can be
+  // raised to the record's, which then never decreases because of one writer's clock.
   const version = head === undefined ? asked.version : Math.max(asked.version, versionOf(head))
   const [now, isEvent] = [state.now(), operations.some(isEventOperation)]
-  const claims = claimsFor(head, operations, {
+  const fieldStates = fieldStatesFor(head, operations, {
     incarnation,
     writer: asked.entered?.writer ?? incarnation,
     sequence: asked.entered?.sequence ?? stamp,
     version: asked.version,
     now,
     limits,
-    lastDropped: field => lastDropped(floor, key, field),
+    lastDropped: field => lastDropped(horizon, key, field),
     needsConfirming: keepLoser,
-    isPurged: (field, row) => isPurged(floor, asked, field, row),
+    isPurged: (field, row) => isPurged(horizon, asked, field, row),
     isOutOfRange: (field, by) => isOutOfRange(head, field, by)
-  }).filter(claim =>
-    !isEvent || claim.kind !== 'add' || !purgedRemovalOf(floor.archive, key, claim)
+  }).filter(fieldState =>
+    !isEvent || fieldState.kind !== 'add' || !purgedRemovalOf(horizon.archive, key, fieldState)
   )
-  if (claims.length === 0) return false
-  const shared = state.pending.withClaims(key)
-  if (shared !== undefined && !fitTogether(claimsOf(shared), claims, limits)) {
+  if (fieldStates.length === 0) return false
+  const shared = state.pending.withFieldStates(key)
+  if (shared !== undefined && !fitTogether(fieldStatesOf(shared), fieldStates, limits)) {
     flush(state)
-    // A removal must find every pending add of the record in one entry. The claims of a document
-    // stay valid, and are costly to make.
-    if (!claims.every(isDocumentClaim)) return bufferOperations(state, asked, operations, keepLoser)
+    // Start again, because a removal must find every pending add of the record in one entry. The
+    // field states of a document are kept: they stay valid, and are costly to make.
+    if (!fieldStates.every(isDocumentState)) return bufferOperations(state, asked, operations, keepLoser)
   }
-  const dated = { key, version, stamp }
-  if (shared !== undefined && appendToBatch(state, shared, dated, claims)) return true
-  return bufferInPieces(state, dated, claims, keepLoser)
+  const timed = { key, version, stamp }
+  if (shared !== undefined && appendToBatch(state, shared, timed, fieldStates)) return true
+  return bufferInChunks(state, timed, fieldStates, keepLoser)
 }
 
 /**
- * The short way for a hot counter. A new operation meets nothing in its record unless a reset or an
- * expiry ends it, or it is a copy.
- * @returns false where the general rules have to decide (nothing changed)
+ * The fast path for a hot counter. A new operation interacts with nothing in its record, unless a
+ * field clear or an expiry ends it, or it is a duplicate.
+ * @returns false if the general rules have to decide (nothing changed)
  */
 function appendToBatch (
   { index, hasExpiring }: ShardState,
   shared: Entry,
-  { key, version, stamp }: DatedKey,
-  claims: readonly Claim[]
+  { key, version, stamp }: TimedKey,
+  fieldStates: readonly FieldState[]
 ): boolean {
-  const [claim] = claims
-  if (claims.length > 1 || claim === undefined || !isAggregate(claim)) return false
+  const [fieldState] = fieldStates
+  if (fieldStates.length > 1 || fieldState === undefined || !isAggregate(fieldState)) return false
   const head = index.get(key) as Entry
-  const { field, epoch, value, nextExpiry, identities, lastHash } = claim
-  const crowd = crowdOf(head)
-  if (crowd === undefined || shared.next !== null || value === undefined) return false
-  if (identities > 0 && crowd.withIdentity(lastHash).length > 0) return false
-  if (nextExpiry !== Infinity && (!hasExpiring || nextExpiry <= crowd.expiredUntil(field))) {
+  const { field, epoch, value, nextExpiry, identities, lastHash } = fieldState
+  const wideRecord = wideRecordOf(head)
+  if (wideRecord === undefined || shared.next !== null || value === undefined) return false
+  if (identities > 0 && wideRecord.withIdentity(lastHash).length > 0) return false
+  if (nextExpiry !== Infinity && (!hasExpiring || nextExpiry <= wideRecord.expiredUntil(field))) {
     return false
   }
-  if (crowd.plain([field]).some(reset => reset.version > epoch)) return false
-  if (!crowd.isOnly(field, kindOf(claim))) return false
-  const all = [...claimsOf(shared)]
-  addTo(all, claim)
-  if (all.length > claimsOf(shared).length) return false
-  ;(shared.extra as Extra).claims = all
+  if (wideRecord.plain([field]).some(reset => reset.version > epoch)) return false
+  if (!wideRecord.isOnly(field, kindOf(fieldState))) return false
+  const all = [...fieldStatesOf(shared)]
+  addFieldState(all, fieldState)
+  if (all.length > fieldStatesOf(shared).length) return false
+  ;(shared.extra as Extra).fieldStates = all
   shared.moveTo(Math.max(shared.version, version), Math.max(shared.stamp, stamp))
-  crowd.grew(shared, claim)
+  wideRecord.grew(shared, fieldState)
   return true
 }
 
-/** As ClaimOrigin.isPurged. */
-function isPurged (floor: Floor, write: Write, field: string, row: OperationRow): boolean {
+/** Implements `OperationOrigin.isPurged`. */
+function isPurged (horizon: Horizon, write: Write, field: string, row: OperationRow): boolean {
   const { key } = write
-  if (row.last <= floor.newest) {
-    if (row.last < (row.isEvent ? graveOf : lastDropped)(floor, key, field)) return true
+  if (row.last <= horizon.newest) {
+    if (row.last < (row.isEvent ? purgedVersionOf : lastDropped)(horizon, key, field)) return true
     if (
-      row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(floor, key, field)
+      row.isEvent && write.takesForgotten !== true && row.last <= forgottenOf(horizon, key, field)
     ) {
       throw new EventTooOldError(key, field, row.last / VERSION_UNITS_PER_MS)
     }
   }
-  return isRemembered(row) && !isEmpty(floor.archive) && isReplay(floor.archive, key, field, row)
+  return isRemembered(row) && !isEmpty(horizon.archive) && isReplay(horizon.archive, key, field, row)
 }
 
 /**
- * One entry may not hold them all: a removal makes a claim for each writer that added the element,
- * and a large update of a document has many parts. They are logged in their order.
+ * Buffers field states in order, in as many entries as they need. A removal makes one field state
+ * for each writer that added the element, and a large document update has many parts.
  * @returns whether any of them changed anything
- * @throws as bufferOperations
+ * @throws like `bufferOperations`
  */
-export function bufferInPieces (
+export function bufferInChunks (
   state: ShardState,
-  write: DatedKey,
-  claims: readonly Claim[],
+  write: TimedKey,
+  fieldStates: readonly FieldState[],
   keepLoser: boolean
 ): boolean {
-  if (claims.length === 1) return bufferClaims(state, write, claims, keepLoser)
+  if (fieldStates.length === 1) return bufferFieldStates(state, write, fieldStates, keepLoser)
   const { maxClaimsPerEntry: maxItems, maxSequencedBytes: maxBytes } = state.limits
-  const pieces = packed(claims, claim => kindOf(claim).sizeOf(claim), { maxBytes, maxItems })
-  const changed = pieces.map(({ items }, i) => {
+  const chunks = packIntoBatches(fieldStates, fieldState => kindOf(fieldState).sizeOf(fieldState), { maxBytes, maxItems })
+  const changed = chunks.map(({ items }, i) => {
     if (i > 0) flush(state)
-    return bufferClaims(state, write, items, keepLoser)
+    return bufferFieldStates(state, write, items, keepLoser)
   })
   return changed.includes(true)
 }
 
-/** Buffers claims that fit into one entry, with those of the pending entry if there is one. */
-function bufferClaims (
+/**
+ * Buffers field states that fit into one entry, adding them to the record's pending entry if it has
+ * one.
+ */
+function bufferFieldStates (
   state: ShardState,
-  write: DatedKey,
-  claims: readonly Claim[],
+  write: TimedKey,
+  fieldStates: readonly FieldState[],
   keepLoser: boolean
 ): boolean {
   const { pending } = state
-  const shared = pending.withClaims(write.key)
+  const shared = pending.withFieldStates(write.key)
   const added = entryOf({
     key: write.key,
     version: Math.max(shared?.version ?? 0, write.version),
     stamp: Math.max(shared?.stamp ?? 0, write.stamp)
-  }, claims.length > 1 && claims.some(isAggregate) ? mergeClaims([], claims) : claims)
-  const made = claimsOf(added)
+  }, fieldStates.length > 1 && fieldStates.some(isAggregate) ? mergeFieldStates([], fieldStates) : fieldStates)
+  const made = fieldStatesOf(added)
   if (shared === undefined) {
     pending.add(added)
     state.admit(added)
   } else {
     state.became(added)
-    addClaims(state.index, shared, added, mergeClaims, state)
+    addFieldStates(state.index, shared, added, mergeFieldStates, state)
   }
-  // A batch that has survived is joined with the pending one.
+  // A surviving batch is joined with the pending one, so look for it in `added`.
   const survived =
-    made.filter(claim => claimsOf(isAggregate(claim) ? added : shared ?? added).includes(claim))
+    made.filter(fieldState => fieldStatesOf(isAggregate(fieldState) ? added : shared ?? added).includes(fieldState))
       .length
   if (keepLoser && survived < made.length) {
-    pending.keep(entryOf(write, made.map(claim => ({ ...claim }))))
+    pending.keep(entryOf(write, made.map(fieldState => ({ ...fieldState }))))
   }
   return survived > 0
 }
 
-function entryOf (write: DatedKey, claims: readonly Claim[]): Entry {
+function entryOf (write: TimedKey, fieldStates: readonly FieldState[]): Entry {
   return new Entry(write.key, write.version, write.stamp, NO_ROW, false, 0, 0, {
     expires: 0,
     late: 0,
-    claims
+    fieldStates
   })
 }

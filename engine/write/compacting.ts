@@ -3,16 +3,16 @@
  * the values that are hidden in its sequenced fields (fields/sequenced.ts).
  */
 import type { StateVector } from '../base/state-vector.js'
-import { isAggregate, type AggregateClaim } from '../fields/aggregate-claims.js'
-import type { Claim } from '../fields/kinds.js'
-import { compacted, type SequencedClaim } from '../fields/sequenced.js'
-import { coveredBy, groupsToCompact, isWorthIt, summarize,
+import { isAggregate, type AggregateState } from '../fields/aggregate-claims.js'
+import type { FieldState } from '../fields/kinds.js'
+import { compacted, type SequencedState } from '../fields/sequenced.js'
+import { coveredBy, groupsToCompact, isWorthCompacting, summarize,
   type CompactionTimes } from '../fields/summaries.js'
-import { isBelow, isMute } from '../garbage/garbage.js'
+import { isBelow, isTombstone } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { eachLogged } from '../log/walking.js'
 import { Entry } from '../record/entry.js'
-import { claimsAbout, claimsOf, entriesOf, type Index } from '../record/record.js'
+import { statesOfField, fieldStatesOf, entriesOf, type Index } from '../record/record.js'
 import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import type { Steps } from '../steps.js'
@@ -20,21 +20,21 @@ import { flush } from './flushing.js'
 
 export interface CompactionOptions extends CompactionTimes {
   /**
-   * The entries that every replica and region has. Others wait for the replay window, after which
-   * no copy of them would be recognized anyway. Default: all.
+   * The entries that every replica and region has. Other entries wait for the replay window, after
+   * which a duplicate would not be recognized anyway. Default: all.
    */
   readonly stable?: StateVector
   /** The records to compact. Default: all. */
   readonly keys?: ReadonlySet<string>
 }
 
-interface Planned {
-  readonly claims: readonly Claim[]
-  /** Of its claims, in their order. */
+interface PlannedCompaction {
+  readonly fieldStates: readonly FieldState[]
+  /** The entry of each field state, in the same order. */
   readonly entries: readonly Entry[]
   readonly rows: number
-  /** Makes the claims that take their place. */
-  readonly compact: () => readonly Claim[]
+  /** Makes the field states that replace them. */
+  readonly compact: () => readonly FieldState[]
 }
 
 /** Whether `compactOperations` would do anything. */
@@ -45,34 +45,36 @@ export function* hasCompactable (state: ShardState, options: CompactionOptions):
 }
 
 /**
- * The shard may change between two steps, and the rest may be left out.
+ * Compacts operations in steps. The shard may change between two steps, and the caller may stop
+ * early.
  * @returns how many summaries it wrote
  */
 export function* compactOperations (state: ShardState, options: CompactionOptions): Steps<number> {
   flush(state)
-  const planned: Planned[] = []
+  const planned: PlannedCompaction[] = []
   yield* eachRecord(state, head => {
     for (const each of planFor(state, head, options)) planned.push(each)
     return true
   })
   let [written, left] = [0, 0]
-  for (const { claims, entries, rows, compact } of planned) {
-    if ((left -= rows + claims.length) < 0) {
+  for (const { fieldStates, entries, rows, compact } of planned) {
+    if ((left -= rows + fieldStates.length) < 0) {
       flush(state)
       yield
       flush(state)
       left = state.limits.maxItemsPerStep
     }
-    // A claim that has lost rows since would bring them back. The next round takes it.
-    const isCurrent = claims.every((claim, i) =>
-      entries[i]?.live === true && claimsOf(entries[i]).includes(claim)
+    // If a field state has lost operations since the planning, its summary would revive them. Leave
+    // it to the next round.
+    const isCurrent = fieldStates.every((fieldState, i) =>
+      entries[i]?.live === true && fieldStatesOf(entries[i]).includes(fieldState)
     )
     if (!isCurrent) continue
     const { key } = entries[0] as Entry
     const version = entries.reduce((latest, entry) => Math.max(latest, entry.version), 0)
-    // Both entries get into one delta, since a flush never separates those of a record.
-    for (const claim of compact()) {
-      const extra = { expires: 0, late: 0, claims: [claim] }
+    // Both entries end up in one delta, since a flush never separates the entries of a record.
+    for (const fieldState of compact()) {
+      const extra = { expires: 0, late: 0, fieldStates: [fieldState] }
       const entry = new Entry(key, version, state.now(), NO_ROW, false, 0, 0, extra)
       state.pending.add(entry)
       state.admit(entry)
@@ -85,36 +87,39 @@ export function* compactOperations (state: ShardState, options: CompactionOption
   return written
 }
 
-/** Visits the records with claims, each by its first entry. */
+/** Visits the records with field states, each by its first entry. */
 function eachRecord (state: ShardState, visit: (head: Entry) => boolean): Steps {
   const { log, limits, table } = state
   const seen = new Set<string>()
-  return eachLogged(log, limits, ({ key, hasClaims }) => {
-    if (!hasClaims || seen.has(key)) return true
+  return eachLogged(log, limits, ({ key, hasFieldStates }) => {
+    if (!hasFieldStates || seen.has(key)) return true
     const head = table.get(key) as Entry
     if (head.next !== null) seen.add(key)
     return visit(head)
   }, 'objects')
 }
 
-function planFor (state: ShardState, head: Entry, options: CompactionOptions): Planned[] {
+function planFor (state: ShardState, head: Entry, options: CompactionOptions): PlannedCompaction[] {
   if (options.keys?.has(head.key) === false) return []
   const summaries = planSummaries(state, head, options)
-  return head.next === null && claimsOf(head).length < 2
+  return head.next === null && fieldStatesOf(head).length < 2
     ? summaries
     : summaries.concat(planSequenced(head, options))
 }
 
-/** A delete that is dated between the claims of a field has had `minAge` to arrive. */
-function planSequenced (head: Entry, options: CompactionOptions): Planned[] {
+/**
+ * Plans the compaction of sequenced fields. It waits `minAge`, so that a delete whose timestamp
+ * lies between two field states has had time to arrive.
+ */
+function planSequenced (head: Entry, options: CompactionOptions): PlannedCompaction[] {
   const { stable, now, replayWindow, minAge } = options
-  const found: Array<{ readonly claim: SequencedClaim, readonly entry: Entry }> = []
+  const found: Array<{ readonly claim: SequencedState, readonly entry: Entry }> = []
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     if (entry.incarnation === 0 || entry.stamp + minAge > now) continue
     if (stable !== undefined && !isBelow(entry, stable) && entry.stamp + replayWindow > now) {
       continue
     }
-    for (const claim of claimsOf(entry)) {
+    for (const claim of fieldStatesOf(entry)) {
       if (claim.kind === 'sequenced') found.push({ claim, entry })
     }
   }
@@ -122,9 +127,9 @@ function planSequenced (head: Entry, options: CompactionOptions): Planned[] {
   return [...Map.groupBy(found, ({ claim }) => claim.field).values()]
     .filter(({ length }) => length > 1)
     .map(ofField => {
-      const claims = ofField.map(({ claim }) => claim)
+      const fieldStates = ofField.map(({ claim }) => claim)
       const entries = ofField.map(({ entry }) => entry)
-      return { claims, entries, rows: 0, compact: () => [compacted(claims)] }
+      return { fieldStates, entries, rows: 0, compact: () => [compacted(fieldStates)] }
     })
 }
 
@@ -132,57 +137,63 @@ function planSummaries (
   { limits, incarnation }: ShardState,
   head: Entry,
   options: CompactionOptions
-): Planned[] {
+): PlannedCompaction[] {
   const { stable, now, replayWindow } = options
   if (!mayBeWorthIt(head, limits)) return []
-  const entryOf = new Map<AggregateClaim, Entry>()
+  const entryOf = new Map<AggregateState, Entry>()
   for (const entry of entriesOf(head)) {
-    for (const claim of claimsOf(entry)) {
-      if (isAggregate(claim) && claim.form !== 'ids') entryOf.set(claim, entry)
+    for (const fieldState of fieldStatesOf(entry)) {
+      if (isAggregate(fieldState) && fieldState.form !== 'ids') entryOf.set(fieldState, entry)
     }
   }
-  const isReady = (batch: AggregateClaim): boolean =>
+  const isReady = (batch: AggregateState): boolean =>
     batch.clock !== Infinity && batch.keepUntil <= now &&
     (stable === undefined || isBelow(entryOf.get(batch) as Entry, stable) ||
       batch.keepUntil + replayWindow <= now)
-  const isUrgent = (claim: AggregateClaim): boolean =>
-    isStranded(claim, entryOf.get(claim) as Entry)
+  const isUrgent = (fieldState: AggregateState): boolean =>
+    isStranded(fieldState, entryOf.get(fieldState) as Entry)
   const series = Map.groupBy(entryOf.keys(), it => `${it.kind} ${coveredBy(it).of} ${it.field}`)
-  return [...series.values()].flatMap(claims =>
-    groupsToCompact(claims, { isReady, isUrgent }, options, limits)
+  return [...series.values()].flatMap(fieldStates =>
+    groupsToCompact(fieldStates, { isReady, isUrgent }, options, limits)
   )
-    .filter(({ claims }) => claims.some(claim => claim.value !== undefined || isUrgent(claim)))
+    .filter(({ fieldStates }) => fieldStates.some(fieldState => fieldState.value !== undefined || isUrgent(fieldState)))
     .map(group => ({
       ...group,
-      entries: group.claims.map(claim => entryOf.get(claim) as Entry),
+      entries: group.fieldStates.map(fieldState => entryOf.get(fieldState) as Entry),
       compact: () => summarize(group, incarnation, options)
     }))
 }
 
-/** Most records have too few operations, and are passed without any allocation. */
+/**
+ * A cheap first check. Most records have too few operations, and are skipped without any
+ * allocation.
+ */
 function mayBeWorthIt (head: Entry, limits: Limits): boolean {
-  let [claims, rows] = [0, 0]
+  let [fieldStates, rows] = [0, 0]
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    for (const claim of claimsOf(entry)) {
-      if (!isAggregate(claim) || claim.form === 'ids') continue
-      if (isStranded(claim, entry)) return true
-      claims++
-      rows += claim.count
+    for (const fieldState of fieldStatesOf(entry)) {
+      if (!isAggregate(fieldState) || fieldState.form === 'ids') continue
+      if (isStranded(fieldState, entry)) return true
+      fieldStates++
+      rows += fieldState.count
     }
   }
-  return isWorthIt(claims, rows, limits)
+  return isWorthCompacting(fieldStates, rows, limits)
 }
 
 /** Whether an entry keeps deleted data that cannot be purged before its record is compacted. */
 export function keepsDeleted (index: Pick<Index, 'get'>, entry: Entry): boolean {
-  return claimsOf(entry).some(claim => {
-    if (isAggregate(claim)) return claim.form !== 'ids' && isStranded(claim, entry)
-    return claim.kind === 'sequenced' && claim.value === undefined &&
-      claimsAbout(index.get(entry.key), claim.field, kind => kind.name === claim.kind).length > 1
+  return fieldStatesOf(entry).some(fieldState => {
+    if (isAggregate(fieldState)) return fieldState.form !== 'ids' && isStranded(fieldState, entry)
+    return fieldState.kind === 'sequenced' && fieldState.value === undefined &&
+      statesOfField(index.get(entry.key), fieldState.field, kind => kind.name === fieldState.kind).length > 1
   })
 }
 
-/** A deleted batch beside a live claim is not purged with its entry, and would keep its name. */
-function isStranded (claim: AggregateClaim, entry: Entry): boolean {
-  return claim.value === undefined && !isMute(entry)
+/**
+ * Whether this is a deleted batch in an entry that is still live. Such a batch is not purged with
+ * its entry, and would keep its field name.
+ */
+function isStranded (fieldState: AggregateState, entry: Entry): boolean {
+  return fieldState.value === undefined && !isTombstone(entry)
 }

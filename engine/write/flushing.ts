@@ -7,7 +7,7 @@
 import { groupedBy } from '../base/grouped.js'
 import { AS_OBJECT } from '../log/log.js'
 import type { Entry } from '../record/entry.js'
-import { sort } from '../record/record.js'
+import { sortRecord } from '../record/record.js'
 import type { Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { encodeUpdate } from '../log/update.js'
@@ -34,39 +34,43 @@ export function flush (state: ShardState): void {
   if (entries.length === 0) return
   const run: Run = { incarnation, clock, length: entries.length, entries }
   log.append([...state.retiredPart(incarnation), run])
-  // Without a dot an entry loses every tie; with its dot it may win one.
+  // Without a dot an entry loses every tie. With its dot it may win one, so restore the order.
   for (const entry of entries) {
-    if (entry.next !== null && entry.isLaterThan(entry.next)) sort(state.index, entry.key)
+    if (entry.next !== null && entry.isLaterThan(entry.next)) sortRecord(state.index, entry.key)
   }
   state.moved()
   const deltas = deltasOf(run, state.limits.maxDeltaBytes)
-  // A loser is admitted under its dot, as on every other replica: of a write and its retries the
-  // one with the greatest dot wins.
+  // Apply each loser under its dot, as every other replica will. Among a write and its retries, the
+  // greatest dot wins.
   for (const loser of losers) {
     loser.live = true
     state.admit(loser)
     state.onRecord?.(loser.key)
   }
-  for (const delta of deltas) onDelta(shard, delta) // log and index agree again by now
+  // Only now do the log and the index agree again.
+  for (const delta of deltas) onDelta(shard, delta)
   state.settle()
 }
 
-/** The entries of each record beside each other, in the order in which they were. */
+/** Groups the entries by record, keeping their order otherwise. */
 function byRecord (entries: readonly Pending[]): readonly Pending[] {
   if (!entries.some(isBeforeUnlogged)) return entries
   return [...groupedBy(entries, it => typeof it === 'number' ? it : it.key).values()].flat()
 }
 
-/** Whether a later entry of its record's list has no dot yet either: both are of this flush. */
+/**
+ * Whether a later entry of the same record has no dot yet either, so that both belong to this
+ * flush.
+ */
 function isBeforeUnlogged (entry: Pending): boolean {
-  if (typeof entry === 'number') return false // its parts are logged together
+  if (typeof entry === 'number') return false // The parts of a packed record are logged together.
   for (let { next } = entry; next !== null; next = next.next) {
     if (next.incarnation === 0) return true
   }
   return false
 }
 
-/** A run as deltas of at most so many bytes, but for a record that takes more by itself. */
+/** Encodes a run as deltas of at most `maxBytes`. Only a single larger record can exceed that. */
 export function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
   const delta = encodeUpdate([run])
   if (delta.length <= maxBytes || run.entries === null) return [delta]
@@ -83,7 +87,9 @@ export function deltasOf (run: Run, maxBytes: number): Uint8Array[] {
   ]
 }
 
-/** The place between two records that is nearest to the middle; 0 where there is one record. */
+/**
+ * The boundary between two records that is nearest to the middle, or 0 if there is only one record.
+ */
 function middleOf (entries: readonly Entry[]): number {
   const middle = entries.length >>> 1
   const isCut = (at: number): boolean =>

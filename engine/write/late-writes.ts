@@ -1,21 +1,20 @@
 /**
- * Writes of events that may be older than a tombstone which was dropped, here or elsewhere.
+ * Late events: writes that may be older than a tombstone which was purged, here or elsewhere.
+ * Without special handling, a replica that has purged the tombstone would show the event, and one
+ * that still has it would hide the event. They would have equal entries but different records.
  *
- *   replica A   has dropped the tombstone       would show the event
- *   replica B   has the tombstone               hides it: equal entries, different records
- *
- * Where the floor remembers the grave of the tombstone, the event counts as deleted here too. Where
- * the grave may have been forgotten, the event is refused (forgotten-deletes.ts) or raised: its
- * entry gets a version above every forgotten tombstone, and keeps the time of the event beside it
- * (`late`), so that of two late events of a field the later one still wins. An event is not raised
- * where a value in the field proves that no tombstone hides it.
+ * If the GC horizon still has the compacted tombstone, the event counts as deleted here too. If
+ * that may have been forgotten, the event is either refused or raised. A raised entry gets a
+ * version above every forgotten tombstone. It keeps its event time in `late`, so that the later of
+ * two late events still wins. An event is not raised if a value in the field proves that no
+ * tombstone hides it.
  */
 import { bufferFields } from './buffered-fields.js'
 import type { Entry } from '../record/entry.js'
-import { keepOf, NO_ROW } from '../row/row.js'
+import { filterRow, NO_ROW } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
-import { forgottenOf, graveOf, hasOnlyExpired, isBuried, type Floor } from '../garbage/floor.js'
-import { crowdOf } from '../record/crowds.js'
+import { forgottenOf, purgedVersionOf, hasOnlyExpired, isPurged, type Horizon } from '../garbage/floor.js'
+import { wideRecordOf } from '../record/crowds.js'
 import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { unsetting, type Write } from './write.js'
@@ -23,36 +22,39 @@ import { unsetting, type Write } from './write.js'
 const NO_FIELDS: ReadonlySet<string> = new Set()
 
 interface LateWrites {
-  /** The parts of the write that enter: none, one as it is, one raised, or both. */
+  /** The parts of the write to apply: none, an unchanged one, a raised one, or both. */
   readonly entering: readonly Write[]
-  /** The tombstones that hide the rest of it, to be logged again if replicas have to confirm it. */
+  /**
+   * The tombstones that hide the remainder. They are logged again if replicas have to confirm the
+   * write.
+   */
   readonly tombstones: readonly Write[]
 }
 
 /**
- * Whether a tombstone that was dropped may be newer than the write: one that was dropped here, or
- * one for which another replica has raised an earlier event above the write.
+ * Whether a purged tombstone may be newer than the write. It may have been purged here, or another
+ * replica may have raised an earlier event above the write because of it.
  */
-export function comesLate ({ floor, index }: ShardState, write: Write): boolean {
-  if (write.version <= floor.newest) return true
+export function isLateWrite ({ horizon, index }: ShardState, write: Write): boolean {
+  if (write.version <= horizon.newest) return true
   const head = index.get(write.key)
   if (head === undefined || head.isPlain) return false
-  for (const entry of crowdOf(head)?.raised ?? entriesOf(head)) {
+  for (const entry of wideRecordOf(head)?.raised ?? entriesOf(head)) {
     if (isOverRaised(entry, write)) return true
   }
   return false
 }
 
 /**
- * Buffers a write that comes late. The kinds of its fields were checked, as it may be taken in
- * parts (taking.ts).
+ * Buffers a late write. It may be applied in parts, so the caller must have checked the kinds of
+ * its fields (taking.ts).
  * @returns whether it changed anything
  */
 export function bufferLate (state: ShardState, write: Write, keepLoser: boolean): boolean {
   if (write.row.shape === NO_NAMES) return bufferLateDelete(state, write, keepLoser)
   if (write.clears !== true) return bufferLatePut(state, write, keepLoser, NO_FIELDS)
-  // A replacement is a delete and a put right after it. Its writer has given out neither stamp to
-  // another write (node/cache/write-dispatcher.ts).
+  // A replacement is a delete followed at once by a put. Its writer has reserved both write times
+  // for it (node/cache/write-dispatcher.ts).
   const { clears: _, ...put } = write
   const { key, version, stamp } = write
   const proving = entriesOf(state.index.get(key)).filter(entry => lateOf(entry) === 0)
@@ -61,7 +63,10 @@ export function bufferLate (state: ShardState, write: Write, keepLoser: boolean)
   return bufferLatePut(state, put, keepLoser, hadValues)
 }
 
-/** @param hadValues fields of which a value has just proved that no forgotten tombstone hides it */
+/**
+ * @param hadValues fields whose value, until just now, proved that no forgotten tombstone hides
+ *   them
+ */
 function bufferLatePut (
   state: ShardState,
   write: Write,
@@ -69,22 +74,24 @@ function bufferLatePut (
   hadValues: ReadonlySet<string>
 ): boolean {
   const head = state.index.get(write.key)
-  const { entering, tombstones } = cutLate(head, write, state.floor, hadValues)
+  const { entering, tombstones } = splitLateWrite(head, write, state.horizon, hadValues)
   if (keepLoser) { for (const tombstone of tombstones) bufferFields(state, tombstone, false) }
   return entering.map(part => bufferFields(state, part, keepLoser, true)).includes(true)
 }
 
 /**
- * A delete that is older than a dropped one changes nothing: the dropped delete hid everything that
- * this one hides. If replicas have to confirm it, or the dropped one was an expiry that will be
- * forgotten, it is logged with a version just below that of the dropped one. It cannot have the
- * same version: a write of that version may have come after the dropped delete.
+ * A delete that is older than a purged one changes nothing, because the purged one hid everything
+ * that this one would.
+ *
+ * It is still logged if replicas have to confirm it, or if the purged one was an expiry that will
+ * be forgotten. Its version is then just below that of the purged delete. It cannot be equal,
+ * because a write of that version may have come after the purged delete.
  */
 function bufferLateDelete (state: ShardState, write: Write, keepLoser: boolean): boolean {
-  const grave = graveOf(state.floor, write.key)
-  if (grave > write.version) {
-    if (keepLoser || hasOnlyExpired(state.floor, write.key)) {
-      bufferFields(state, { ...write, version: Math.max(0, grave - 1) }, false)
+  const purgedVersion = purgedVersionOf(state.horizon, write.key)
+  if (purgedVersion > write.version) {
+    if (keepLoser || hasOnlyExpired(state.horizon, write.key)) {
+      bufferFields(state, { ...write, version: Math.max(0, purgedVersion - 1) }, false)
     }
     return false
   }
@@ -93,7 +100,10 @@ function bufferLateDelete (state: ShardState, write: Write, keepLoser: boolean):
   return bufferFields(state, write, keepLoser) || changed.includes(true)
 }
 
-/** The events that were raised stand above a delete that came after them: it unsets them there. */
+/**
+ * A raised event has a greater version than a delete that really came after it. So the delete also
+ * unsets its fields at the raised version.
+ */
 function unsetsOfRaised (head: Entry | undefined, write: Write): Write[] {
   const raised = head === undefined
     ? []
@@ -114,11 +124,11 @@ function versionAbove (entry: Entry, { stamp }: Write): number {
   return entry.stamp < stamp ? entry.version : entry.version + 1
 }
 
-/** The first field to which the write would give a value that a forgotten tombstone may hide. */
+/** The first field that the write would set although a forgotten tombstone may hide it. */
 export function mayRevive (
   head: Entry | undefined,
   write: Write,
-  floor: Floor
+  horizon: Horizon
 ): string | undefined {
   const { key, version, row: { shape } } = write
   const entries = plainEntriesOf(head, shape.names)
@@ -126,61 +136,64 @@ export function mayRevive (
   return shape.names.slice(0, shape.set).find(name => {
     const winner = winnerOf(entries, name)
     const isDecided = winner !== undefined && (winner.shape.sets(name) || !isLater(write, winner))
-    return !isDecided && version <= forgottenOf(floor, key, name) && !isBuried(floor, write, name)
+    return !isDecided && version <= forgottenOf(horizon, key, name) && !isPurged(horizon, write, name)
   })
 }
 
-/** An expiring entry is later than the tombstone that stays below it (record/meeting.ts). */
+/**
+ * An expiring entry takes precedence, because it is later than the tombstone that is kept below it
+ * (record/meeting.ts).
+ */
 function winnerOf (entries: readonly Entry[], name: string): Entry | undefined {
   return entries.find(entry => entry.isExpiring && entry.shape.has(name)) ??
     entries.find(entry => entry.shape.has(name))
 }
 
-/** Whether the record has a newer clear: it hides the write on every replica. */
+/** Whether the record has a newer delete or replacement, which hides the write on every replica. */
 function isCleared (entries: readonly Entry[], { version, stamp }: Write): boolean {
   return entries.some(entry => entry.clears && !entry.isOlderThan(version, stamp))
 }
 
-function cutLate (
+function splitLateWrite (
   head: Entry | undefined,
   write: Write,
-  floor: Floor,
+  horizon: Horizon,
   hadValues: ReadonlySet<string>
 ): LateWrites {
   const { key, version, stamp, row } = write
   const entries = plainEntriesOf(head, row.shape.names)
   if (isCleared(entries, write)) return { entering: [write], tombstones: [] }
-  const asItIs = new Set<string>()
+  const unchanged = new Set<string>()
   const above = new Set<string>()
-  const buried = new Map<number, string[]>()
-  let raisedTo = floor.forgotten + 1
+  const purged = new Map<number, string[]>()
+  let raisedTo = horizon.forgotten + 1
   for (const name of row.shape.names) {
     const winner = winnerOf(entries, name)
-    const grave = graveOf(floor, key, name)
+    const purgedVersion = purgedVersionOf(horizon, key, name)
     const isUnset = !row.shape.sets(name)
     const isRaised = winner !== undefined && lateOf(winner) > 0 && isLater(write, winner)
-    const isProven = hadValues.has(name) || version > forgottenOf(floor, key, name)
-    if (isSafe(winner, write, name) || (isUnset && !isRaised)) asItIs.add(name)
-    else if (!isUnset && isBuried(floor, write, name)) {
-      buried.set(grave, [...buried.get(grave) ?? [], name])
-    } else if (isProven && !isOverRaised(winner, write)) asItIs.add(name)
+    const isAboveForgotten = hadValues.has(name) || version > forgottenOf(horizon, key, name)
+    if (isDecidedByMerge(winner, write, name) || (isUnset && !isRaised)) unchanged.add(name)
+    else if (!isUnset && isPurged(horizon, write, name)) {
+      purged.set(purgedVersion, [...purged.get(purgedVersion) ?? [], name])
+    } else if (isAboveForgotten && !isOverRaised(winner, write)) unchanged.add(name)
     else {
       above.add(name)
       if (winner !== undefined) raisedTo = Math.max(raisedTo, versionAbove(winner, write))
     }
   }
-  const part = (names: ReadonlySet<string>) => ({ ...write, row: keepOf(row, n => names.has(n)) })
+  const part = (names: ReadonlySet<string>) => ({ ...write, row: filterRow(row, n => names.has(n)) })
   return {
     entering: [
-      ...asItIs.size > 0 ? [part(asItIs)] : [],
+      ...unchanged.size > 0 ? [part(unchanged)] : [],
       ...above.size > 0 ?
         [{ ...part(above), version: raisedTo, late: Math.max(1, version) }] :
         []
     ],
-    // Just below the versions they had, as that of a late delete.
-    tombstones: [...buried].map(([grave, unset]) => ({
+    // Just below their original versions, as for a late delete.
+    tombstones: [...purged].map(([purgedVersion, unset]) => ({
       key,
-      version: grave - 1,
+      version: purgedVersion - 1,
       stamp: stamp + 1,
       row: unsetting(unset)
     }))
@@ -188,23 +201,26 @@ function cutLate (
 }
 
 /**
- * Whether the entry that holds the field decides about the write as any two entries decide. A write
- * that is older than the entry loses to it, whatever was dropped. A write that is newer wins, if
- * the entry shows a value at its own version: no tombstone hid that value, so none is newer
- * than it, let alone than the write.
+ * Whether the ordinary merge rule can decide between the write and the entry that holds the field.
+ * An older write loses to the entry, whatever was purged. A newer write wins if the entry has a
+ * value at its original version: no tombstone hid that value, so none is newer than it, let alone
+ * than the write.
  */
-function isSafe (winner: Entry | undefined, write: Write, name: string): boolean {
+function isDecidedByMerge (winner: Entry | undefined, write: Write, name: string): boolean {
   if (winner === undefined) return false
   return !isLater(write, winner) || (lateOf(winner) === 0 && winner.shape.sets(name))
 }
 
-/** Whether another replica has raised an earlier event above this one: it has forgotten more. */
+/**
+ * Whether another replica, which has forgotten more tombstones, has raised an earlier event above
+ * this write.
+ */
 function isOverRaised (winner: Entry | undefined, write: Write): boolean {
   return winner !== undefined && lateOf(winner) > 0 && isLater(write, winner) &&
     !winner.isOlderThan(write.version, write.stamp)
 }
 
-/** Whether the write is later than the entry that holds the field, by the times of the events. */
+/** Whether the write is later than the entry that holds the field, by their event times. */
 function isLater (write: Write, winner: Entry): boolean {
   const late = lateOf(winner)
   if (late === 0) return winner.isOlderThan(write.version, write.stamp)

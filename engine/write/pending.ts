@@ -1,36 +1,37 @@
 /**
- * The entries of a shard that wait for their place in the log.
- *
- *   entries   stand in the index already, and may be superseded there before they are logged
- *   losers    lost to an earlier entry here, and are logged all the same: so replicas can confirm
- *             them. They are not in the index. Under its dot a loser is admitted once more; only a
- *             retry of an entry that is there can win then
- *
- *   invariants   a pending entry has incarnation 0, and its claims the clock Infinity
+ * The pending entries of a shard, which wait for the next flush. A pending entry has incarnation 0,
+ * and its field states have the clock Infinity. There are two sorts:
+ * - Entries are already in the index, and may be superseded there before they are logged.
+ * - Losers lost to an existing entry and are not in the index. They are logged anyway, so that
+ *   replicas can confirm them. A loser is applied again once it has its dot, and can then win only
+ *   if it is a retry of an existing entry.
  */
 import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
 import { LazyMap, LazySet } from '../lazy-collections.js'
 
-/** An entry, or the id of a packed record. An id comes once for each pending part, at least. */
+/**
+ * An entry, or the id of a packed record. An id occurs at least once for each pending part of the
+ * record.
+ */
 export type Pending = Entry | number
 
 /** The order in which entries are logged: losers first. */
-export interface Waiting {
+export interface FlushBatch {
   readonly entries: readonly Pending[]
   /** The losers among the entries. */
   readonly losers: readonly Entry[]
 }
 
-/** A shard at rest has no list of its own, and a push to an empty one makes room for 17. */
+/** Shared by all idle shards. A push to an empty array would allocate 17 elements. */
 const NO_ENTRIES: Entry[] = []
 
 export class PendingEntries {
   readonly #most: number
   #entries: Pending[] = NO_ENTRIES
   #losers = NO_ENTRIES
-  /** By record. */
-  readonly #withClaims = new LazyMap<string, Entry>()
+  /** By key. */
+  readonly #withFieldStates = new LazyMap<string, Entry>()
   /** Tombstones of the log that have a retry among the losers. */
   readonly #loggedAgain = new LazySet<Entry>()
   #dead = 0
@@ -50,21 +51,21 @@ export class PendingEntries {
 
   add (entry: Entry): void {
     this.#entries = pushed(this.#entries, entry)
-    if (entry.hasClaims) this.#withClaims.set(entry.key, entry)
+    if (entry.hasFieldStates) this.#withFieldStates.set(entry.key, entry)
   }
 
   addPacked (id: number): void {
     this.#entries = pushed(this.#entries, id)
   }
 
-  /** A pending part of a packed record has become this object. */
+  /** Replaces the id of a packed record with the object that its pending part was unpacked to. */
   unpacked (id: number, entry: Entry): void {
     this.#entries[this.#entries.lastIndexOf(id)] = entry
   }
 
-  /** The entry of a record that has claims: there is at most one. */
-  withClaims (key: string): Entry | undefined {
-    const entry = this.#withClaims.get(key)
+  /** The record's pending entry with field states. There is at most one. */
+  withFieldStates (key: string): Entry | undefined {
+    const entry = this.#withFieldStates.get(key)
     return entry?.live === true ? entry : undefined
   }
 
@@ -86,14 +87,14 @@ export class PendingEntries {
     this.keep(retry)
   }
 
-  /** A pending entry was superseded. */
+  /** Counts a pending entry that was superseded. */
   died (): void {
     this.#dead++
   }
 
   /**
-   * Makes room by leaving out superseded entries, unless that would free too little.
-   * @returns whether the entries have to be logged now: there is no room, or only a dot decides
+   * If the buffer is full, this first drops superseded entries, unless that would free too little.
+   * @returns whether to flush now, because the buffer is still full or only a dot can decide
    *   whether a loser wins
    */
   needsFlush (): boolean {
@@ -105,8 +106,8 @@ export class PendingEntries {
     return false
   }
 
-  /** The entries that a flush takes to the log. They stay here until clear(). */
-  get waiting (): Waiting {
+  /** The entries for a flush to log. They stay here until `clear`. */
+  get waiting (): FlushBatch {
     const losers = this.#losers
     const live = this.#dead === 0 ? this.#entries : this.#entries.filter(isLive)
     return { losers, entries: losers.length === 0 ? live : [...losers, ...live] }
@@ -115,7 +116,7 @@ export class PendingEntries {
   /** Forgets all of them, once they were logged. */
   clear (): void {
     this.#entries = this.#losers = NO_ENTRIES
-    this.#withClaims.clear()
+    this.#withFieldStates.clear()
     this.#loggedAgain.clear()
     this.#dead = 0
     this.#isUndecided = false

@@ -1,8 +1,7 @@
 /**
- * The records of a shard as the merge rules see them: always as objects that they may change. A
- * packed record is unpacked when it is asked for, and packed again once nothing is pending.
- *
- *   invariants   the log and the pending entries refer to an entry in the form that it has
+ * The records of a shard as the merge rules see them: always as mutable objects. A packed record is
+ * unpacked on access, and packed again once nothing is pending. The log and the pending entries
+ * always refer to an entry in its current form, packed or not.
  */
 import { AS_OBJECT, type ShardLog } from '../log/log.js'
 import type { Entry } from '../record/entry.js'
@@ -36,17 +35,17 @@ export class ShardRecords implements Index {
     return head
   }
 
-  /** After a `get` of the key. */
+  /** Call `get` for the key first. */
   set (_key: string, head: Entry): void {
     this.#touch(this.#table.setObjects(head))
   }
 
-  /** After a `get` of the key. */
+  /** Call `get` for the key first. */
   delete (key: string): void {
     this.#table.deleteObjects(key)
   }
 
-  /** The object of a live entry, which may be given as a copy. */
+  /** The shard's own object for a live entry, which may be passed as a copy. */
   objectOf (entry: Entry): Entry {
     if (entry.first === null) return entry
     return entriesOf(this.get(entry.key)).find(({ incarnation, clock }) =>
@@ -59,8 +58,8 @@ export class ShardRecords implements Index {
   }
 
   /**
-   * Packs records that were touched. Nothing may be pending, and no caller may hold their objects.
-   * @returns whether that was all
+   * Packs records that were accessed. Nothing may be pending, and no caller may hold their objects.
+   * @returns whether all are packed now
    */
   pack (most = Infinity): boolean {
     this.#table.shrink()

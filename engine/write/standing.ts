@@ -1,165 +1,170 @@
 /**
- * Finds the entry that stands above a write, where the write is about to be taken. It looks at
- * writes that are dated by their writer's clock (hasNoEventTime). Where something newer came first,
- * such a write would lose some of its effect. So it is not taken, and its writer dates it anew. A
- * copy may arrive after the writer has given up: nobody dates that one anew, so it is never taken
- * (SPEC E9).
+ * Stale timestamps. A write that is timestamped by its writer's clock (`hasNoEventTime`) would lose
+ * some of its effect if something newer arrived first. The replica therefore rejects it, and the
+ * writer restamps it. A duplicate may arrive after the writer has given up. It is not restamped,
+ * and so is never applied (SPEC E9).
  */
 import { isAggregate } from '../fields/aggregate-claims.js'
 import type { Operation } from '../fields/kinds.js'
-import { isLaterCall, tooOldToTake } from '../fields/set.js'
-import { endsOperation, isEventOperation, latestReset } from './operations.js'
-import { graveOf, lastBuried, lastDropped, type Floor } from '../garbage/floor.js'
+import { isLaterCall, restampBoundOf } from '../fields/set.js'
+import { endsOperation, isEventOperation, latestFieldClear } from './operations.js'
+import { purgedVersionOf, lastPurged, lastDropped, type Horizon } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
-import { crowdOf } from '../record/crowds.js'
-import { claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
+import { wideRecordOf } from '../record/crowds.js'
+import { statesMetBy, fieldStatesOf, entriesTouchedBy } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
-import { isUnaffected } from './write-buffer.js'
+import { isAboveHorizon } from './write-buffer.js'
 import { isClearing, type Write } from './write.js'
 
 /**
- * @returns the version above which the write has to be dated anew, or it would lose something to an
- *   entry, or to a tombstone that was dropped; 0 where it can be taken as it is. An entry that is
- *   the write itself, taken before, takes nothing from it
+ * Finds an entry or a purged tombstone to which the write would lose some of its effect. An entry
+ * that is an earlier delivery of the same write does not count.
+ * @returns the version above which the write has to be restamped, or 0 if it can be applied as it
+ *   is
  */
-export function standingAbove (state: ShardState, write: Write): number {
-  const { index, floor } = state
+export function newerVersionThan (state: ShardState, write: Write): number {
+  const { index, horizon } = state
   const { key, version, stamp, operations } = write
-  const isUsual = operations === undefined && isUnaffected(state, write)
+  const isUsual = operations === undefined && isAboveHorizon(state, write)
   if (isUsual && state.table.isLatest(key, version, stamp)) return 0
   const head = index.get(key)
   if (operations !== undefined) {
     if (operations.some(isEventOperation)) return 0
     const hidden = hiddenElsewhere(state, write)
     if (hidden > 0) return hidden
-    const isAfterAll = version > floor.newest && !isAnyAfter(head, version)
-    return isAfterAll ? 0 : Math.max(
-      resetAbove(head, floor, write, operations),
-      buriedAbove(floor, write),
+    const isNewest = version > horizon.newest && !isAnyAfter(head, version)
+    return isNewest ? 0 : Math.max(
+      fieldClearAbove(head, horizon, write, operations),
+      purgedAbove(horizon, write),
       addsAbove(head, write)
     )
   }
   const isOnTop = head === undefined ||
-    (head.next === null && !head.hasClaims && head.isOlderThan(version, stamp))
+    (head.next === null && !head.hasFieldStates && head.isOlderThan(version, stamp))
   const { row: { shape } } = write
   const clears = isClearing(write)
   const touches = (name: string): boolean => clears || shape.has(name)
-  if (isOnTop && version > floor.newest) return 0
+  if (isOnTop && version > horizon.newest) return 0
   let above = 0
   for (const entry of entriesTouchedBy(head, shape, clears)) {
-    if (entry.hasClaims) above = Math.max(above, claimsAbove(entry, write, touches))
-    else if (takesFrom(entry, write, touches)) above = Math.max(above, entry.version)
+    if (entry.hasFieldStates) above = Math.max(above, fieldStatesAbove(entry, write, touches))
+    else if (winsOver(entry, write, touches)) above = Math.max(above, entry.version)
   }
-  if (version > floor.newest) return above
-  // A forgotten grave may have been one of the record.
-  if (version <= floor.forgotten) above = Math.max(above, floor.forgotten)
-  const graves = [...clears ? [graveOf(floor, key)] : [],
-    ...shape.names.map(name => graveOf(floor, key, name))]
-  return Math.max(above, ...graves.filter(grave => grave >= version))
+  if (version > horizon.newest) return above
+  // One of the forgotten tombstones may have belonged to this record.
+  if (version <= horizon.forgotten) above = Math.max(above, horizon.forgotten)
+  const purgedVersions = [...clears ? [purgedVersionOf(horizon, key)] : [],
+    ...shape.names.map(name => purgedVersionOf(horizon, key, name))]
+  return Math.max(above, ...purgedVersions.filter(purgedVersion => purgedVersion >= version))
 }
 
 /**
- * The date that an add with an id has to have where it was long on its way, and its removal may be
- * dropped here and not at other replicas: as it is dated, these would hide it (SPEC E9).
+ * The timestamp that a long-delayed add with an id needs, or 0. Its removal may be purged here but
+ * not on other replicas, which would hide the add if it kept its timestamp (SPEC E9).
  */
-function hiddenElsewhere ({ floor, now }: ShardState, write: Write): number {
+function hiddenElsewhere ({ horizon, now }: ShardState, write: Write): number {
   const { key, version, entered, operations } = write
   const isAdd = operations?.some(({ kind }) => kind === 'add') === true
-  if (entered === undefined || !isAdd || floor.newest === 0 || lastBuried(floor, key) === 0) {
+  if (entered === undefined || !isAdd || horizon.newest === 0 || lastPurged(horizon, key) === 0) {
     return 0
   }
-  return tooOldToTake(entered.sequence, version, now())
+  return restampBoundOf(entered.sequence, version, now())
 }
 
 /**
- * Whether the record has an entry that is dated, or was written, after this time. Of a crowd that
- * is assumed: to look at each of its entries costs more than to look closer at a few.
+ * Whether the record has an entry whose version or write time is after `time`. For a wide record
+ * this is assumed, because scanning all its entries costs more than checking a few closely.
  */
 function isAnyAfter (head: Entry | undefined, time: number): boolean {
-  if (crowdOf(head) !== undefined) return true
+  if (wideRecordOf(head) !== undefined) return true
   for (let entry = head ?? null; entry !== null; entry = entry.next) {
     if (entry.version > time || entry.stamp > time) return true
   }
   return false
 }
 
-/** The latest reset of a field that an operation is dated before: it is ended by it (SPEC E18). */
-function resetAbove (
+/**
+ * The latest field clear that is newer than an operation of the write, and so would end it (SPEC
+ * E18).
+ */
+function fieldClearAbove (
   head: Entry | undefined,
-  floor: Floor,
+  horizon: Horizon,
   { key, version }: Write,
   operations: readonly Operation[]
 ): number {
   let latest = 0
   for (const { field } of operations) {
-    const dropped = version > floor.newest ? 0 : lastDropped(floor, key, field)
-    const reset = latestReset(head, field, dropped)
+    const dropped = version > horizon.newest ? 0 : lastDropped(horizon, key, field)
+    const reset = latestFieldClear(head, field, dropped)
     if (endsOperation(reset, version)) latest = Math.max(latest, reset)
   }
   return latest
 }
 
 /**
- * The latest tombstone of the record that was dropped, where an add is dated before it: it may be
- * a copy of one that was taken back, and nothing else remembers the removal (SPEC E9). Tombstones
- * that are dropped are so old that hardly an add which its writer still waits for is older.
+ * The record's latest purged tombstone, if the write has an add that is older. The add may be a
+ * duplicate of one that was removed, and nothing else remembers the removal (SPEC E9). Purged
+ * tombstones are so old that an add whose writer is still waiting is hardly ever older.
  */
-function buriedAbove (floor: Floor, { key, version, operations = [] }: Write): number {
+function purgedAbove (horizon: Horizon, { key, version, operations = [] }: Write): number {
   if (!operations.some(({ kind }) => kind === 'add')) return 0
-  const dropped = lastBuried(floor, key)
+  const dropped = lastPurged(horizon, key)
   return dropped >= version ? dropped : 0
 }
 
 /**
- * The latest add that a removal would take back although it is dated later. The removal may be a
- * copy of one that was taken before the add was made (SPEC E9). Its writer, while it waits, dates
- * it anew, and it takes back what it had seen.
+ * The latest add that a removal of the write would cancel although the add is newer. The removal
+ * may be a duplicate of one that was applied before the add was made (SPEC E9). If its writer is
+ * still waiting, it restamps the removal, which then cancels the adds that it has seen.
  */
 function addsAbove (head: Entry | undefined, { version, operations, entered }: Write): number {
   let latest = 0
   for (const each of operations ?? []) {
     if (each.kind !== 'remove') continue
-    for (const claim of claimsMetBy(head, each)) {
+    for (const fieldState of statesMetBy(head, each)) {
       if (
-        claim.kind === 'add' && claim.epoch > version &&
-        (entered === undefined || !isLaterCall(claim, entered))
-      ) latest = Math.max(latest, claim.epoch)
+        fieldState.kind === 'add' && fieldState.epoch > version &&
+        (entered === undefined || !isLaterCall(fieldState, entered))
+      ) latest = Math.max(latest, fieldState.epoch)
     }
   }
   return latest
 }
 
-function takesFrom (
+function winsOver (
   entry: Entry,
   write: Write,
   touches: (name: string) => boolean
 ): boolean {
-  if (entry.isOlderThan(write.version, write.stamp) || isOf(entry, write)) return false
+  if (entry.isOlderThan(write.version, write.stamp) || isSameWrite(entry, write)) return false
   return entry.clears || entry.shape.names.some(touches)
 }
 
 /**
- * Whether the entry is the write itself, taken before. Two processes whose clocks follow the same
- * date may give their writes the same one: so the content counts as well. An entry that has lost a
- * field since does not pass for the write, and need not: what took the field stands above both.
+ * Whether the entry is an earlier delivery of the same write. Two processes whose clocks follow the
+ * same timestamp may give their writes equal ones, so the contents are compared too. An entry that
+ * has since lost a field does not match. That is harmless, because whatever won the field is newer
+ * than both.
  */
-function isOf ({ version, stamp, clears, extra, row }: Entry, write: Write): boolean {
+function isSameWrite ({ version, stamp, clears, extra, row }: Entry, write: Write): boolean {
   return version === write.version && stamp === write.stamp && clears === isClearing(write) &&
     (extra?.expires ?? 0) === (write.expires ?? 0) && row.bytes === write.row.bytes &&
     row.shape.text === write.row.shape.text
 }
 
 /**
- * The version that a reset has to exceed because of these claims: the epochs that it would not end,
- * and the version of their entry. So a reset is dated after every operation that it had seen.
+ * The version that a field clear has to exceed because of these field states: the epochs that it
+ * would not end, and the version of their entry. A clear is thus timestamped after every operation
+ * that it has seen.
  */
-function claimsAbove (
+function fieldStatesAbove (
   entry: Entry,
   { version }: Write,
   touches: (name: string) => boolean
 ): number {
-  const touched = claimsOf(entry).filter(claim => touches(claim.field))
-  const kept = touched.map(claim => isAggregate(claim) ? claim.last : claim.epoch)
+  const touched = fieldStatesOf(entry).filter(fieldState => touches(fieldState.field))
+  const kept = touched.map(fieldState => isAggregate(fieldState) ? fieldState.last : fieldState.epoch)
     .filter(date => date >= version)
   return Math.max(
     0,

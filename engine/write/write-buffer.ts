@@ -13,44 +13,47 @@
  *
  *   invariants   at most limits.maxPendingEntries wait
  */
-import { ownText } from '../base/own-text.js'
+import { detachedText } from '../base/own-text.js'
 import { entryOfWrite, bufferFields } from './buffered-fields.js'
 import { bufferOperations } from './buffered-operations.js'
 import { flush } from './flushing.js'
-import { bufferLate, comesLate } from './late-writes.js'
+import { bufferLate, isLateWrite } from './late-writes.js'
 import type { ShardState } from '../shard-state.js'
 import type { Write } from './write.js'
 
 /**
  * Buffers one write.
- * @param keepLoser log the write even where an earlier one beats it, so that replicas can confirm
- *   that they hold it
- * @returns false when the write changed nothing here: it was older than the record, or a retry
+ * @param keepLoser log the write even if it loses to an existing one, so that replicas can confirm
+ *   it
+ * @returns false if the write changed nothing, because it was older than the record or a retry
  * @throws KindError, LimitError, EventTooOldError (nothing changed)
  */
 export function bufferWrite (state: ShardState, write: Write, keepLoser = false): boolean {
   const { pending } = state
   const changed = write.operations !== undefined
     ? bufferOperations(state, write, write.operations, keepLoser)
-    : write.late === undefined && comesLate(state, write)
+    : write.late === undefined && isLateWrite(state, write)
     ? bufferLate(state, write, keepLoser)
     : bufferFields(state, write, keepLoser)
   if (pending.needsFlush()) flush(state)
-  // The key as the record has it: that of the write may be cut out of a long text.
+  // Prefer the record's own key. The write's key may be a slice that keeps a long string alive.
   state.onRecord?.(state.index.get(write.key)?.key ?? write.key)
   return changed
 }
 
-/** Whether no purged tombstone can concern a write. */
-export function isUnaffected ({ floor }: ShardState, { version }: Pick<Write, 'version'>): boolean {
-  return version > floor.newest && version > floor.forgotten
+/** Whether the write is newer than every purged tombstone. */
+export function isAboveHorizon ({ horizon }: ShardState, { version }: Pick<Write, 'version'>): boolean {
+  return version > horizon.newest && version > horizon.forgotten
 }
 
-/** Buffers the usual put without unpacking its record. @returns false if it is another write */
+/**
+ * The fast path: buffers an ordinary put without unpacking its record.
+ * @returns false if the write needs the general path
+ */
 export function bufferPacked (state: ShardState, write: Write): boolean {
-  if (write.operations !== undefined || !isUnaffected(state, write)) return false
+  if (write.operations !== undefined || !isAboveHorizon(state, write)) return false
   if (!state.admitPacked(entryOfWrite(write, write.row, write.clears === true))) return false
   if (state.pending.needsFlush()) flush(state)
-  state.onRecord?.(write.hasOwnKey === true ? write.key : ownText(write.key))
+  state.onRecord?.(write.hasOwnKey === true ? write.key : detachedText(write.key))
   return true
 }

@@ -1,15 +1,14 @@
 /**
- * Writes as bytes: how a batch of them travels to a holder.
+ * The wire format of a batch of writes.
  *
- *   batch   shapes, count, base, writes           as in an update (log/update.ts)
- *   write   marks, key, version - base, stamp - version?, shape and row?, expires - version?,
- *           written - version?, operations?
+ *   batch        field layouts, count, base, writes       as in an update (log/update.ts)
+ *   write        flags, key, version - base, stamp - version?, layout and values?,
+ *                expires - version?, written - version?, operations?
+ *   operations   sequence, writer?, [...]                 the writer if it is not the sender
  *
- *   operations   sequence, writer?, [...]          the writer where it is not that of the batch
- *
- * A row is copied as it is, on both sides. One that is too large here, or nested too deep, is
- * refused by itself: the other writes of its batch are none the worse for it. A batch with anything
- * else that no writer of this release makes is refused as a whole.
+ * Encoded values are copied unchanged on both sides. If they are too large or too deeply nested,
+ * only that write is refused. Anything else that no writer of this release produces makes the whole
+ * batch invalid.
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
 import { maxOverheadBytes } from '../base/entry-overhead.js'
@@ -21,7 +20,7 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 import { NO_ROW, type Row } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { readRow, readShapes, ShapeTable } from '../row/shape-table.js'
-import type { Entered, Write } from './write.js'
+import type { WriteIdentity, Write } from './write.js'
 
 const CLEARS = 1
 const HAS_STAMP = 2
@@ -32,17 +31,17 @@ const HAS_WRITER = 32
 const TAKES_FORGOTTEN = 64
 const HAS_WRITTEN = 128
 
-/** A write as it arrived: its key and its operations are not checked yet. */
-export interface ArrivedWrite extends
+/** A decoded write whose key and operations are not validated yet. */
+export interface DecodedWrite extends
   Pick<
     Write,
     'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'
   >
 {
   readonly key: string
-  /** Null where it is larger or nested deeper than it may be here, or is no row. */
+  /** Null if the values are malformed, or larger or more deeply nested than this node allows. */
   readonly row: Row | null
-  readonly entered?: Entered
+  readonly entered?: WriteIdentity
   readonly operations?: unknown
 }
 
@@ -55,11 +54,11 @@ export function encodeWrites (writes: readonly Write[], sender: number): Uint8Ar
   writer.count(writes.length)
   const base = writes[0]?.version ?? 0
   writer.count(base)
-  for (const write of writes) put(writer, write, base, shapes, sender)
+  for (const write of writes) encodeWrite(writer, write, base, shapes, sender)
   return writer.end()
 }
 
-function put (
+function encodeWrite (
   writer: ByteWriter,
   { key, version, stamp, row, clears, expires, operations, entered, takesForgotten, written }:
     Write,
@@ -88,41 +87,41 @@ function put (
   writer.bytes(encodeCbor(operations))
 }
 
-/** @throws RangeError when no writer could have made the bytes, or a newer release did */
+/** @throws RangeError if the bytes are malformed, or were made by a newer release */
 export function decodeWrites (
   bytes: Uint8Array,
   sender: number,
   limits: Limits
-): ArrivedWrite[] {
+): DecodedWrite[] {
   const reader = new ByteReader(bytes)
   const shapes = readShapes(reader, limits)
   const count = reader.count()
   if (count > limits.maxWritesPerBatch) throw new RangeError(`${count} writes in one batch`)
   const base = reader.count()
-  const writes = listOf(count, () => take(reader, base, shapes, sender, limits))
+  const writes = listOf(count, () => decodeWrite(reader, base, shapes, sender, limits))
   if (reader.left > 0) throw new RangeError('unexpected bytes after the last write')
   return writes
 }
 
-function take (
+function decodeWrite (
   reader: ByteReader,
   base: number,
   shapes: readonly Shape[],
   sender: number,
   limits: Limits
-): ArrivedWrite {
-  const marks = reader.byte()
+): DecodedWrite {
+  const flags = reader.byte()
   const key = reader.text()
-  const version = countOf(base + reader.difference())
-  const stamp = (marks & HAS_STAMP) !== 0 ? countOf(version + reader.difference()) : version
-  const read = (marks & HAS_ROW) !== 0 ? readRow(reader, shapes, limits) : NO_ROW
+  const version = checkedTime(base + reader.difference())
+  const stamp = (flags & HAS_STAMP) !== 0 ? checkedTime(version + reader.difference()) : version
+  const read = (flags & HAS_ROW) !== 0 ? readRow(reader, shapes, limits) : NO_ROW
   const isLarge = read !== null &&
     read.bytes.length + maxOverheadBytes(limits) > limits.maxEntryBytes
   const row = isLarge ? null : read
-  if ((marks & ~(HAS_STAMP | HAS_ROW)) === 0) {
-    return { key, version, stamp, row, hasOwnKey: true } // nearly all
+  if ((flags & ~(HAS_STAMP | HAS_ROW)) === 0) {
+    return { key, version, stamp, row, hasOwnKey: true } // This covers nearly all writes.
   }
-  const has = (mark: number): boolean => (marks & mark) !== 0
+  const has = (flag: number): boolean => (flags & flag) !== 0
   const write = {
     key,
     version,
@@ -130,8 +129,8 @@ function take (
     row,
     ...has(CLEARS) ? { clears: true } : {},
     ...has(TAKES_FORGOTTEN) ? { takesForgotten: true } : {},
-    ...has(EXPIRES) ? { expires: countOf(version + reader.difference()) } : {},
-    ...has(HAS_WRITTEN) ? { written: countOf(version + reader.difference()) } : {}
+    ...has(EXPIRES) ? { expires: checkedTime(version + reader.difference()) } : {},
+    ...has(HAS_WRITTEN) ? { written: checkedTime(version + reader.difference()) } : {}
   }
   if (!has(HAS_OPERATIONS)) return write
   const sequence = reader.count()
@@ -142,7 +141,7 @@ function take (
   return { ...write, entered, operations }
 }
 
-function countOf (time: number): number {
+function checkedTime (time: number): number {
   if (!isCount(time)) throw new RangeError('a write has an invalid time')
   return time
 }

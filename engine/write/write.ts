@@ -1,6 +1,6 @@
 /**
  * Writes, and the checks on them. A write is checked where it enters the system and once more where
- * it enters its holder, because a network lies in between.
+ * it enters its replica, because a network lies in between.
  */
 import { rowOf, NO_ROW, type Row } from '../row/row.js'
 import { NO_NAMES, shapeOf } from '../row/shape.js'
@@ -14,62 +14,68 @@ import { describe } from '../checks/plain.js'
 import { checkFields, checkName, checkUnset } from '../base/values.js'
 
 /**
- * Where operations entered: in which process life, and as which of its writes. Numbers only grow; a
- * stamp may go back, with a clock that was far ahead. Of an operation with an id both follow from
- * the id, in whichever process it enters.
+ * The identity of a write with operations: the incarnation in which it was made, and its sequence
+ * number there. Sequence numbers only grow, whereas write times may go back after a clock was far
+ * ahead. For an operation with an id, both values are derived from the id, and so are the same in
+ * every process.
  */
-export interface Entered {
+export interface WriteIdentity {
   readonly writer: number
   readonly sequence: number
 }
 
-export function enteredAs (id: string): Entered {
+export function writeIdentityOf (id: string): WriteIdentity {
   return { writer: Math.max(1, hash32(id)), sequence: hash53(id) }
 }
 
-/** Its stamp is below every time since 1987, so a write without a position wins a tie. */
+/**
+ * The write time of this offset is below every real time since 1987, so a write without a position
+ * wins a tie.
+ */
 export const MAX_OFFSET_OF_PUT = 2 ** 48 - 1
 
 /**
- * The stamp of a put with a source position. It orders puts of equal time as their source did,
- * whenever they were written. The stamp after it is for its expiry (ending-writes.ts).
+ * The write time of a put with a source position. It orders puts of equal event time as their
+ * source did, whenever they were written. The next write time is reserved for the put's expiry
+ * (ending-writes.ts).
  */
 export function stampOfOffset (offset: number): number {
   return offset * 2 + 1
 }
 
-/** One write, checked and stamped. */
+/** One write, validated and timestamped. */
 export interface Write extends WriteBody {
   readonly key: string
   readonly version: number
   readonly stamp: number
   /**
-   * Of operations: what tells them from all others. They cannot be sent without it. Default, in a
-   * shard: its process life, and the stamp.
+   * Identifies the operations, which cannot be sent without it. Within a shard it defaults to the
+   * shard's incarnation and the write time.
    */
-  readonly entered?: Entered
-  /** Of a put with a source position, whose stamp stands for its offset: when it was written. */
+  readonly entered?: WriteIdentity
+  /** The real write time of a put with a source position, whose `stamp` encodes the offset. */
   readonly written?: number
-  /** In its writer only: its version before it was raised or restamped, if it was. */
+  /** The version before the write was raised or restamped, if it was. Only the writer has this. */
   readonly firstVersion?: number
-  /** Whether it is taken although a forgotten delete may be newer (forgotten-deletes.ts). */
+  /** Whether to apply the write even if a forgotten delete may be newer (forgotten-deletes.ts). */
   readonly takesForgotten?: boolean
-  /** Whether the key is known to be no part of a longer text (base/own-text.ts). */
+  /** Whether the key is known not to be a slice of a longer string (base/own-text.ts). */
   readonly hasOwnKey?: boolean
-  /** The context of its span, where that is sampled. No entry has it (SPEC O4). */
+  /** The trace context, if the write is sampled. It is not stored in entries (SPEC O4). */
   readonly traceparent?: string
 }
 
 /**
- * Whether the write is dated by its writer's clock and not by an event: then its version is its
- * write time. It may be restamped until a replica has accepted it. The event time of an operation
- * is not the version of its write; the version of a removal may be below its write time.
+ * Whether the write is timestamped by its writer's clock instead of by an event. Its version is
+ * then its write time, and it may be restamped until a replica has accepted it. This includes all
+ * operations: their event time is separate from the version of the write, and the version of a
+ * removal may be below its write time.
  */
 export function hasNoEventTime ({ version, stamp, operations }: Write): boolean {
   return version === stamp || operations !== undefined
 }
 
-/** Whether the write ends all that the record had: a delete, or a replacement. */
+/** Whether the write clears the whole record, as a delete or a replacement does. */
 export function isClearing (
   { row, clears, operations }: Pick<WriteBody, 'row' | 'clears' | 'operations'>
 ): boolean {
@@ -92,14 +98,16 @@ export function countsTwice ({ operations }: Pick<WriteBody, 'operations'>): boo
   return operations?.some(it => it.kind === 'increment' && it.retryUntil !== undefined) === true
 }
 
-/** Whether its effect depends on what its replica has seen, as that on a set does. */
+/**
+ * Whether the effect of the write depends on what its replica has seen, as for operations on a set.
+ */
 export function dependsOnReplica ({ operations }: Pick<WriteBody, 'operations'>): boolean {
-  return operations?.some(({ kind }) => DEPENDING.has(kind)) === true
+  return operations?.some(({ kind }) => REPLICA_DEPENDENT_KINDS.has(kind)) === true
 }
 
-const DEPENDING: ReadonlySet<Operation['kind']> = new Set(['add', 'remove', 'sequenced', 'edit'])
+const REPLICA_DEPENDENT_KINDS: ReadonlySet<Operation['kind']> = new Set(['add', 'remove', 'sequenced', 'edit'])
 
-/** The write for the attempts after one that may have been taken. */
+/** Marks a write as a retry, for use after an attempt that may have been applied. */
 export function asRetry (write: Write): Write {
   if (write.operations === undefined || !countsTwice(write)) return write
   const operations = write.operations.map(it => ({ ...it, isRetry: true as const }))
@@ -107,16 +115,16 @@ export function asRetry (write: Write): Write {
 }
 
 export interface WriteBody {
-  /** Registers to set and to unset. NO_ROW for a delete, or where there are operations. */
+  /** The registers to set and to unset. NO_ROW for a delete, or for a write with operations. */
   readonly row: Row
   /** Whether the write replaces the record: fields that it does not set are deleted. */
   readonly clears?: boolean
-  /** The version-time from which on the fields read as absent. */
+  /** The time, in version units, from which the fields read as absent. */
   readonly expires?: number
-  /** Operations on fields that are more than registers. */
+  /** Operations on counters, sets and the other fields that are not registers. */
   readonly operations?: readonly Operation[]
   /**
-   * The version-time of a late event whose version was raised. Set only within a shard
+   * The event time of a late event whose version was raised. It is set only within a shard
    * (late-writes.ts).
    */
   readonly late?: number
@@ -151,7 +159,10 @@ export function checkBody (
   }
 }
 
-/** A row that unsets these fields. @throws TypeError for none: that row would be a delete */
+/**
+ * The encoded values that unset these fields.
+ * @throws TypeError if there are no names, since the result would be a delete
+ */
 export function unsetting (names: readonly string[]): Row {
   if (names.length === 0) throw new TypeError('an unset needs the name of a field')
   return { shape: shapeOf(names, 0), bytes: '' }
@@ -194,7 +205,10 @@ function checkOperation (operation: unknown, limits: Limits): Operation {
   return kind.check(raw['kind'] as Operation['kind'], field, raw, limits)
 }
 
-/** A write with no options. CheckedRow (row/row.ts) says why it is no literal. */
+/**
+ * A write without options. `CheckedRow` (row/row.ts) explains why this is a class and not an object
+ * literal.
+ */
 export class BareWrite implements Write {
   constructor (
     readonly key: string,
@@ -205,9 +219,9 @@ export class BareWrite implements Write {
 }
 
 /**
- * Whether it must not come after a later write of its process. A removal would not find an add, and
- * an unset would leave alone the field of a later operation.
+ * Whether the write must not be reordered after a later write of its process. Otherwise a later
+ * removal would not find this add, or this unset would spare the field of a later operation.
  */
-export function mustKeepPlace ({ operations, row: { shape } }: Write): boolean {
+export function mustKeepOrder ({ operations, row: { shape } }: Write): boolean {
   return operations?.some(({ kind }) => kind === 'add') ?? shape.set < shape.names.length
 }

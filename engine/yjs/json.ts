@@ -1,13 +1,15 @@
 /**
- * A Yjs document as a value: an object with a property for each top-level type that has content.
+ * Converts a Yjs document to a value: an object with a property for each non-empty top-level type.
  *
- * An update does not say what a top-level type is, so its content decides. No type is declared on
- * the document for that, because a later update may give it other content.
+ * An update does not say what a top-level type is, so the type is inferred from its content. It is
+ * not declared on the document, because a later update may give it other content.
  */
 import type { Value } from '../base/values.js'
 import { yjs, type Yjs } from './load.js'
 
-/** Levels of objects and arrays, the document's own included. It is that of all values. */
+/**
+ * The deepest nesting of objects and arrays, including the document. All values have this limit.
+ */
 export const MAX_JSON_DEPTH = 16
 
 export function jsonOf (doc: Yjs.Doc): Value {
@@ -47,7 +49,7 @@ function xmlOf (node: Yjs.XmlFragment | Yjs.XmlText): string {
   }
 }
 
-/** What no value can hold becomes null, as in JSON. */
+/** Anything that a Value cannot represent becomes null, as in JSON. */
 function valueOf (value: unknown, depth: number): Value {
   const Y = yjs()
   if (typeof value === 'string') return value.toWellFormed()

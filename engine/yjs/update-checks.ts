@@ -1,20 +1,20 @@
-/** What a replica checks before it accepts a Yjs update. */
+/** The checks that a replica makes before it accepts a Yjs update. */
 import { isXml, MAX_JSON_DEPTH } from './json.js'
 import { yjs, type Yjs } from './load.js'
 
 export type DecodedUpdate = ReturnType<typeof Yjs.decodeUpdate>
 
-/** XML is read as one text, so only the stack limits its depth. */
+/** XML is read as one string, so only the stack limits its depth. */
 const MAX_XML_DEPTH = 256
 
 /**
- * Also refuses what Yjs would choke on only later, once the update's dependencies have arrived.
- * @throws Error if the bytes are no update in the format V1
+ * Also rejects updates on which Yjs would fail only later, once their dependencies have arrived.
+ * @throws Error if the bytes are not a valid update in the V1 format
  */
 export function decodeUpdate (update: Uint8Array): DecodedUpdate {
   const Y = yjs()
   const decoded = Y.decodeUpdate(update)
-  // An update in the format V2 begins with a zero, and would pass for an empty one.
+  // An update in the V2 format begins with a zero, and would be mistaken for an empty one.
   if (decoded.structs.length === 0 && decoded.ds.clients.size === 0 && update.length > 2) {
     throw new Error('it has bytes after its end, or is in the format V2')
   }
@@ -31,7 +31,7 @@ export function decodeUpdate (update: Uint8Array): DecodedUpdate {
   return decoded
 }
 
-/** Whether a part of an update, which was applied, waits for another update. */
+/** Whether part of an applied update is still waiting for an update that it depends on. */
 export function isWaiting ({ structs, ds }: DecodedUpdate, { store }: Yjs.Doc): boolean {
   const Y = yjs()
   return structs.some(({ id, length }) => id.clock + length > Y.getState(store, id.client)) ||
@@ -40,16 +40,17 @@ export function isWaiting ({ structs, ds }: DecodedUpdate, { store }: Yjs.Doc): 
     )
 }
 
-/** About how many bytes of updates wait in a document. */
+/** The approximate size of the updates in a document that wait for their dependencies. */
 export function waitingBytes (doc: Yjs.Doc): number {
   const Y = yjs()
-  // The first has the deletions and all that waits, and the second only the deletions.
+  // The update holds the deletions and everything that waits. The snapshot holds only the
+  // deletions.
   const vector = Y.encodeStateVector(doc)
   return Y.encodeStateAsUpdate(doc, vector).length -
     (Y.encodeSnapshot(Y.snapshot(doc)).length - vector.length)
 }
 
-/** Whether an update, which was applied, has nested something deeper than a reader gets it. */
+/** Whether an applied update has nested something deeper than a read would return. */
 export function isTooDeep ({ structs }: DecodedUpdate, { store }: Yjs.Doc): boolean {
   const Y = yjs()
   return structs.some(struct => {

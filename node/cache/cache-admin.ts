@@ -1,11 +1,11 @@
-/** The calls that are about a cache as a whole: its consumer groups, its export and import. */
+/** Calls on a cache as a whole: listing and removing consumer groups, export and import. */
 import { checkKey } from '../../engine/base/values.js'
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ClosedError } from '../../engine/errors.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { forgetGroup } from '../../pubsub/admin/forget-group.js'
 import { listGroups, type ListedGroup } from '../../pubsub/admin/list-groups.js'
 import { checkGroup } from '../../pubsub/consumer/options.js'
@@ -26,7 +26,9 @@ const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTION
 export interface CacheOptions
   extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns' | 'ports'>
 {
-  /** Shared by the cache's reads and its consumers; its writes take their surroundings from it. */
+  /**
+   * Shared by the cache's reads and consumers. Its writes use the same router, limits and ports.
+   */
   readonly readers: ConsumerContext
 }
 
@@ -36,7 +38,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
 
   constructor (options: CacheOptions) {
     const { router, limits, ports } = options.readers
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns, ports })
     this.#options = options
   }
@@ -50,7 +52,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     this.assertOpen()
     checkCallOptions(options, 'consumerGroups')
     const { readers } = this.#options
-    return turnsOf(readers.ports).atEnd(listGroups(readers, options))
+    return timeSlicerOf(readers.ports).atEnd(listGroups(readers, options))
   }
 
   /**
@@ -71,7 +73,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     checkGroup(group, limits)
     checkCallOptions(options, 'forgetGroup')
     const version = this.dispatcher.versionAt()
-    return turnsOf(readers.ports).atEnd(forgetGroup(readers, group, version, options))
+    return timeSlicerOf(readers.ports).atEnd(forgetGroup(readers, group, version, options))
   }
 
   /**
@@ -82,7 +84,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
    *   TimeoutError, AbortedError
    */
   export (given: ExportOptions = {}): AsyncGenerator<Exported, void, undefined> {
-    const options = this.#checked(given, EXPORT, 'export')
+    const options = this.#checkTransferOptions(given, EXPORT, 'export')
     const { readers } = this.#options
     const { groups = [] } = options
     if (!Array.isArray(groups)) {
@@ -105,7 +107,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     items: AsyncIterable<Exported> | Iterable<Exported>,
     given: ImportOptions = {}
   ): Promise<ImportResult> {
-    const options = this.#checked(given, IMPORT, 'import')
+    const options = this.#checkTransferOptions(given, IMPORT, 'import')
     const { stores, onStored, onLeftOut, ifForgotten } = options
     const { readers } = this.#options
     if (
@@ -124,7 +126,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
       drawIncarnation: () => drawIncarnation(readers.ports),
       dateOf: atMs => this.dispatcher.versionAt(atMs)
     }, options)
-    return turnsOf(readers.ports).atEnd(importing.run(items))
+    return timeSlicerOf(readers.ports).atEnd(importing.run(items))
   }
 
   /**
@@ -138,7 +140,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     return router.topology.shardOf(checkKey(key, limits))
   }
 
-  #checked<T extends ExportOptions> (given: T, known: ReadonlySet<string>, call: string): T {
+  #checkTransferOptions<T extends ExportOptions> (given: T, known: ReadonlySet<string>, call: string): T {
     this.assertOpen()
     assertKnown(given, known, call)
     checkCall(given)
@@ -146,7 +148,10 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     return readOptions(given, known)
   }
 
-  /** The version from which a reader begins at a time. Default: now. @throws FutureVersionError */
+  /**
+   * The version at which a reader starts for this time. Default: now.
+   * @throws FutureVersionError
+   */
   protected beginningAt (atMs?: number): () => number {
     const { clock } = this.#options
     if (atMs === undefined) return clock.present()

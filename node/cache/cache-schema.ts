@@ -4,7 +4,7 @@
  * and gives the calls their types.
  *
  * A schema lives in the process that declares it and is never sent: a field without a declaration
- * becomes what the first operation makes of it, and the holder of a record refuses another use all
+ * becomes what the first operation makes of it, and the replica of a record refuses another use all
  * the same (SPEC E19). So processes need not agree on a schema to be safe, and one can be added
  * later.
  */
@@ -24,8 +24,8 @@ export interface Schema {
   readonly [field: string]: FieldKind
 }
 
-// These types take their schema through `infer`. The compiler relates two types that ask for
-// `keyof S` only where the schemas are the same, and a Cache<S> would be no Cache (SPEC U4).
+// These types take their schema through `infer`. The compiler relates two types that use `keyof S`
+// only if their schemas are identical, so a Cache<S> would not be assignable to Cache (SPEC U4).
 
 /** The names of the fields of these kinds. Any string for a cache without a schema. */
 export type NameOf<S extends Schema, K extends FieldKind = FieldKind> = S extends
@@ -62,9 +62,9 @@ export class FieldKinds {
   }
 
   /**
-   * Adds to what was declared before.
-   * @throws ConfigError naming the field when it is no kind, no name, or declared as another kind
-   *   already; nothing is added then
+   * Adds to the earlier declarations.
+   * @throws ConfigError if a field has an invalid name or kind, or is already declared as another
+   *   kind. Nothing is added then
    */
   declare (schema: Schema): void {
     if (!isPlainObject(schema)) {
@@ -118,7 +118,10 @@ export class FieldKinds {
     )
   }
 
-  /** @throws as parseWhere; QueryError also for a condition that its declared field cannot meet */
+  /**
+   * @throws the errors of parseWhere; QueryError if a condition cannot apply to the declared kind
+   *   of its field
+   */
   assertWhere (where: Where): void {
     for (const condition of parseWhere(where, this.#limits)) {
       const kind = this.#kinds.get(condition.field)

@@ -1,12 +1,4 @@
-/**
- * The writing half of a cache. A write is checked and given its version here, where it enters
- * (write-dispatcher.ts), and carries it to every replica. The write gets a later version only where
- * no holder has taken it, because something newer stands there (restamping.ts).
- *
- * A mistake in the arguments is thrown at once, before anything is sent. The promise resolves when
- * the write concern is reached. A caller need not await it: every later failure is reported as an
- * event and told by the next flush, whether or not the promise is awaited.
- */
+/** Writes. */
 import type { Operation } from '../../engine/fields/kinds.js'
 import { kindOfOperation } from '../../engine/fields/lookup.js'
 import type { Element } from '../../engine/fields/set.js'
@@ -15,17 +7,17 @@ import { NONE } from '../../engine/calls/call.js'
 import { checkId, checkKey } from '../../engine/base/values.js'
 import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
 import { LimitError } from '../../engine/errors.js'
-import { checkBody, checkOperations, enteredAs, MAX_OFFSET_OF_PUT, stampOfOffset, type Entered,
+import { checkBody, checkOperations, writeIdentityOf, MAX_OFFSET_OF_PUT, stampOfOffset, type WriteIdentity,
   type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
-import { assertIfForgotten, eventVersion, type Dating } from './dating.js'
+import { assertIfForgotten, eventVersion, type WriteTimeOptions } from './dating.js'
 import { checkRecords } from './many-records.js'
-import { cutPatch, type Patch } from './patch.js'
+import { splitPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
 import { checkPosition, partitionNumberOf } from './source-position.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-import { assertOptions, INCREMENT, MUST_APPLY, POSITIONED_PUT, PUT, readPutOptions, refuse,
+import { assertOptions, INCREMENT, MUST_APPLY, POSITIONED_PUT, PUT, readPutOptions, rejectOption,
   REPEATABLE, UPDATE, WRITE, type IncrementOptions, type OperationOptions,
   type PositionedPutOptions, type PutOptions, type RepeatableOptions, type UpdateOptions,
   type WriteOptions } from './write-options.js'
@@ -33,7 +25,7 @@ import { assertOptions, INCREMENT, MUST_APPLY, POSITIONED_PUT, PUT, readPutOptio
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
   readonly kinds: FieldKinds
-  /** Default: the usual one. */
+  /** Default: a plain WriteDispatcher. */
   readonly dispatcherOf?: ((options: WriteDispatcherOptions) => WriteDispatcher) | undefined
 }
 
@@ -95,7 +87,8 @@ export class CacheWrites<S extends Schema = Schema> {
     if (offset > MAX_OFFSET_OF_PUT) {
       throw new LimitError(`position.offset of a put must be below 2^48, got ${offset}`)
     }
-    // An event of "now" may have been raised above an earlier call, and so above a greater offset.
+    // Use the original event time. The version of a current event may have been raised above that
+    // of an earlier call, which would let it win over a greater offset.
     const version = write.firstVersion ?? write.version
     return { ...write, version, stamp: stampOfOffset(offset), written: write.stamp }
   }
@@ -118,7 +111,8 @@ export class CacheWrites<S extends Schema = Schema> {
   ): Promise<void> {
     const options = readPutOptions(given, 'putMany')
     this.dispatcher.check(options)
-    // Dated when all are read: the program's iterator may write too.
+    // Assign timestamps only after all records are read, because the caller's iterator may write
+    // too.
     const checked = checkRecords(records, fields => this.#registers(fields), this.#limits)
     return this.dispatcher.sendAll(this.dispatcher.allStamped(checked, options), options)
   }
@@ -143,10 +137,10 @@ export class CacheWrites<S extends Schema = Schema> {
    * may have been applied. Repeating the patch is harmless. Otherwise it fails as `put` does.
    */
   patch (key: string, fields: Patch<S>, options: WriteOptions = NONE): Promise<void> {
-    refuse(options, 'ttlMs', 'patch. Write fields that expire with put')
+    rejectOption(options, 'ttlMs', 'patch. Write fields that expire with put')
     assertOptions(options, WRITE, 'patch')
     const checked = checkKey(key, this.#limits)
-    const parts = cutPatch(fields, this.#kinds, this.#limits)
+    const parts = splitPatch(fields, this.#kinds, this.#limits)
     const { ifForgotten } = options
     const writes = parts.map(({ body: { row, operations }, at = options.at }): Write =>
       operations === undefined
@@ -224,7 +218,7 @@ export class CacheWrites<S extends Schema = Schema> {
     elements: Element | readonly Element[],
     options: RepeatableOptions = NONE
   ): Promise<void> {
-    refuse(options, 'ttlMs', 'addToSet, because elements do not expire. Remove them instead')
+    rejectOption(options, 'ttlMs', 'addToSet, because elements do not expire. Remove them instead')
     assertOptions(options, REPEATABLE, 'addToSet')
     const adds = listOf(elements).map(element => ({ kind: 'add', field, element } as const))
     const done = this.#operate(key, adds, options)
@@ -303,7 +297,7 @@ export class CacheWrites<S extends Schema = Schema> {
     key: string,
     given: readonly Operation[],
     options: IncrementOptions,
-    identity = options.id === undefined ? undefined : enteredAs(checkId(options.id, this.#limits))
+    identity = options.id === undefined ? undefined : writeIdentityOf(checkId(options.id, this.#limits))
   ): Promise<void> {
     const checked = checkKey(key, this.#limits)
     for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
@@ -315,8 +309,8 @@ export class CacheWrites<S extends Schema = Schema> {
   #dated (
     key: string,
     operations: readonly Operation[],
-    dating: Dating,
-    identity?: Entered
+    dating: WriteTimeOptions,
+    identity?: WriteIdentity
   ): Write {
     assertIfForgotten(dating.ifForgotten)
     const isRemoval = operations[0]?.kind === 'remove'
@@ -338,7 +332,7 @@ export class CacheWrites<S extends Schema = Schema> {
   }
 }
 
-/** A hole becomes undefined, which is then refused by name. */
+/** A hole in a sparse array becomes undefined, which validation then rejects. */
 function listOf (elements: Element | readonly Element[]): readonly Element[] {
   return Array.isArray(elements) ? Array.from(elements as Element[]) : [elements as Element]
 }

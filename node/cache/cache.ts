@@ -9,7 +9,7 @@ import type { Where } from '../../engine/query/query.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { checkKey, checkName, type Fields } from '../../engine/base/values.js'
-import { turnsOf, type Turns } from '../../engine/turns.js'
+import { timeSlicerOf, type TimeSlicer } from '../../engine/turns.js'
 import { checkBody } from '../../engine/write/write.js'
 import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
   type Call, type CallOptions } from '../../engine/calls/call.js'
@@ -19,7 +19,7 @@ import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { getAlone, GetBatches } from '../../pubsub/requests/ask/get-batches.js'
 import type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema, WhereOf } from './cache-schema.js'
-import { givenAtOnce } from '../guards/checks.js'
+import { requireSync } from '../guards/checks.js'
 import type { CacheOptions } from './cache-admin.js'
 import { CacheViews } from './reading/cache-views.js'
 import { ACK, assertOptions, IS_RETRIED, MUST_APPLY, readPutOptions, type AckOptions,
@@ -30,7 +30,7 @@ import { documentPartsOf } from './document-parts.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
 import { DocumentReader } from '../../pubsub/views/document-reader.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
-import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
+import { HERE, replicaForKey } from '../../pubsub/requests/ask/place-to-read.js'
 import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/record/reading.js'
 
 /**
@@ -64,14 +64,14 @@ const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS,
 
 export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   readonly #options: CacheOptions
-  readonly #turns: Turns
+  readonly #turns: TimeSlicer
   readonly #gets: GetBatches
   readonly #edits: DocumentEdits
 
   constructor (options: CacheOptions) {
     super(options)
     this.#options = options
-    this.#turns = turnsOf(options.readers.ports)
+    this.#turns = timeSlicerOf(options.readers.ports)
     this.#gets = new GetBatches(options.readers)
     this.#edits = new DocumentEdits(options.readers.ports, options.readers.limits)
     documentPartsOf.set(this, {
@@ -97,12 +97,12 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     return this.#read(key, options, undefined)
   }
 
-  readonly #whole = (): undefined => {
-    this.#turns.beforeLargePiece()
+  readonly #readWhole = (): undefined => {
+    this.#turns.beforeLargeChunk()
   }
 
-  #only (part: RecordPart): LargeRead {
-    return (head, now) => partOfRecord(head, now, part) ?? this.#whole()
+  #readPart (part: RecordPart): LargeRead {
+    return (head, now) => partOfRecord(head, now, part) ?? this.#readWhole()
   }
 
   #read (
@@ -114,9 +114,9 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
     const meter = this.#options.readers.meters?.get
-    // The gets of a client wait for the network, so a loop of them never keeps the event loop.
+    // A client's gets always wait for the network, so a loop of them cannot starve the event loop.
     const waitsAnyway = this.#options.local === undefined && areDefault(options)
-    if (waitsAnyway || !this.#turns.isOverAtLast()) {
+    if (waitsAnyway || !this.#turns.isOverSampled()) {
       return this.#get(checked, options, part, undefined, meter)
     }
     const read = this.#getLater(checked, options, part)
@@ -134,7 +134,10 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     return await this.#get(key, options, part, call)
   }
 
-  /** @param meter ends here: one more promise would cost half as much as a read from memory */
+  /**
+   * @param meter is stopped here, because one more promise would add half the cost of a read from
+   *   memory
+   */
   async #get (
     key: string,
     options: CallOptions,
@@ -147,17 +150,17 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     const begunMs = meter?.begin() ?? 0
     try {
       if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
-      // A read from memory has no use for the clock: it begins no call.
-      if (router.isUnheard) await requests.heard(router, call ??= requests.begin(options))
+      // A read from memory needs no deadline, so `call` is created only on demand.
+      if (router.isUndiscovered) await requests.heard(router, call ??= requests.begin(options))
       const shard = local?.shards.homeOf(key) ?? router.topology.shardOf(key)
       const group = router.topology.groupOf(shard)
-      const place = placeToRead(readers, local, key, group)
+      const place = replicaForKey(readers, local, key, group)
       if (place === HERE && local?.shards.mustWait(shard) !== true) {
         if (local !== undefined) local.keysRead++
-        const ofLarge = part === undefined ? this.#whole : this.#only(part)
-        return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
+        const readLarge = part === undefined ? this.#readWhole : this.#readPart(part)
+        return local?.shards.record(shard, key, readLarge) as RecordOf<S> | undefined
       }
-      // A cold shard of this node is asked for as that of any other.
+      // A cold shard on this node is read with a request, like a shard on another node.
       const wanted = { key, group, first: place === HERE ? router.here : place }
       const isShared = place !== HERE && part === undefined && call === undefined &&
         areDefault(options)
@@ -211,7 +214,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.readers.limits)
     this.#options.kinds.assert(field, 'set')
     return this.#read(key, options, { field, element }).then(fields =>
-      isIn(fields as Fields | undefined, field, element)
+      setContains(fields as Fields | undefined, field, element)
     )
   }
 
@@ -246,13 +249,13 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     const call = this.dispatcher.begin(key)
     let isWriting = false
     const done = read.then(fields => {
-      const next = givenAtOnce('update', fn(fields))
+      const next = requireSync('update', fn(fields))
       const tookMs = Math.floor(clock.monotonicMs() - begunMs)
       const leftMs = Math.max(0, timeoutMs - tookMs)
       const written = call.write(() =>
         this.#writeNext(key, next, { ...options, timeoutMs: leftMs })
       )
-      isWriting = true // what was refused at once was told by nobody
+      isWriting = true // a write that throws at once has not reported its own failure
       return written
     })
     done.then(call.ended, (error: unknown) => isWriting ? call.ended() : call.failed(error))
@@ -308,7 +311,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
       })
     const done = this.#edits.run(reader, { timeoutMs, ...signal && { signal } }, fn, write)
     done.then(() => {
-      call.write(() => {}) // it may have changed nothing
+      call.write(() => {}) // the edit may have written nothing
       call.ended()
     }, (error: unknown) => isWriting ? call.ended() : call.failed(error)).catch(() => {})
     return done
@@ -342,8 +345,9 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   /**
-   * The Y.Doc may have updates that were lost with a node before any other had them. A change that
-   * waited for those would be acknowledged and never show, so it takes the whole document along.
+   * The Y.Doc may contain updates that were lost with a node before they were replicated. A change
+   * that depends on those would be acknowledged and never become visible. So if the replica lacks
+   * them, the whole document is sent instead.
    */
   async #writeDocument (
     { reader, doc, update }: DocumentChange,
@@ -400,10 +404,11 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
     if (options.limit !== undefined) checkLimit(options.limit)
-    // Asked for page by page, while the caller may change what it gave.
-    const asked = structuredClone(where as Where)
-    this.#options.kinds.assertWhere(asked)
-    const records = queryRecords(this.#options.readers, asked, readOptions(options, QUERY))
+    // Copy the conditions: they are sent again for each page, and the caller may modify its object
+    // meanwhile.
+    const conditions = structuredClone(where as Where)
+    this.#options.kinds.assertWhere(conditions)
+    const records = queryRecords(this.#options.readers, conditions, readOptions(options, QUERY))
     return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }
 
@@ -440,8 +445,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 }
 
-/** @throws KindError when the field is no set */
-function isIn (fields: Fields | undefined, field: string, element: Element): boolean {
+/** @throws KindError if the field is not a set */
+function setContains (fields: Fields | undefined, field: string, element: Element): boolean {
   const elements = fields !== undefined && Object.hasOwn(fields, field) ? fields[field] : undefined
   if (elements === undefined) return false
   if (Array.isArray(elements)) return elements.includes(element)

@@ -1,10 +1,10 @@
-/** The options of a call that decide the dates of its write, and the checks on them. */
+/** Event times and expiry. */
 import { LimitError, ValueError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import type { Write } from '../../engine/write/write.js'
 import { describe } from '../../engine/checks/plain.js'
 
-export interface Dating {
+export interface WriteTimeOptions {
   readonly at?: Date | number | undefined
   readonly ttlMs?: number | undefined
   readonly ifForgotten?: IfForgotten | undefined
@@ -13,7 +13,7 @@ export interface Dating {
 export const IF_FORGOTTEN = ['refuse', 'take'] as const
 export type IfForgotten = typeof IF_FORGOTTEN[number]
 
-/** @throws TypeError when it is given, and none of its words */
+/** @throws TypeError if it is set to an invalid value */
 export function assertIfForgotten (given: IfForgotten | undefined): void {
   if (given === undefined || IF_FORGOTTEN.includes(given)) return
   throw new TypeError(`ifForgotten must be 'refuse' or 'take', got ${describe(given)}`)
@@ -26,8 +26,8 @@ export function assertIfForgotten (given: IfForgotten | undefined): void {
 const SECONDS = { from: 1e9, below: 1e10 }
 
 /**
- * The version of the event time that a program gives to a write.
- * @throws ValueError if it looks like seconds; as HybridClock.versionAt
+ * Converts the event time of a write to a version.
+ * @throws ValueError if it looks like seconds; the errors of HybridClock.versionAt
  */
 export function eventVersion (clock: HybridClock, at: Date | number): number {
   const version = clock.versionAt(at)
@@ -41,9 +41,9 @@ export function eventVersion (clock: HybridClock, at: Date | number): number {
 }
 
 /**
- * @param from the version-time it is counted from
- * @returns the version-time of its end
- * @throws TypeError, LimitError on a time that cannot be
+ * @param from the start of the time to live, as a version
+ * @returns the expiry time, as a version
+ * @throws TypeError, LimitError for an invalid time to live
  */
 export function expiryOf (from: number, ttlMs: number): number {
   if (typeof ttlMs !== 'number' || !Number.isFinite(ttlMs) || ttlMs <= 0) {
@@ -59,6 +59,6 @@ export function expiryOf (from: number, ttlMs: number): number {
   return expires
 }
 
-export function expiring (write: Write, expires: number | undefined): Write {
+export function withExpiry (write: Write, expires: number | undefined): Write {
   return expires === undefined ? write : { ...write, expires }
 }

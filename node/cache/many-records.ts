@@ -1,4 +1,3 @@
-/** The records of a putMany: all are read and checked before the first one is sent. */
 import { checkKey } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/plain.js'
 import { KindError, LimitError, ValueError } from '../../engine/errors.js'
@@ -9,11 +8,12 @@ import { sizeOf } from '../../replication/writes/outgoing-write.js'
 
 type CheckedRecord = Pick<Write, 'key' | 'row'>
 
-const REFUSALS = [TypeError, ValueError, LimitError, KindError] as const
+const VALIDATION_ERRORS = [TypeError, ValueError, LimitError, KindError] as const
 
 /**
- * @throws TypeError, ValueError, LimitError, KindError, which name the record; LimitError for a
- *   call that would find no room however long its program waited
+ * Reads and validates all records of a `putMany` before the first one is sent.
+ * @throws TypeError, ValueError, LimitError or KindError with the index of the record; LimitError
+ *   if the call could never fit into the write window
  */
 export function checkRecords (
   records: unknown,
@@ -24,7 +24,7 @@ export function checkRecords (
     throw new TypeError(`putMany needs a list of [key, fields], or a Map, got ${describe(records)}`)
   }
   const { maxRecordsPerCall, maxWritesInFlight, maxWriteBytesInFlight } = limits
-  const most = Math.min(maxRecordsPerCall, maxWritesInFlight)
+  const maxRecords = Math.min(maxRecordsPerCall, maxWritesInFlight)
   const checked: CheckedRecord[] = []
   let bytes = 0
   for (const pair of records as Iterable<unknown>) {
@@ -37,11 +37,11 @@ export function checkRecords (
       checked.push(record)
       bytes += sizeOf(record)
     } catch (error) {
-      throw placed(error, checked.length)
+      throw withRecordIndex(error, checked.length)
     }
-    if (checked.length > most || bytes > maxWriteBytesInFlight) {
+    if (checked.length > maxRecords || bytes > maxWriteBytesInFlight) {
       throw new LimitError(
-        `putMany takes at most ${most} records and ${maxWriteBytesInFlight} bytes, and the ` +
+        `putMany takes at most ${maxRecords} records and ${maxWriteBytesInFlight} bytes, and the ` +
           `first ${checked.length} records already exceed that. Split the call`
       )
     }
@@ -49,9 +49,9 @@ export function checkRecords (
   return checked
 }
 
-function placed (error: unknown, index: number): unknown {
-  const Refusal = REFUSALS.find(kind => error instanceof kind && error.constructor === kind)
-  if (Refusal === undefined) return error
-  const told = new Refusal(`the record at index ${index} of putMany: ${(error as Error).message}`)
-  return Object.assign(told, { cause: error })
+function withRecordIndex (error: unknown, index: number): unknown {
+  const ErrorClass = VALIDATION_ERRORS.find(kind => error instanceof kind && error.constructor === kind)
+  if (ErrorClass === undefined) return error
+  const wrapped = new ErrorClass(`the record at index ${index} of putMany: ${(error as Error).message}`)
+  return Object.assign(wrapped, { cause: error })
 }

@@ -5,7 +5,7 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Value } from '../../engine/base/values.js'
-import { describe, isBare } from '../../engine/checks/plain.js'
+import { describe, isClassless } from '../../engine/checks/plain.js'
 import { checkName } from '../../engine/base/values.js'
 import { checkBody, type WriteBody } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, Schema } from './cache-schema.js'
@@ -42,15 +42,15 @@ export type Patch<S extends Schema> = S extends infer T extends Schema ?
 
 export interface PatchPart {
   readonly body: WriteBody
-  /** The event time of its fields; undefined where the patch as a whole decides. */
+  /** The event time of its fields. If undefined, the time of the whole patch applies. */
   readonly at: Date | number | undefined
 }
 
 /**
  * @throws TypeError, ValueError, LimitError, KindError naming the field that cannot be written
  */
-export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): PatchPart[] {
-  if (typeof patch !== 'object' || patch === null || Array.isArray(patch) || isNameless(patch)) {
+export function splitPatch (patch: unknown, kinds: FieldKinds, limits: Limits): PatchPart[] {
+  if (typeof patch !== 'object' || patch === null || Array.isArray(patch) || isOpaqueObject(patch)) {
     throw new TypeError(`a patch must be an object of fields, got ${describe(patch)}`)
   }
   const sequenced = new Map<number | undefined, { at: PatchPart['at'], operations: unknown[] }>()
@@ -59,7 +59,7 @@ export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): Pa
     { at: Date | number | undefined, fields: Record<string, unknown>, unset: string[] }
   >()
   for (const [name, how] of Object.entries(patch as Record<string, unknown>)) {
-    const { value, at, sequence } = partsOf(checkName(name, limits), how)
+    const { value, at, sequence } = parseFieldPatch(checkName(name, limits), how)
     kinds.assert(name, sequence === undefined ? 'register' : 'sequenced')
     const time = at instanceof Date ? at.getTime() : at
     if (sequence !== undefined) {
@@ -86,17 +86,17 @@ export function cutPatch (patch: unknown, kinds: FieldKinds, limits: Limits): Pa
   return parts
 }
 
-/** A Date, a Map or a promise has no names, and is not an object that was left empty. */
-function isNameless (given: object): boolean {
-  return Object.keys(given).length === 0 && !isBare(given)
+/** Detects a Date, Map or promise, which has no own keys but is not an empty object. */
+function isOpaqueObject (given: object): boolean {
+  return Object.keys(given).length === 0 && !isClassless(given)
 }
 
-function partsOf (
+function parseFieldPatch (
   name: string,
   how: unknown
 ): { value?: unknown, at?: Date | number, sequence?: unknown } {
   const shape = '{ value, at } or { value, sequence, at }'
-  if (typeof how !== 'object' || how === null || Array.isArray(how) || isNameless(how)) {
+  if (typeof how !== 'object' || how === null || Array.isArray(how) || isOpaqueObject(how)) {
     throw new TypeError(`field ${name} of a patch must be ${shape}, got ${describe(how)}`)
   }
   for (const part of Object.keys(how)) {

@@ -1,6 +1,6 @@
 /**
- * The records to which this process has added elements a moment ago. Another holder may not have
- * heard of such an add yet, and a removal that it takes has to take the add back all the same
+ * RecentAdds remembers the keys of this process's recent adds to sets. Another replica may not have
+ * received such an add yet, but a removal that it accepts must still cancel the add
  * (engine/fields/set.ts).
  */
 import type { Clock } from '../../engine/ports.js'
@@ -8,14 +8,13 @@ import { intervals } from '../../engine/timing.js'
 
 export class RecentAdds {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #most: number
-  /** By key, when the last add was called or done; the oldest first. */
+  readonly #maxKeys: number
+  /** By key, when the last add was called or acknowledged. The oldest comes first. */
   readonly #atMs = new Map<string, number>()
 
-  /** @param most records that are remembered */
-  constructor (clock: Pick<Clock, 'monotonicMs'>, most: number) {
+  constructor (clock: Pick<Clock, 'monotonicMs'>, maxKeys: number) {
     this.#clock = clock
-    this.#most = most
+    this.#maxKeys = maxKeys
   }
 
   note (key: string): void {
@@ -23,7 +22,7 @@ export class RecentAdds {
     this.#atMs.delete(key)
     this.#atMs.set(key, nowMs)
     for (const [oldest, atMs] of this.#atMs) {
-      if (this.#atMs.size <= this.#most && nowMs - atMs <= intervals.followMs) return
+      if (this.#atMs.size <= this.#maxKeys && nowMs - atMs <= intervals.followMs) return
       this.#atMs.delete(oldest)
     }
   }

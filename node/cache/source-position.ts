@@ -1,4 +1,4 @@
-/** The place of an event in the log that it came from, and the checks on it. */
+/** The position of an event in the log that it came from. */
 import { hash53 } from '../../engine/base/hash.js'
 import { checkText } from '../../engine/base/values.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
@@ -16,15 +16,15 @@ export interface SourcePosition {
   readonly offset: number
 }
 
-const MEMBERS: ReadonlySet<string> = new Set<keyof SourcePosition>(['source', 'partition',
+const POSITION_KEYS: ReadonlySet<string> = new Set<keyof SourcePosition>(['source', 'partition',
   'offset'])
 
-/** @throws TypeError, ValueError, LimitError naming the member that is wrong */
+/** @throws TypeError, ValueError, LimitError naming the invalid property */
 export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required<SourcePosition> {
   if (!isPlainObject(given)) {
     throw new TypeError(`position must be { source, partition?, offset }, got ${describe(given)}`)
   }
-  assertKnown(given, MEMBERS, 'position')
+  assertKnown(given, POSITION_KEYS, 'position')
   const { source, partition = 0, offset } = given
   if (typeof source !== 'string') {
     throw new TypeError(`position.source must be a string, got ${describe(source)}`)
@@ -33,12 +33,12 @@ export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required
   checkText(source, 'position.source', maxIdBytes)
   return {
     source,
-    partition: countOf(partition, 'partition'),
-    offset: countOf(offset, 'offset')
+    partition: checkPositionCount(partition, 'partition'),
+    offset: checkPositionCount(offset, 'offset')
   }
 }
 
-function countOf (given: unknown, name: string): number {
+function checkPositionCount (given: unknown, name: string): number {
   if (isCount(given)) return given
   throw new TypeError(`position.${name} must be a safe integer from 0 up, got ${describe(given)}`)
 }

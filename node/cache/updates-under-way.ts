@@ -1,8 +1,11 @@
-/** Calls that read or wait before they write. A close waits until they have written. */
-export class UpdatesUnderWay {
+/**
+ * UnsentCalls tracks calls that read or wait before they write, so that closing can wait for their
+ * writes.
+ */
+export class UnsentCalls {
   readonly #all = new Set<Promise<void>>()
 
-  /** @returns what to call once it has made its write, or makes none */
+  /** @returns a function to call once the write is sent, or there will be none */
   begin (): () => void {
     let end = (): void => {}
     const call = new Promise<void>(resolve => {

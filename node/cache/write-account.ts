@@ -1,28 +1,25 @@
 /**
- * The outcomes of the writes since the last flush, for the next one to tell.
+ * A flush epoch collects the outcomes of the writes between two flushes. A flush starts a new
+ * epoch, waits for the writes of the old one, and reports their failures.
  *
- *   write --begun--> account --settled, or failed with an error--+
- *                      ^                                         v
- *   flush: begins a new account, waits for the writes of the old one, and tells its failures
- *
- * Every write that fails is counted, whether or not its promise is awaited: a promise does not know
- * whether somebody awaits it. Each failure is told by one flush, and by one only. An account keeps
- * counts and the first failures, so it is as small after a million failures as after twenty.
+ * Every failed write is counted, because there is no way to know whether its promise is awaited.
+ * Each failure is reported by exactly one flush. An epoch keeps only counts and the first few
+ * failures, so its size is bounded.
  */
 import { asError } from '../../engine/base/thrown.js'
 import { MillpondError, WritesFailedError, type Changed,
   type FailedWrite } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 
-/** The code of failures that have none, and of those beyond limits.maxFailureCodes. */
+/** Stands for failures without a code, and for codes beyond limits.maxFailureCodes. */
 const OTHER = 'OTHER'
 
 export type FailureLimits = Pick<Limits, 'maxFailureCodes' | 'maxFailedKeys'>
 
 /** The writes between two flushes. */
-export class WriteAccount {
+export class FlushEpoch {
   readonly #limits: FailureLimits
-  #underWay = 0
+  #pending = 0
   #wake: (() => void) | undefined
   #failed = 0
   readonly #codes = new Map<string, number>()
@@ -36,15 +33,15 @@ export class WriteAccount {
   }
 
   begun (): void {
-    this.#underWay++
+    this.#pending++
   }
 
-  /** A write that began in this account reached its write concern. */
+  /** A write of this epoch has reached its write concern. */
   settled (): void {
-    if (--this.#underWay === 0) this.#wake?.()
+    if (--this.#pending === 0) this.#wake?.()
   }
 
-  /** A write that began in this account failed. */
+  /** A write of this epoch has failed. */
   failed (key: string, thrown: unknown): void {
     const { maxFailedKeys, maxFailureCodes } = this.#limits
     const error = asError(thrown)
@@ -59,12 +56,12 @@ export class WriteAccount {
     this.settled()
   }
 
-  /** Resolves when every write that began in this account has ended. One caller at a time. */
+  /** Resolves when every write of this epoch has finished. Only one caller may wait at a time. */
   async ended (): Promise<void> {
-    if (this.#underWay > 0) await new Promise<void>(resolve => this.#wake = resolve)
+    if (this.#pending > 0) await new Promise<void>(resolve => this.#wake = resolve)
   }
 
-  /** The failures of the account, or undefined where there are none. */
+  /** The failures of this epoch as one error, or undefined if there were none. */
   error (cache: string): WritesFailedError | undefined {
     if (this.#failed === 0) return undefined
     return new WritesFailedError({
@@ -79,36 +76,36 @@ export class WriteAccount {
   }
 }
 
-/** The accounts of one cache, one after the other. */
-export class WriteAccounts {
+/** The successive flush epochs of one cache. */
+export class FlushEpochs {
   readonly #cache: string
   readonly #limits: FailureLimits
-  #now: WriteAccount
-  /** All accounts before this one have ended. */
+  #now: FlushEpoch
+  /** Resolves when all earlier epochs have finished. */
   #before: Promise<void> = Promise.resolve()
 
   constructor (cache: string, limits: FailureLimits) {
     this.#cache = cache
     this.#limits = limits
-    this.#now = new WriteAccount(limits)
+    this.#now = new FlushEpoch(limits)
   }
 
-  /** The account in which a write begins. It stays the account of that write to its end. */
-  get now (): WriteAccount {
+  /** The epoch of new writes. A write stays in its epoch until it finishes. */
+  get now (): FlushEpoch {
     return this.#now
   }
 
   /**
-   * Resolves when every write so far has ended, those of earlier accounts included.
-   * @throws WritesFailedError, which names what failed since the last call
+   * Resolves when all writes so far have finished, including those of earlier epochs.
+   * @throws WritesFailedError with the failures since the last call
    */
   async flush (): Promise<void> {
-    const account = this.#now
-    this.#now = new WriteAccount(this.#limits)
+    const epoch = this.#now
+    this.#now = new FlushEpoch(this.#limits)
     const before = this.#before
-    const ended = this.#before = Promise.all([before, account.ended()]).then(() => {})
+    const ended = this.#before = Promise.all([before, epoch.ended()]).then(() => {})
     await ended
-    const error = account.error(this.#cache)
+    const error = epoch.error(this.#cache)
     if (error !== undefined) throw error
   }
 }

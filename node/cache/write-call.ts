@@ -1,37 +1,41 @@
 /**
- * One call of the program, with one write or thousands. Each write that ends counts down. The
- * call's one promise is made only where it is asked for, or a write fails.
+ * A WriteCall tracks one API call, which may consist of thousands of writes. Its promise is created
+ * only if it is requested or a write fails.
  *
- *   invariants   the promise settles once, when all writes have ended
- *                its error says that nothing changed, or that the writes stand, only where that is
- *                true of every write
+ * Invariants:
+ * - The promise settles once, when all writes have finished.
+ * - Its error says that nothing changed, or that the writes were applied, only if that is true of
+ *   every write.
  */
 import { asError } from '../../engine/base/thrown.js'
-import { besides } from '../../engine/calls/all-of.js'
+import { asPartialFailure } from '../../engine/calls/all-of.js'
 import type { Meter } from '../../engine/calls/meters.js'
 import { MillpondError, OutcomeUnknownError } from '../../engine/errors.js'
-import type { Turns } from '../../engine/turns.js'
+import type { TimeSlicer } from '../../engine/turns.js'
 import { countsTwice, type Write } from '../../engine/write/write.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { WriteCaller } from '../../replication/writes/outgoing-write.js'
-import type { WriteAccount } from './write-account.js'
+import type { FlushEpoch } from './write-account.js'
 import type { IsRetried } from './write-options.js'
 
 export interface WriteCallContext {
   readonly name: string
-  /** Calls that end without any work give way too: a loop may repeat them until they succeed. */
-  readonly turns: Pick<Turns, 'giveWay'>
-  /** Told of writes that failed after the call returned, whether or not somebody awaits them. */
+  /**
+   * Calls that do no work also yield to the event loop, because a loop may repeat them until they
+   * succeed.
+   */
+  readonly turns: Pick<TimeSlicer, 'giveWay'>
+  /** Called for each write that fails after the call has returned, whether or not it is awaited. */
   readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
-  /** Told of each write that has reached its write concern. */
+  /** Called for each write that reaches its write concern. */
   readonly onSettled?: () => void
-  /** Told of each write how long it took. */
+  /** Measures the duration of each write. */
   readonly meter?: Meter | undefined
 }
 
 export class WriteCall implements WriteCaller {
   readonly #context: WriteCallContext
-  readonly #account: WriteAccount
+  readonly #epoch: FlushEpoch
   readonly #isRetried: IsRetried | undefined
   readonly #begunMs: number
   #promise: Promise<void> | undefined
@@ -42,34 +46,34 @@ export class WriteCall implements WriteCaller {
   #error: Error | undefined
   #mayHaveChanged = false
 
-  constructor (context: WriteCallContext, account: WriteAccount, isRetried?: IsRetried) {
+  constructor (context: WriteCallContext, epoch: FlushEpoch, isRetried?: IsRetried) {
     this.#context = context
-    this.#account = account
+    this.#epoch = epoch
     this.#isRetried = isRetried
     this.#begunMs = context.meter?.begin() ?? 0
   }
 
-  /** For the program, once all writes are sent. */
+  /** The promise for the caller. Read it only after all writes are sent. */
   get done (): Promise<void> {
     return this.#promise ??= this.#left === 0
       ? Promise.resolve()
       : new Promise(resolve => this.#resolve = resolve)
   }
 
-  /** As `done.then`, without any promise for a call that succeeds elsewhere. */
+  /** Like `done.then`, but creates no promise for a call that succeeds on another node. */
   listen (onDone: () => void, onFailed: (error: unknown) => void): void {
     if (this.#left === 0) void this.done.then(onDone)
     this.#onDone = onDone
     this.#onFailed = onFailed
   }
 
-  /** Before each write is sent. None fails within the call. */
+  /** Call it before each write is sent. No write fails synchronously. */
   begun (): void {
     this.#left++
-    this.#account.begun()
+    this.#epoch.begun()
   }
 
-  /** The write ends as the promise does. */
+  /** Settles the write with the outcome of the promise. */
   follow (write: Write, taken: Promise<unknown>): void {
     if (taken === TAKEN) return this.settled()
     void taken.then(() => this.settled(), (thrown: unknown) => this.failed(write, thrown))
@@ -78,18 +82,19 @@ export class WriteCall implements WriteCaller {
   settled (): void {
     this.#mayHaveChanged = true
     this.#context.onSettled?.()
-    this.#account.settled()
+    this.#epoch.settled()
     this.#ended()
   }
 
   failed (write: Write, thrown: unknown): void {
-    const error = plainly(write, thrown)
-    // An event and the next flush tell it: a caller need not await it.
-    if (this.#error === undefined) this.done.catch((told: unknown) => this.#onFailed?.(told))
+    const error = withUnknownOutcome(write, thrown)
+    // The caller need not await the promise, because an event and the next flush also report the
+    // failure.
+    if (this.#error === undefined) this.done.catch((rejection: unknown) => this.#onFailed?.(rejection))
     if (this.#error === undefined || urgencyOf(error) > urgencyOf(this.#error)) this.#error = error
     this.#mayHaveChanged ||= !(error instanceof MillpondError) || error.changed !== 'no'
-    if (this.#isRetried?.(error) === true) this.#account.settled()
-    else this.#account.failed(write.key, error)
+    if (this.#isRetried?.(error) === true) this.#epoch.settled()
+    else this.#epoch.failed(write.key, error)
     this.#ended()
     this.#context.onWriteFailed(this.#context.name, write.key, error)
   }
@@ -102,24 +107,27 @@ export class WriteCall implements WriteCaller {
   }
 
   async #reject (failure: Error): Promise<never> {
-    await this.#context.turns.giveWay(0) // it may have used its time up
+    await this.#context.turns.giveWay(0) // the call may have used up its time slice
     throw this.#mayHaveChanged && failure instanceof MillpondError
-      ? besides(failure, 'other parts of the call may have been written')
+      ? asPartialFailure(failure, 'other parts of the call may have been written')
       : failure
   }
 }
 
-/** A write that may be lacking matters most, and first one that another call can bring. */
+/**
+ * Ranks the errors of a call. A write that may be missing matters most, especially if a retry can
+ * fix it.
+ */
 function urgencyOf (error: Error): number {
   if (!(error instanceof MillpondError)) return 1
   return error.changed === 'yes' ? 0 : error.retryable ? 2 : 1
 }
 
 /**
- * "It may have taken effect, and trying again does no harm" is true of every write but an
- * increment without an id or a position.
+ * A write that may have taken effect is safe to retry, unless it is an increment without an id or a
+ * position. Such an increment fails with OutcomeUnknownError.
  */
-function plainly (write: Write, error: unknown): Error {
+function withUnknownOutcome (write: Write, error: unknown): Error {
   if (
     !countsTwice(write) || !(error instanceof MillpondError) || error.changed !== 'maybe' ||
     error instanceof OutcomeUnknownError

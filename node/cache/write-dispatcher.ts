@@ -1,6 +1,6 @@
 /**
  * Where writes enter: each is given its version, and goes to the replica on this node or to a
- * holder elsewhere. A write that finds no room there waits (write-queue.ts).
+ * replica elsewhere. A write that finds no room there waits (write-queue.ts).
  *
  *   version   the event time, or the writer's clock; of the removal of an element, the time of the
  *             nodes
@@ -15,9 +15,9 @@ import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../eng
 import type { Limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
-import { BareWrite, dependsOnReplica, hasNoEventTime, type Entered,
+import { BareWrite, dependsOnReplica, hasNoEventTime, type WriteIdentity,
   type Write } from '../../engine/write/write.js'
-import type { TurnPorts } from '../../engine/turns.js'
+import type { SlicerPorts } from '../../engine/turns.js'
 import { checkConcern, DEFAULT_CONCERN, involvesPeers,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isReadHere } from '../../replication/membership/phase-names.js'
@@ -26,27 +26,30 @@ import type { Router } from '../../replication/membership/router.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { RecordClock } from '../../replication/writes/record-clock.js'
 import { Restamps } from '../../replication/writes/restamping.js'
-import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
+import type { WriteForwarder, ForwardOptions } from '../../replication/writes/write-forwarder.js'
 import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
-import { assertIfForgotten, eventVersion, expiring, expiryOf, type Dating } from './dating.js'
-import { UpdatesUnderWay } from './updates-under-way.js'
-import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
+import { assertIfForgotten, eventVersion, withExpiry, expiryOf, type WriteTimeOptions } from './dating.js'
+import { UnsentCalls } from './updates-under-way.js'
+import { FlushEpochs, type FailureLimits, type FlushEpoch } from './write-account.js'
 import { WriteCall, type WriteCallContext } from './write-call.js'
 import { WriteQueue, type CallTerms, type WriteOutcomes } from './write-queue.js'
 import { afterColdRead } from './cold-writes.js'
 
 export interface WriteDispatcherOptions extends WriteCallContext {
   readonly limits: FailureLimits & Pick<Limits, 'maxReplicas' | 'maxQueuedWriteBytes'>
-  readonly ports: TurnPorts
+  readonly ports: SlicerPorts
   readonly clock: HybridClock
-  /** The life of this process, by which the operations that enter here are told. */
+  /** The incarnation of this process, which is part of the identity of its operations. */
   readonly writer: number
-  /** Numbers the operations of that life in all its caches: an import takes claims to another. */
+  /**
+   * Numbers the operations of that incarnation across all caches, because an import copies field
+   * states into another cache.
+   */
   readonly nextOperation: () => number
-  /** Measures how much of a write's time is left. */
+  /** Measures the remaining timeout of a write. */
   readonly monotonic: Pick<Clock, 'monotonicMs'>
   readonly router: Router
-  /** It follows the failure timeout, which the nodes agree on while they run. */
+  /** A function, because it follows the failure timeout, which the nodes agree on at run time. */
   readonly defaultTimeoutMs: () => number
   readonly forwarder: WriteForwarder
   /** The replica on this node, when it runs the cache. */
@@ -55,29 +58,29 @@ export interface WriteDispatcherOptions extends WriteCallContext {
 
 export class WriteDispatcher {
   readonly #options: WriteDispatcherOptions
-  readonly #accounts: WriteAccounts
+  readonly #epochs: FlushEpochs
   readonly #records: RecordClock
-  /** The account of a call that is making its write right now. */
-  #writingIn: WriteAccount | undefined
-  /** The latest date of an operation that entered here. */
+  /** The flush epoch of the read-then-write call that is making its write right now. */
+  #activeEpoch: FlushEpoch | undefined
+  /** The highest version of an operation of this dispatcher. */
   #lastOperation = 0
-  readonly #reading = new UpdatesUnderWay()
+  readonly #unsent = new UnsentCalls()
   readonly #queue: WriteQueue
   readonly #callContext: WriteCallContext
   #closed = false
 
   constructor (options: WriteDispatcherOptions) {
     this.#options = options
-    this.#accounts = new WriteAccounts(options.name, options.limits)
+    this.#epochs = new FlushEpochs(options.name, options.limits)
     this.#records = options.forwarder.recordClock
     const { name, turns, onWriteFailed, meter, ports, limits, forwarder } = options
     const queue = this.#queue = new WriteQueue({
       ports,
       limits,
-      canSend: (write, terms) => this.#hasRoom(write, terms),
+      canSend: (write, terms) => this.#hasCapacity(write, terms),
       records: this.#records,
       send: (write, terms, outcomes) => this.#dispatch(write, terms, outcomes),
-      onBusy: () => this.#reading.begin()
+      onBusy: () => this.#unsent.begin()
     })
     forwarder.restamping.onRestamped = (key, restamps) => queue.raise(key, restamps)
     this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
@@ -94,64 +97,66 @@ export class WriteDispatcher {
   }
 
   /**
-   * @throws TypeError, ValueError, FutureVersionError, LimitError on a time that cannot be;
-   *   FutureVersionError also when the write is dated by a clock that is too far ahead of those of
-   *   the nodes
+   * Creates a write with its version, write time and expiry.
+   * @throws TypeError, ValueError, FutureVersionError, LimitError for an invalid time;
+   *   FutureVersionError also if the local clock is too far ahead of the cluster time
    */
-  stamped (key: string, row: Row, { at, ttlMs, ifForgotten }: Dating): Write {
+  stamped (key: string, row: Row, { at, ttlMs, ifForgotten }: WriteTimeOptions): Write {
     const { clock } = this.#options
     assertIfForgotten(ifForgotten)
     if (at === undefined) {
       const expires = ttlMs === undefined ? undefined : expiryOf(clock.now(), ttlMs)
-      return expiring(new BareWrite(key, row, this.#records.next(key)), expires)
+      return withExpiry(new BareWrite(key, row, this.#records.next(key)), expires)
     }
     const time = eventVersion(clock, at)
     const expires = ttlMs === undefined ? undefined : expiryOf(time, ttlMs)
     const stamp = this.#records.eventStamp(key)
     const event = this.#event(key, row, this.#records.ofEvent(key, time), stamp)
-    const dated = event.version === time ? event : { ...event, firstVersion: time }
-    return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
+    const timed = event.version === time ? event : { ...event, firstVersion: time }
+    return withExpiry(ifForgotten === 'take' ? { ...timed, takesForgotten: true } : timed, expires)
   }
 
   /**
-   * A put with exactly this version, whose time to live counts from now.
-   * @throws TypeError, LimitError on a time to live that cannot be
+   * Creates a put with exactly this version. Its time to live counts from now.
+   * @throws TypeError, LimitError for an invalid time to live
    */
   backdated (key: string, row: Row, version: number, ttlMs: number | undefined): Write {
     const expires = ttlMs === undefined ? undefined : expiryOf(this.#options.clock.now(), ttlMs)
-    return expiring(this.#event(key, row, version, this.#records.eventStamp(key)), expires)
+    return withExpiry(this.#event(key, row, version, this.#records.eventStamp(key)), expires)
   }
 
   #event (key: string, row: Row, version: number, stamp: number): Write {
-    // Equal, they would say that it has no event time.
+    // The write time must differ from the version. Equal values mean that the write has no event
+    // time.
     return new BareWrite(key, row, version, stamp === version ? this.#records.stamp(key) : stamp)
   }
 
-  /** As stamped, for the records of one call. */
-  allStamped (records: ReadonlyArray<Pick<Write, 'key' | 'row'>>, dating: Dating): Write[] {
-    const isPlain = dating.at === undefined && dating.ttlMs === undefined
+  /** Like `stamped`, for all records of one call. */
+  allStamped (records: ReadonlyArray<Pick<Write, 'key' | 'row'>>, times: WriteTimeOptions): Write[] {
+    const isPlain = times.at === undefined && times.ttlMs === undefined
     return records.map(({ key, row }, i) => {
-      if (i === 0 || !isPlain) return this.stamped(key, row, dating)
+      if (i === 0 || !isPlain) return this.stamped(key, row, times)
       return new BareWrite(key, row, this.#records.further(key))
     })
   }
 
-  /** The version of a write at that time. Default: now. @throws as stamped */
+  /** The version of a write at that time. Default: now. @throws the errors of `stamped` */
   versionAt (atMs?: number): number {
     const { clock } = this.#options
     return atMs === undefined ? clock.next() : clock.versionAt(atMs)
   }
 
   /**
-   * Dates a write of operations. A late copy of a removal would harm an add that came after it and
-   * seems older. So a removal is dated ahead only where it has to follow an operation that was.
-   * @param entered tells the operation from others, if its program may call it again
+   * Assigns the version, write time and identity of a write of operations. A late copy of a removal
+   * would cancel a later add that has a lower version. So a removal gets a version ahead of cluster
+   * time only if it must follow an operation that has one.
+   * @param entered the identity of the operation, if the program may repeat the call
    */
   mark (
     key: string,
-    entered?: Entered,
+    entered?: WriteIdentity,
     isRemoval = false
-  ): { version: number, stamp: number, entered: Entered } {
+  ): { version: number, stamp: number, entered: WriteIdentity } {
     const { clock, writer, nextOperation } = this.#options
     const stamp = this.#records.stamp(key)
     const version = isRemoval
@@ -164,10 +169,10 @@ export class WriteDispatcher {
   }
 
   /**
-   * The times of an operation whose write has this version.
-   * @throws as stamped
+   * The event time and expiry of an operation whose write has this version.
+   * @throws the errors of `stamped`
    */
-  timesOf (key: string, version: number, { at, ttlMs }: Dating): { at?: number, expires?: number } {
+  timesOf (key: string, version: number, { at, ttlMs }: WriteTimeOptions): { at?: number, expires?: number } {
     const { clock } = this.#options
     const time = at === undefined ? undefined : eventVersion(clock, at)
     const expiry = ttlMs !== undefined && { expires: expiryOf(time ?? clock.now(), ttlMs) }
@@ -176,21 +181,21 @@ export class WriteDispatcher {
     return { ...expiry }
   }
 
-  /** The version-time at which a call that begins now has ended. */
+  /** The deadline of a call that starts now, as a version. */
   endOfCall ({ timeoutMs = this.defaultTimeoutMs }: AckOptions): number {
     assertTimeout(timeoutMs)
     return this.#options.clock.now() + Math.ceil(timeoutMs * VERSION_UNITS_PER_MS)
   }
 
   /**
-   * @throws ClosedError, ConfigError, TypeError at once (nothing changed); rejects as
-   * Cache.put says
+   * @throws ClosedError, ConfigError, TypeError at once (nothing changed); rejects with the errors
+   *   of Cache.put
    */
   send (write: Write, options: AckOptions): Promise<void> {
     return this.start(write, options).done
   }
 
-  /** As send, without a promise. */
+  /** Like `send`, but creates no promise. */
   start (write: Write, options: AckOptions): WriteCall {
     const terms = this.#termsOf(options)
     const call = this.#call(options)
@@ -198,7 +203,9 @@ export class WriteDispatcher {
     return call
   }
 
-  /** Several writes of one call. If it throws, none was sent. Settles when all have ended. */
+  /**
+   * Sends the writes of one call, and settles when all have finished. If it throws, none was sent.
+   */
   sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
     const { local, turns } = this.#options
     const terms = this.#termsOf(options)
@@ -210,7 +217,7 @@ export class WriteDispatcher {
     return call.done
   }
 
-  /** @throws only while nothing of the call was sent */
+  /** @throws only for the first write of a call, when nothing has been sent yet */
   #add (write: Write, terms: CallTerms, call: WriteCall, isFirst: boolean): void {
     call.begun()
     try {
@@ -218,28 +225,28 @@ export class WriteDispatcher {
       else this.#dispatch(write, terms, call)
     } catch (error) {
       if (!isFirst) return call.follow(write, Promise.reject(asError(error)))
-      call.settled() // no flush waits for it, or tells of it
+      call.settled() // no flush should wait for this write or report it
       throw error
     }
   }
 
-  #mustWait (write: Write, terms: WriteTerms): boolean {
+  #mustWait (write: Write, terms: ForwardOptions): boolean {
     if (!this.isWindowFull && this.#options.local?.writes.isFull !== true) return false
-    if (terms.signal?.aborted === true) return false // it is refused at once
-    return this.#queue.has(write.key) || !this.#hasRoom(write, terms) ||
-      (!this.#queue.isEmpty && !this.#isForHere(write))
+    if (terms.signal?.aborted === true) return false // it is rejected at once
+    return this.#queue.has(write.key) || !this.#hasCapacity(write, terms) ||
+      (!this.#queue.isEmpty && !this.#isLocalWrite(write))
   }
 
-  #hasRoom (write: Write, { concern }: WriteTerms): boolean {
+  #hasCapacity (write: Write, { concern }: ForwardOptions): boolean {
     const { local, forwarder } = this.#options
-    if (local === undefined || !this.#isForHere(write)) return !forwarder.isFull
+    if (local === undefined || !this.#isLocalWrite(write)) return !forwarder.isFull
     return !local.writes.isFull || !involvesPeers(concern)
   }
 
   #termsOf (options: AckOptions): CallTerms {
     const { ack = DEFAULT_CONCERN, timeoutMs = this.defaultTimeoutMs, signal } = options
-    // An update that was called before may still write what it read.
-    if (this.#closed && this.#writingIn === undefined) {
+    // An `update` that was called before the close may still make its write.
+    if (this.#closed && this.#activeEpoch === undefined) {
       throw new ClosedError(`cache ${this.#options.name}`)
     }
     const concern = this.#checkAck(ack, timeoutMs, signal)
@@ -249,14 +256,14 @@ export class WriteDispatcher {
   #call (options: AckOptions & RetriedOptions): WriteCall {
     return new WriteCall(
       this.#callContext,
-      this.#writingIn ?? this.#accounts.now,
+      this.#activeEpoch ?? this.#epochs.now,
       options[IS_RETRIED]
     )
   }
 
   /**
-   * Begins a call that reads before it writes: the next flush waits for all of it, and tells its
-   * failures. A write that it makes within `write` tells its own.
+   * Begins a call that reads before it writes. The next flush waits for the whole call and reports
+   * its failure. A write that is made inside `write` reports its own failure.
    */
   begin (key: string): {
     readonly ended: () => void,
@@ -264,31 +271,31 @@ export class WriteDispatcher {
     readonly write: <T>(run: () => T) => T
   } {
     const { name, onWriteFailed } = this.#options
-    const account = this.#accounts.now
-    account.begun()
-    const isSent = this.#reading.begin()
+    const epoch = this.#epochs.now
+    epoch.begun()
+    const markSent = this.#unsent.begin()
     return {
-      ended: () => account.settled(),
+      ended: () => epoch.settled(),
       failed: error => {
-        isSent()
-        account.failed(key, error)
+        markSent()
+        epoch.failed(key, error)
         onWriteFailed(name, key, error)
       },
       write: run => {
-        this.#writingIn = account
+        this.#activeEpoch = epoch
         try {
           return run()
         } finally {
-          this.#writingIn = undefined
-          isSent()
+          this.#activeEpoch = undefined
+          markSent()
         }
       }
     }
   }
 
-  /** @throws as send does for its options, and as stamped */
+  /** Validates options without writing. @throws the errors of `send` and `stamped` */
   check (
-    { ack = DEFAULT_CONCERN, timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & Dating
+    { ack = DEFAULT_CONCERN, timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & WriteTimeOptions
   ): void {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
@@ -297,106 +304,110 @@ export class WriteDispatcher {
     if (ttlMs !== undefined) expiryOf(clock.now(), ttlMs)
   }
 
-  /** @returns the write concern; one that cannot be reached is refused */
+  /** @returns the write concern. It throws if the concern can never be reached */
   #checkAck (
     ack: WriteConcern,
     timeoutMs: number,
     signal: AbortSignal | undefined
   ): WriteConcern {
     const { router, limits } = this.#options
-    // A holder refuses more replicas than there are, where they are not known here yet.
+    // If the number of replicas is not known here yet, the replica rejects a concern that exceeds
+    // it.
     const concern = checkConcern(
       ack,
-      router.isUnheard ? limits.maxReplicas : router.shape.replicas
+      router.isUndiscovered ? limits.maxReplicas : router.shape.replicas
     )
     assertTimeout(timeoutMs)
     if (signal !== undefined) assertSignal(signal)
     return concern
   }
 
-  #dispatch (write: Write, terms: WriteTerms, call: WriteOutcomes): void {
+  #dispatch (write: Write, terms: ForwardOptions, call: WriteOutcomes): void {
     const { router, local, forwarder } = this.#options
     const { concern, timeoutMs, signal } = terms
     if (signal?.aborted === true) return call.follow(write, Promise.reject(abortedBy(signal, 'no')))
     const shard = local?.shards.homeOf(write.key) ??
-      (router.isUnheard ? undefined : router.topology.shardOf(write.key))
+      (router.isUndiscovered ? undefined : router.topology.shardOf(write.key))
     if (local === undefined || shard === undefined) {
       return forwarder.forward(shard, write, terms, call)
     }
     if (!local.shards.takesAtOnce(shard, write)) {
-      return this.#later(local, shard, write, terms, call)
+      return this.#dispatchAfterColdRead(local, shard, write, terms, call)
     }
-    let [dated, here]: [Write, Promise<void> | undefined] = [write, undefined]
+    let [timed, here]: [Write, Promise<void> | undefined] = [write, undefined]
     try {
-      dated = this.#datedFor(local, shard, write)
-      if (this.#isTakenHere(local, shard, dated)) {
-        here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
+      timed = this.#restampIfStale(local, shard, write)
+      if (this.#isAcceptedLocally(local, shard, timed)) {
+        here = local.writes.take(shard, timed, concern, timeoutMs, this.#onTakenHere)
       }
     } catch (error) {
       return call.follow(write, Promise.reject(asError(error)))
     }
-    if (here === undefined) return forwarder.forward(shard, dated, terms, call)
+    if (here === undefined) return forwarder.forward(shard, timed, terms, call)
     const taken = concern !== 'buffered' && here !== TAKEN
-      ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
+      ? this.#forwardIfStoreFails(here, shard, timed, terms)
       : here
     call.follow(write, signal === undefined ? taken : unlessAborted(taken, signal, 'maybe'))
   }
 
-  #later (
+  #dispatchAfterColdRead (
     { shards }: Replicator,
     shard: number,
     write: Write,
-    terms: WriteTerms,
+    terms: ForwardOptions,
     call: WriteOutcomes
   ): void {
     const { monotonic, forwarder } = this.#options
     void afterColdRead({ shards, monotonic }, shard, write, terms, {
       here: left => this.#dispatch(write, left, call),
       elsewhere: left => forwarder.forward(shard, write, left, call)
-    }).catch((error: unknown) => call.failed(write, error)).finally(this.#reading.begin())
+    }).catch((error: unknown) => call.failed(write, error)).finally(this.#unsent.begin())
   }
 
   readonly #onTakenHere = (write: Write): void => this.#options.forwarder.takenHere(write)
 
   /**
-   * Here something newer may be missing, until the placement group has been fetched. Another holder
-   * that has all, where there is one, dates the write after it. Operations stay here until the
-   * group is given up, because only then the others are known to have all: a removal takes only the
-   * adds that its holder has seen.
+   * Until the local replica has fetched the placement group, it may lack newer versions. So a write
+   * goes to an in-sync replica if there is one, which orders the write after those versions.
+   *
+   * Operations stay on this node until it gives up the placement group, because only then are the
+   * other replicas known to have everything. That matters because a removal cancels only the adds
+   * that its replica has seen.
    */
-  #isTakenHere (local: Replicator, shard: number, write: Write): boolean {
+  #isAcceptedLocally (local: Replicator, shard: number, write: Write): boolean {
     const { router, forwarder } = this.#options
-    if (forwarder.has(write.key)) return false // it would pass an earlier one
+    if (forwarder.has(write.key)) return false // it would overtake an earlier write
     const group = router.topology.groupOf(shard)
     const phase = local.held.phase(group)
     if (!local.writes.takes(group, write) || local.held.isParting(group)) return false
     return write.operations !== undefined || isReadHere(phase) ||
-      router.holders(group)[0] === router.here
+      router.replicas(group)[0] === router.here
   }
 
   /**
-   * As a holder elsewhere is asked first, the replica here is: a write that something newer has
-   * overtaken is dated anew. Also where another holder takes it: one that has just taken over the
-   * placement group may lack what this node still has. @throws ShadowedError, FutureVersionError
+   * Restamps a write if the local replica has a newer version, as a remote replica would make the
+   * writer do. This also applies to a write that is forwarded, because a replica that has just
+   * taken over the placement group may lack what this node still has.
+   * @throws ShadowedError, FutureVersionError
    */
-  #datedFor (local: Replicator, shard: number, write: Write): Write {
-    const above = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
-    if (above === 0) return write
-    const restamps = new Restamps(this.#records, above)
-    const dated = restamps.next(write)
+  #restampIfStale (local: Replicator, shard: number, write: Write): Write {
+    const newerVersion = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
+    if (newerVersion === 0) return write
+    const restamps = new Restamps(this.#records, newerVersion)
+    const timed = restamps.next(write)
     this.#queue.raise(write.key, restamps)
-    return dated
+    return timed
   }
 
   /**
-   * Where the store of this node fails, another may make the write durable: of a write that merges
-   * by its version a second copy changes nothing (SPEC K4).
+   * If the local store fails, another node may make the write durable. That is safe for a write
+   * that merges by its version, because a second copy changes nothing (SPEC K4).
    */
-  async #elsewhereIfStoreFails (
+  async #forwardIfStoreFails (
     here: Promise<void>,
     shard: number,
     write: Write,
-    { concern, timeoutMs, signal }: WriteTerms
+    { concern, timeoutMs, signal }: ForwardOptions
   ): Promise<unknown> {
     const { monotonic, router, forwarder } = this.#options
     const deadlineMs = monotonic.monotonicMs() + timeoutMs
@@ -404,7 +415,7 @@ export class WriteDispatcher {
       return await here
     } catch (error) {
       const leftMs = deadlineMs - monotonic.monotonicMs()
-      const others = router.holders(router.topology.groupOf(shard)).length - 1
+      const others = router.replicas(router.topology.groupOf(shard)).length - 1
       const helps = error instanceof StoreError && others > 0 && leftMs > 0 &&
         !dependsOnReplica(write) && signal?.aborted !== true
       if (!helps) throw error
@@ -412,20 +423,20 @@ export class WriteDispatcher {
     }
   }
 
-  #isForHere (write: Write): boolean {
+  #isLocalWrite (write: Write): boolean {
     const { router, local } = this.#options
     return local !== undefined &&
-      this.#isTakenHere(local, router.topology.shardOf(write.key), write)
+      this.#isAcceptedLocally(local, router.topology.shardOf(write.key), write)
   }
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */
   async flush (): Promise<void> {
-    await this.#accounts.flush()
+    await this.#epochs.flush()
   }
 
-  /** Resolves when every call so far that reads before it writes, or waits for room, is sent. */
+  /** Resolves when all queued writes, and all calls that read before they write, have been sent. */
   allSent (): Promise<void> {
-    return this.#reading.ended()
+    return this.#unsent.ended()
   }
 
   close (): void {

@@ -31,7 +31,7 @@ export interface AckOptions {
   readonly signal?: AbortSignal
 }
 
-/** Whether the caller sends a write again that has failed with this error. */
+/** Whether the caller will retry a write that failed with this error. */
 export type IsRetried = (error: unknown) => boolean
 
 /** An option for connectors. No flush reports a failure that the caller is going to retry. */
@@ -138,7 +138,7 @@ export const POSITIONED_PUT: ReadonlySet<string> = new Set([...PUT, 'position'])
 export const REPEATABLE: ReadonlySet<string> = new Set([...WRITE, 'id'])
 export const INCREMENT: ReadonlySet<string> = new Set([...POSITIONED_PUT, 'id'])
 
-/** The options of a call that puts later. @throws TypeError naming one that is none of put */
+/** Copies the options of a call that puts later. @throws TypeError for an unknown option */
 export function readPutOptions (options: PutOptions, where: string): PutOptions {
   assertOptions(options, PUT, where)
   const given = readOptions(options, PUT)
@@ -149,9 +149,9 @@ export function assertOptions (options: object, known: ReadonlySet<string>, wher
   if (options !== NONE) assertKnown(options, known, where)
 }
 
-/** Options that do not belong to a call are a mistake that types do not always show. */
-export function refuse (options: object | null, option: 'at' | 'ttlMs', where: string): void {
-  // Its own: a list, which assertOptions refuses, has another `at`.
+/** Rejects an option that the call does not support, which the types do not always catch. */
+export function rejectOption (options: object | null, option: 'at' | 'ttlMs', where: string): void {
+  // Only an own property counts. An array inherits a method `at`, and assertOptions rejects arrays.
   if (options !== null && Object.hasOwn(options, option) && isGiven(options, option)) {
     throw new TypeError(`${option} is not an option of ${where}`)
   }

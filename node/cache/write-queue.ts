@@ -14,36 +14,36 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 import { BusyError, TimeoutError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import type { TurnPorts } from '../../engine/turns.js'
+import type { SlicerPorts } from '../../engine/turns.js'
 import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import { isSameConcern } from '../../replication/deltas/write-concern.js'
 import { sizeOf } from '../../replication/writes/outgoing-write.js'
 import type { RecordClock } from '../../replication/writes/record-clock.js'
 import { Restamps } from '../../replication/writes/restamping.js'
-import { CALL_BYTES, type WriteTerms } from '../../replication/writes/write-forwarder.js'
+import { CALL_BYTES, type ForwardOptions } from '../../replication/writes/write-forwarder.js'
 import type { WriteCall } from './write-call.js'
 
-export interface CallTerms extends WriteTerms {
+export interface CallTerms extends ForwardOptions {
   readonly hasOwnTimeout: boolean
 }
 
 export type WriteOutcomes = Pick<WriteCall, 'follow' | 'settled' | 'failed'>
 
 export interface WriteQueueParts {
-  readonly ports: TurnPorts
+  readonly ports: SlicerPorts
   readonly limits: Pick<Limits, 'maxQueuedWriteBytes'>
-  readonly canSend: (write: Write, terms: WriteTerms) => boolean
+  readonly canSend: (write: Write, terms: ForwardOptions) => boolean
   readonly records: RecordClock
-  /** It may throw. */
-  readonly send: (write: Write, terms: WriteTerms, outcomes: WriteOutcomes) => void
-  /** Is called when the queue stops being empty. @returns what to call when it is empty again */
+  /** May throw. */
+  readonly send: (write: Write, terms: ForwardOptions, outcomes: WriteOutcomes) => void
+  /** Called when the queue stops being empty. @returns a function to call when it is empty again */
   readonly onBusy: () => () => void
 }
 
 class QueuedWrite implements WriteOutcomes {
   next: QueuedWrite | undefined
   bytes = 0
-  /** Its time is up, or its signal was aborted. It stays in line until it is the first. */
+  /** It has timed out or was aborted. It stays in the queue until it reaches the front. */
   isGivenUp = false
   stopListening: (() => void) | undefined
   cancelDeadline: (() => void) | undefined
@@ -89,7 +89,7 @@ export class WriteQueue {
   readonly #deadlines: Deadlines
   readonly #lastOfKey = new Map<string, QueuedWrite>()
   /** The keys whose waiting writes are restamped as they leave. */
-  readonly #raised = new Map<string, Restamps>()
+  readonly #restamps = new Map<string, Restamps>()
   #first: QueuedWrite | undefined
   #last: QueuedWrite | undefined
   #bytes = 0
@@ -110,19 +110,22 @@ export class WriteQueue {
     return this.#first !== undefined && this.#lastOfKey.has(key)
   }
 
-  /** An earlier write to a key was restamped. Those that wait here have to stay after it. */
+  /**
+   * An earlier write to this key was restamped, so its queued writes must be restamped to stay
+   * after it.
+   */
   raise (key: string, restamps: Restamps): void {
-    const earlier = this.#raised.get(key)
+    const earlier = this.#restamps.get(key)
     if (earlier !== undefined) restamps.include(earlier)
-    if (this.has(key)) this.#raised.set(key, restamps)
+    if (this.has(key)) this.#restamps.set(key, restamps)
   }
 
-  /** Some write of the cache has succeeded. */
+  /** Call it when any write of the cache has succeeded. */
   noteProgress (): void {
     this.#hasProgress = true
   }
 
-  /** At the bound the call rejects with BusyError. @throws what a faulty signal throws */
+  /** If the queue is full, the call rejects with BusyError. @throws what a faulty signal throws */
   add (write: Write, terms: CallTerms, call: WriteCall): void {
     const { ports, limits, onBusy } = this.#parts
     if (this.#bytes >= limits.maxQueuedWriteBytes) {
@@ -159,7 +162,9 @@ export class WriteQueue {
     this.#bytes += bytes
   }
 
-  /** It polls, because writes of other processes may hold the room, and end unnoticed. */
+  /**
+   * Polls for capacity, because writes of other processes may use it up and finish without notice.
+   */
   #drain (): void {
     const { clock, timers } = this.#parts.ports
     const beginMs = clock.monotonicMs()
@@ -167,9 +172,9 @@ export class WriteQueue {
     this.#hasProgress = false
     while (this.#first !== undefined) {
       const nowMs = clock.monotonicMs()
-      const isTurnOver = nowMs - beginMs >= intervals.turnBudgetMs
-      if (isTurnOver || !this.#advance(this.#first, nowMs)) {
-        timers.after(isTurnOver ? 0 : intervals.minWriteRetryMs, () => this.#drain())
+      const isSliceOver = nowMs - beginMs >= intervals.turnBudgetMs
+      if (isSliceOver || !this.#advance(this.#first, nowMs)) {
+        timers.after(isSliceOver ? 0 : intervals.minWriteRetryMs, () => this.#drain())
         return
       }
     }
@@ -177,7 +182,7 @@ export class WriteQueue {
     this.#onEmpty = undefined
   }
 
-  /** Sends the first write, or ends it. @returns false if it has to wait */
+  /** Sends or fails the first write. @returns false if it has to wait */
   #advance (queued: QueuedWrite, nowMs: number): boolean {
     const { write, terms, calledMs, isGivenUp } = queued
     const sinceMs = terms.hasOwnTimeout ? calledMs : Math.max(calledMs, this.#progressMs)
@@ -186,15 +191,16 @@ export class WriteQueue {
     this.#first = queued.next
     queued.next = undefined
     if (this.#first === undefined) this.#last = undefined
-    let restamps = this.#raised.get(write.key)
+    let restamps = this.#restamps.get(write.key)
     if (this.#lastOfKey.get(write.key) === queued) {
-      // Others may have written the record meanwhile, and a rejection would cost a second attempt.
+      // Restamp a put that has waited long. Others may have written the record meanwhile, and a
+      // rejection would cost a second attempt.
       const isStale = nowMs - calledMs > intervals.writeQueueTargetMs
       if (isStale && isPut(write) && hasNoEventTime(write)) {
         restamps ??= new Restamps(this.#parts.records, write.version)
       }
       this.#lastOfKey.delete(write.key)
-      this.#raised.delete(write.key)
+      this.#restamps.delete(write.key)
     }
     this.#bytes -= queued.bytes
     if (isGivenUp) return true

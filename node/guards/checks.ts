@@ -1,12 +1,12 @@
 /**
- * Checks on what a program brings: stores, transports, listeners, functions. Nothing here throws
- * because a value is odd, such as one whose properties throw as they are read.
+ * Checks for user-supplied stores, transports, listeners and functions. They tolerate odd values,
+ * such as an object whose getters throw.
  *
- * An adapter may fail with the errors of whatever it is built on, which have no code of ours. Those
- * become the cause of an error that has one. A TypeError stays as it is: it is a mistake in the
- * program, here as everywhere.
+ * An adapter may fail with the errors of the library that it is built on, which have no Millpond
+ * code. Those become the cause of an error that has one. A TypeError passes unchanged, because it
+ * always indicates a bug in the program.
  */
-import { missingCalls } from '../../engine/checks/has-calls.js'
+import { missingMethods } from '../../engine/checks/has-calls.js'
 import { describe } from '../../engine/checks/plain.js'
 import { MillpondError } from '../../engine/errors.js'
 
@@ -28,15 +28,15 @@ export function hasCode (error: unknown): boolean {
 }
 
 /**
- * @throws TypeError when what an adapter gave is a promise, or lacks one of these methods; what its
- *   properties throw as they are read
+ * @throws TypeError if an adapter's result is a promise or lacks one of these methods; what its
+ *   getters throw
  */
-export function assertHas (given: unknown, methods: readonly string[], must: string): void {
+export function assertHasMethods (given: unknown, methods: readonly string[], must: string): void {
   if (isPromise(given)) {
-    disregard(given)
+    discard(given)
     throw new TypeError(`${must}, not a promise`)
   }
-  const missing = missingCalls(given, methods)
+  const missing = missingMethods(given, methods)
   if (missing.length > 0) throw new TypeError(`${must}: it has no ${missing.join(', ')}`)
 }
 
@@ -49,8 +49,8 @@ export function isPromise (given: unknown): given is PromiseLike<unknown> {
 }
 
 /**
- * Calls when what a program gave turns out to be a promise and is rejected: where none belongs
- * nobody waits for it, and it must not end the process.
+ * Handles the rejection of a value that may unexpectedly be a promise. No code awaits such a
+ * promise, and an unhandled rejection would end the process.
  */
 export function whenRejected (given: unknown, call: (error: unknown) => void): void {
   if (!isPromise(given)) return
@@ -61,29 +61,34 @@ export function whenRejected (given: unknown, call: (error: unknown) => void): v
   }
 }
 
-/** The result of a function of the program that must not be async. @throws TypeError */
-export function givenAtOnce<T> (name: string, result: T): T {
+/**
+ * Returns the result of a user function that must be synchronous. @throws TypeError for a promise
+ */
+export function requireSync<T> (name: string, result: T): T {
   if (!isPromise(result)) return result
   whenRejected(result, () => {})
   throw new TypeError(`${name} needs a synchronous function, but the function returned a promise`)
 }
 
-/** How deep an adapter nests a thing: rows, a row, its cursors, one of them, and its bytes. */
-const DEEPEST = 5
+/**
+ * The deepest nesting in an adapter's result: stored shards, one shard, its cursors, one cursor,
+ * its bytes.
+ */
+const MAX_DEPTH = 5
 
 /**
- * Disregards a value that an adapter gave and that is refused, with all that lies in it. No code
- * waits for a promise in it, and one that is rejected must not end the process.
+ * Discards a rejected result of an adapter. It may contain promises that no code awaits, and their
+ * rejection must not end the process.
  */
-export function disregard (given: unknown, depth = DEEPEST): void {
+export function discard (given: unknown, depth = MAX_DEPTH): void {
   whenRejected(given, () => {})
   if (depth === 0 || typeof given !== 'object' || given === null) return
   if (ArrayBuffer.isView(given)) return
   for (const name of namesOf(given)) {
     try {
-      disregard((given as { readonly [name: string]: unknown })[name], depth - 1)
+      discard((given as { readonly [name: string]: unknown })[name], depth - 1)
     } catch {
-      // a property that throws gives nothing
+      // A getter that throws has no value to discard.
     }
   }
 }
@@ -96,21 +101,21 @@ function namesOf (given: object): string[] {
   }
 }
 
-/** Puts a value that is refused in words, and disregards it. */
-export function refused (given: unknown): string {
-  disregard(given)
+/** Describes a rejected value for an error message, and discards it. */
+export function describeRejected (given: unknown): string {
+  discard(given)
   return describe(given)
 }
 
 /**
- * Closes what was opened and cannot be used, or a promise of it, if it can be closed at all. Never
- * rejects: the caller has an error that says what is wrong with it.
+ * Closes an unusable resource, or a promise of one, if it has a `close` method. Never rejects,
+ * because the caller already has an error to report.
  */
-export async function closeAnything (given: unknown): Promise<void> {
+export async function closeQuietly (given: unknown): Promise<void> {
   try {
     const opened = await given as { readonly close?: () => unknown } | null | undefined
     await opened?.close?.()
   } catch {
-    // what is wrong with it is said already
+    // The caller reports the original error.
   }
 }

@@ -1,50 +1,52 @@
 /**
- * The clock of a program, with a guard around it (guarded-ports.ts): time never goes back, and goes
- * on at least as the timers do.
+ * The guarded clock. Its monotonic time never goes back, and advances at least as fast as the
+ * timers.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { refused } from './checks.js'
+import { describeRejected } from './checks.js'
 
 const MAX_WALL_MS = Number.MAX_SAFE_INTEGER / VERSION_UNITS_PER_MS
 
-/** Tells a program that one of its ports failed, and how. */
-export type TellPort = (call: string, failure: string) => void
+/** Reports the failure of a port to the program. */
+export type ReportPortFailure = (call: string, failure: string) => void
 
 export function isMs (given: unknown): given is number {
   return Number.isFinite(given)
 }
 
-/** Versions are made of it, which are safe integers. */
+/** Versions are derived from wall time, and must be safe integers. */
 export function isWallMs (given: unknown): given is number {
   return isMs(given) && given >= 0 && given <= MAX_WALL_MS
 }
 
 export class GuardedClock implements Clock {
   readonly #given: Clock
-  readonly #tell: TellPort
-  /** As last given. */
+  readonly #report: ReportPortFailure
+  /** The last valid readings. */
   #wallMs: number
   #monotonicMs: number
   #suspendedMs = 0
-  /** By how much the given clock went back, in all. */
+  /** The sum of all backward jumps of the inner clock. */
   #backMs = 0
-  /** It stood still while a timer ran out: from then on it is at least as late as timers say. */
-  #isStill = false
+  /**
+   * The inner clock stalled while a timer ran. From then on, timers set a lower bound on the time.
+   */
+  #isStalled = false
   #leastMs = -Infinity
 
-  /** @param now what it gave when it was checked */
+  /** @param now the readings from the initial check */
   constructor (
     given: Clock,
     now: { readonly wallMs: number, readonly monotonicMs: number },
-    tell: TellPort
+    report: ReportPortFailure
   ) {
     this.#given = given
     this.#wallMs = now.wallMs
     this.#monotonicMs = now.monotonicMs
-    this.#tell = tell
+    this.#report = report
   }
 
   wallMs (): number {
@@ -54,7 +56,7 @@ export class GuardedClock implements Clock {
   monotonicMs (): number {
     const ms = this.#read('monotonicMs', isMs) ?? this.#monotonicMs
     if (ms < this.#monotonicMs) {
-      this.#tell('clock.monotonicMs', `went back from ${this.#monotonicMs} to ${ms}`)
+      this.#report('clock.monotonicMs', `went back from ${this.#monotonicMs} to ${ms}`)
       this.#backMs += this.#monotonicMs - ms
     }
     this.#monotonicMs = ms
@@ -67,29 +69,29 @@ export class GuardedClock implements Clock {
     return this.#suspendedMs = Math.max(this.#suspendedMs, ms)
   }
 
-  /** Takes note that a timer ran out. @param setMs the time at which it was set */
-  ranOut (setMs: number, delayMs: number): void {
+  /** Call it when a timer fires. @param setMs the time at which the timer was set */
+  timerFired (setMs: number, delayMs: number): void {
     const nowMs = this.monotonicMs()
     const dueMs = setMs + delayMs
-    if (delayMs < intervals.tellingTimerMs || nowMs >= dueMs || (nowMs > setMs && !this.#isStill)) {
+    if (delayMs < intervals.tellingTimerMs || nowMs >= dueMs || (nowMs > setMs && !this.#isStalled)) {
       return
     }
-    this.#tell('clock.monotonicMs', `stayed at ${nowMs} although ${delayMs} ms passed`)
-    this.#isStill = true
+    this.#report('clock.monotonicMs', `stayed at ${nowMs} although ${delayMs} ms passed`)
+    this.#isStalled = true
     this.#leastMs = dueMs
   }
 
-  /** @returns undefined where the call fails */
+  /** @returns undefined if the call fails */
   #read (
     call: 'wallMs' | 'monotonicMs' | 'suspendedMs',
-    isRight: (given: unknown) => given is number
+    isValid: (given: unknown) => given is number
   ): number | undefined {
     try {
       const given: unknown = this.#given[call]?.()
-      if (isRight(given)) return given
-      this.#tell(`clock.${call}`, `returned ${refused(given)}`)
+      if (isValid(given)) return given
+      this.#report(`clock.${call}`, `returned ${describeRejected(given)}`)
     } catch (error) {
-      this.#tell(`clock.${call}`, `failed: ${messageOf(error)}`)
+      this.#report(`clock.${call}`, `failed: ${messageOf(error)}`)
     }
     return undefined
   }

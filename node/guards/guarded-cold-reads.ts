@@ -1,6 +1,6 @@
-/** The `cold` of a store that a program brings: its answers are checked, as in guarded-store.ts. */
+/** The cold reads of a user-supplied store. */
 import * as v from '../../engine/checks/schema.js'
-import { assertHas, refused } from './checks.js'
+import { assertHasMethods, describeRejected } from './checks.js'
 import { coldReadsBy, type ColdReads } from '../../storage/cold-reads.js'
 
 const Blobs = v.object({ bytes: v.bytes, places: v.instance(Uint32Array) })
@@ -27,20 +27,20 @@ const ANSWERS = {
 } satisfies Record<keyof ColdReads, unknown>
 
 /**
- * @param awaited gives each failure a code
- * @throws TypeError when a method is missing
+ * @param awaited converts each failure to an error with a code
+ * @throws TypeError if a method is missing
  */
 export function guardedColdReads (
   inner: ColdReads,
   awaited: (method: string, call: () => Promise<unknown>) => Promise<unknown>
 ): ColdReads {
-  assertHas(inner, Object.keys(ANSWERS), 'Store.cold must implement ColdReads')
+  assertHasMethods(inner, Object.keys(ANSWERS), 'Store.cold must implement ColdReads')
   return coldReadsBy((method, argument, filter) =>
     awaited(`cold.${method}`, async () => {
       const given = await inner[method](argument as never, filter)
       const answer = v.safeParse(ANSWERS[method], given)
       if (answer.success) return answer.output
-      throw new TypeError(`it returned ${refused(given)}: ${answer.issues[0].message}`)
+      throw new TypeError(`it returned ${describeRejected(given)}: ${answer.issues[0].message}`)
     })
   )
 }

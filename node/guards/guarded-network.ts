@@ -1,17 +1,17 @@
-/** Connects over the network that a program brings. */
+/** Connecting. */
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConnectionError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { Transport } from '../../replication/transport/transport.js'
 import type { Network } from '../network.js'
-import { closeAnything, mayReachCaller } from './checks.js'
+import { closeQuietly, mayReachCaller } from './checks.js'
 import { guardedTransport, type GuardOptions } from './guarded-transport.js'
 
 /**
- * @param timeoutMs how long the network may take; Infinity for as long as it likes
- * @throws ConnectionError, or another error with a code, as the network gives it; TypeError when
- *   what it gives is no Transport
+ * @param timeoutMs Infinity for no limit
+ * @throws ConnectionError, or the network's own error if it has a code; TypeError if the network
+ *   returns no Transport
  */
 export async function connectOver (
   network: Network,
@@ -30,28 +30,28 @@ export async function connectOver (
   try {
     return guardedTransport(given, options)
   } catch (error) {
-    await settledWithin(closeAnything(given), timers, intervals.undoTimeoutMs)
+    await settledWithin(closeQuietly(given), timers, intervals.undoTimeoutMs)
     if (mayReachCaller(error)) throw error
-    throw failed(name, error)
+    throw connectFailure(name, error)
   }
 }
 
 /**
- * Closes a transport that comes after the node or client has given up waiting for it. A failure
- * goes to `onProblem`, because no caller is left to hear of it.
+ * Closes a transport that arrives after the timeout. A failure goes to `onProblem`, because no
+ * caller is waiting any more.
  */
 function closeLate (dialling: Promise<unknown>, options: GuardOptions): void {
   dialling.then(async late => {
     try {
       await guardedTransport(late, options).close()
     } catch (error) {
-      await closeAnything(late)
+      await closeQuietly(late)
       throw error
     }
   }).catch(options.onProblem)
 }
 
-function failed (name: string, cause: unknown): ConnectionError {
+function connectFailure (name: string, cause: unknown): ConnectionError {
   return new ConnectionError(
     `${name} cannot connect over its network: ${messageOf(cause)}`,
     cause
@@ -67,6 +67,6 @@ async function dial (
     return await network.connect(name, { onProblem })
   } catch (cause) {
     if (mayReachCaller(cause)) throw cause
-    throw failed(name, cause)
+    throw connectFailure(name, cause)
   }
 }

@@ -18,72 +18,72 @@ import { messageOf } from '../../engine/base/thrown.js'
 import type { Ports, Random } from '../../engine/ports.js'
 import { warn } from '../observe/warnings.js'
 import { systemPorts } from '../system-ports.js'
-import { disregard, refused } from './checks.js'
-import { GuardedClock, isMs, isWallMs, type TellPort } from './guarded-clock.js'
+import { discard, describeRejected } from './checks.js'
+import { GuardedClock, isMs, isWallMs, type ReportPortFailure } from './guarded-clock.js'
 import { GuardedTimers, setTimer } from './guarded-timers.js'
 
 /**
- * The guard of each program's ports. Nodes that are given the same ports get the same guard, and by
- * it share the turns of their event loop.
+ * Nodes that are given the same ports get the same guard, so that they share the time slices of
+ * their event loop.
  */
 const guards = new WeakMap<Ports, Ports>()
 
-/** @throws TypeError naming the call that gives what it must not */
+/** @throws TypeError naming the call that fails or returns an invalid value */
 export function guardedPorts (given: Ports): Ports {
   if (given === systemPorts) return given
   const { clock, timers, random } = given
   const now = {
-    wallMs: assertGives('clock.wallMs', () => clock.wallMs(), isWallMs, 'milliseconds since 1970'),
-    monotonicMs: assertGives('clock.monotonicMs', () => clock.monotonicMs(), isMs, 'milliseconds')
+    wallMs: assertReturns('clock.wallMs', () => clock.wallMs(), isWallMs, 'milliseconds since 1970'),
+    monotonicMs: assertReturns('clock.monotonicMs', () => clock.monotonicMs(), isMs, 'milliseconds')
   }
-  assertGives('clock.suspendedMs', () => clock.suspendedMs?.() ?? 0, isMs, 'milliseconds')
-  assertWorks('timers.after', () => disregard(setTimer(timers, 0, () => {}).cancel()))
+  assertReturns('clock.suspendedMs', () => clock.suspendedMs?.() ?? 0, isMs, 'milliseconds')
+  assertWorks('timers.after', () => discard(setTimer(timers, 0, () => {}).cancel()))
   let guarded = guards.get(given)
   if (guarded === undefined) {
-    const tell = tellingOnce()
-    const guardedClock = new GuardedClock(clock, now, tell)
+    const report = reportingOnce()
+    const guardedClock = new GuardedClock(clock, now, report)
     guarded = {
       clock: guardedClock,
-      timers: new GuardedTimers(timers, guardedClock, tell),
-      random: new GuardedRandom(random, tell)
+      timers: new GuardedTimers(timers, guardedClock, report),
+      random: new GuardedRandom(random, report)
     }
     guards.set(given, guarded)
   }
   return guarded
 }
 
-function tellingOnce (): TellPort {
-  const told = new Set<string>()
+function reportingOnce (): ReportPortFailure {
+  const reported = new Set<string>()
   return (call, failure) => {
-    if (told.has(call)) return
-    told.add(call)
+    if (reported.has(call)) return
+    reported.add(call)
     warn(`ports.${call} ${failure}; further failures of it are not reported`)
   }
 }
 
 class GuardedRandom implements Random {
   readonly #given: Random
-  readonly #tell: TellPort
-  #hasGiven = false
+  readonly #report: ReportPortFailure
+  #hasSucceeded = false
 
-  constructor (given: Random, tell: TellPort) {
+  constructor (given: Random, report: ReportPortFailure) {
     this.#given = given
-    this.#tell = tell
+    this.#report = report
   }
 
-  /** @throws TypeError where it never gave a number */
+  /** @throws TypeError if the source has never returned a valid number */
   uint32 (): number {
-    if (!this.#hasGiven) {
-      const first = assertGives('random.uint32', () => this.#given.uint32(), isUint32, UINT32)
-      this.#hasGiven = true
+    if (!this.#hasSucceeded) {
+      const first = assertReturns('random.uint32', () => this.#given.uint32(), isUint32, UINT32)
+      this.#hasSucceeded = true
       return first
     }
     try {
       const given: unknown = this.#given.uint32()
       if (isUint32(given)) return given
-      this.#tell('random.uint32', `returned ${refused(given)}`)
+      this.#report('random.uint32', `returned ${describeRejected(given)}`)
     } catch (error) {
-      this.#tell('random.uint32', `failed: ${messageOf(error)}`)
+      this.#report('random.uint32', `failed: ${messageOf(error)}`)
     }
     return systemPorts.random.uint32()
   }
@@ -95,22 +95,22 @@ function isUint32 (given: unknown): given is number {
   return Number.isInteger(given) && (given as number) >= 0 && (given as number) < 2 ** 32
 }
 
-/** @throws TypeError naming the port and what it gave, or how it failed */
-function assertGives (
+/** @throws TypeError naming the port, and its result or error */
+function assertReturns (
   call: string,
-  ask: () => unknown,
-  isRight: (given: unknown) => given is number,
+  invoke: () => unknown,
+  isValid: (given: unknown) => given is number,
   must: string
 ): number {
-  const given = assertWorks(call, ask)
-  if (isRight(given)) return given
-  throw new TypeError(`ports.${call} must return ${must}, got ${refused(given)}`)
+  const given = assertWorks(call, invoke)
+  if (isValid(given)) return given
+  throw new TypeError(`ports.${call} must return ${must}, got ${describeRejected(given)}`)
 }
 
 /** @throws TypeError naming the port that throws */
-function assertWorks<T> (call: string, ask: () => T): T {
+function assertWorks<T> (call: string, invoke: () => T): T {
   try {
-    return ask()
+    return invoke()
   } catch (cause) {
     throw new TypeError(`ports.${call} failed: ${messageOf(cause)}`, { cause })
   }

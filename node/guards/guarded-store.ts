@@ -8,26 +8,26 @@ import { isBytes } from '../../engine/checks/plain.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'
 import type { Store, StoreBatch, StoredShard } from '../../storage/store.js'
-import { assertHas, closeAnything, disregard, hasCode, isPromise, mayReachCaller,
-  refused } from './checks.js'
+import { assertHasMethods, closeQuietly, discard, hasCode, isPromise, mayReachCaller,
+  describeRejected } from './checks.js'
 import type { ColdReads } from '../../storage/cold-reads.js'
 import { guardedColdReads } from './guarded-cold-reads.js'
 
 const METHODS = ['getMeta', 'setMeta', 'shards', 'readBlock', 'commit', 'close'] as const
 
 /**
- * @throws StoreError, or another error with a code, as the program gives it; TypeError when what it
- *   gives is no Store
+ * @throws StoreError, or the program's own error if it has a code; TypeError if the result is not a
+ *   Store
  */
 export function openGuardedStore (open: (cache: string) => Store, cache: string): Store {
-  const store = calling(cache, 'openStore', () => open(cache))
+  const store = guardedCall(cache, 'openStore', () => open(cache))
   try {
-    return calling(cache, 'openStore', () => {
-      assertHas(store, METHODS, 'openStore must return a Store')
+    return guardedCall(cache, 'openStore', () => {
+      assertHasMethods(store, METHODS, 'openStore must return a Store')
       return new GuardedStore(store, cache)
     })
   } catch (error) {
-    void closeAnything(store)
+    void closeQuietly(store)
     throw error
   }
 }
@@ -46,27 +46,27 @@ class GuardedStore implements Store {
     this.readBlockSync = inner.readBlockSync && ((shard, index) =>
       this.#checkedBlock(
         'readBlockSync',
-        calling(cache, 'readBlockSync', () => inner.readBlockSync?.(shard, index))
+        guardedCall(cache, 'readBlockSync', () => inner.readBlockSync?.(shard, index))
       ))
   }
 
   getMeta (name: string): string | undefined {
-    const value: unknown = calling(this.#cache, 'getMeta', () => this.#inner.getMeta(name))
+    const value: unknown = guardedCall(this.#cache, 'getMeta', () => this.#inner.getMeta(name))
     if (value === undefined || typeof value === 'string') return value
     throw new TypeError(
       `getMeta of the store of cache ${this.#cache} must return a string, or undefined if ` +
-        `there is none, got ${refused(value)}`
+        `there is none, got ${describeRejected(value)}`
     )
   }
 
   setMeta (name: string, value: string): void {
-    const given: unknown = calling(
+    const given: unknown = guardedCall(
       this.#cache,
       'setMeta',
       () => this.#inner.setMeta(name, value)
     )
     if (!isPromise(given)) return
-    disregard(given)
+    discard(given)
     throw new TypeError(
       `setMeta of the store of cache ${this.#cache} must write synchronously, but it ` +
         'returned a promise'
@@ -75,25 +75,25 @@ class GuardedStore implements Store {
 
   *shards (): Iterable<StoredShard | null> {
     const what = `shards of the store of cache ${this.#cache}`
-    const read = <T>(call: () => T): T => calling(this.#cache, 'shards', call)
+    const read = <T>(call: () => T): T => guardedCall(this.#cache, 'shards', call)
     const given: unknown = read(() => this.#inner.shards())
-    let isGivenOut = false
+    let isYielding = false
     let rows: Iterator<unknown> | undefined
     try {
       const iterator = rows = read(() => iteratorOf(given, what))
       for (;;) {
-        const row = read(() => nextRow(iterator, what))
+        const row = read(() => nextStoredShard(iterator, what))
         if (row === undefined) return
-        isGivenOut = true
+        isYielding = true
         yield row
-        isGivenOut = false
+        isYielding = false
       }
     } catch (error) {
-      disregard(given)
+      discard(given)
       throw error
     } finally {
-      // The reader stopped.
-      if (isGivenOut) disregard(read((): unknown => rows?.return?.()))
+      // The reader stopped early, so close the inner iterator.
+      if (isYielding) discard(read((): unknown => rows?.return?.()))
     }
   }
 
@@ -106,7 +106,7 @@ class GuardedStore implements Store {
     if (block === undefined || isBytes(block)) return block
     throw new TypeError(
       `${method} of the store of cache ${this.#cache} must return a Uint8Array, or undefined ` +
-        `if there is none, got ${refused(block)}`
+        `if there is none, got ${describeRejected(block)}`
     )
   }
 
@@ -131,7 +131,7 @@ class GuardedStore implements Store {
   }
 }
 
-function calling<T> (cache: string, method: string, call: () => T): T {
+function guardedCall<T> (cache: string, method: string, call: () => T): T {
   try {
     return call()
   } catch (cause) {
@@ -139,35 +139,39 @@ function calling<T> (cache: string, method: string, call: () => T): T {
   }
 }
 
-/** Calls that are made while a node opens: with the others something may have been stored. */
+/**
+ * The calls that are made while a node opens. If any other call fails, something may have been
+ * stored.
+ */
 const OPENING: ReadonlySet<string> = new Set(['openStore', 'getMeta', 'setMeta', 'shards'])
 
 function withCode (cache: string, method: string, cause: unknown): unknown {
-  // Of a commit or close, which no call of the program makes, a TypeError is a failure like others.
+  // No call of the program is behind a commit or close, so there a TypeError is wrapped like any
+  // other failure.
   if (hasCode(cause) || (OPENING.has(method) && mayReachCaller(cause))) return cause
   return new StoreError(
     `the store of cache ${cache} failed (${method}): ${messageOf(cause)}`,
     cause,
-    // One that knows better fails with a code.
+    // A store that knows what has changed can throw an error with a code instead.
     OPENING.has(method) ? { changed: 'no', retryable: false } : {}
   )
 }
 
-/** @throws TypeError when what `shards` gave cannot be read row by row */
+/** @throws TypeError if the result of `shards` is not iterable */
 function iteratorOf (given: unknown, what: string): Iterator<unknown> {
   const isIterable = typeof (given as Partial<Iterable<unknown>> | null | undefined)
     ?.[Symbol.iterator] === 'function'
-  if (!isIterable) throw new TypeError(`${what} must return an iterable, got ${refused(given)}`)
+  if (!isIterable) throw new TypeError(`${what} must return an iterable, got ${describeRejected(given)}`)
   const rows: unknown = (given as Iterable<unknown>)[Symbol.iterator]()
-  assertHas(rows, ['next'], `${what} must return an iterable whose iterator has a next method`)
+  assertHasMethods(rows, ['next'], `${what} must return an iterable whose iterator has a next method`)
   return rows as Iterator<unknown>
 }
 
 /**
  * @returns undefined at the end
- * @throws TypeError when the iterator gives no stored shard
+ * @throws TypeError if the iterator yields an invalid stored shard
  */
-function nextRow (rows: Iterator<unknown>, what: string): StoredShard | null | undefined {
+function nextStoredShard (rows: Iterator<unknown>, what: string): StoredShard | null | undefined {
   const given: unknown = rows.next()
   try {
     const { done, value } = given as { readonly done?: unknown, readonly value?: unknown }
@@ -175,18 +179,18 @@ function nextRow (rows: Iterator<unknown>, what: string): StoredShard | null | u
     if (isPromise(given) || isPromise(value)) {
       throw new TypeError(`${what} must yield each shard synchronously, but it yielded a promise`)
     }
-    return value === null ? null : checkedRow(value, what)
+    return value === null ? null : checkedStoredShard(value, what)
   } catch (error) {
-    disregard(given)
+    discard(given)
     throw error
   }
 }
 
 /**
- * A copy of the row, read once: its properties may be anything a program can write.
- * @throws TypeError naming the part of a stored shard that cannot be
+ * Copies a stored shard and reads each property only once, because it may be a getter.
+ * @throws TypeError naming the invalid property
  */
-function checkedRow (given: unknown, what: string): StoredShard {
+function checkedStoredShard (given: unknown, what: string): StoredShard {
   const { shard, snapshot, ...lists } = (given ?? {}) as Partial<StoredShard>
   const row = {
     shard,
@@ -204,17 +208,17 @@ function checkedRow (given: unknown, what: string): StoredShard {
     ['cursors', row.cursors?.every(isCursor) === true, 'an array of { consumerGroup, cursor }'],
     ['damaged', isCount(row.damaged), 'a whole number from 0 up']
   ]
-  for (const [name, isRight, must] of parts) {
-    if (isRight) continue
+  for (const [name, isValid, must] of parts) {
+    if (isValid) continue
     const value: unknown = name === 'shard' || name === 'snapshot' ? row[name] : lists[name]
     throw new TypeError(
-      `${what} yielded a shard whose ${name} is ${refused(value)}; it must be ${must}`
+      `${what} yielded a shard whose ${name} is ${describeRejected(value)}; it must be ${must}`
     )
   }
   return row as StoredShard
 }
 
-/** A hole becomes undefined, which is then refused. */
+/** A hole in a sparse array becomes undefined, which validation then rejects. */
 function listOf (given: unknown): unknown[] | undefined {
   return Array.isArray(given) ? Array.from(given as unknown[]) : undefined
 }

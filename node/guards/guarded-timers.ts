@@ -1,22 +1,22 @@
 /**
- * The timers of a program, with a guard around them (guarded-ports.ts): each calls once, not before
- * it was set and not after it was cancelled.
+ * The guarded timers. Each fires at most once, never before `after` returns and never after it was
+ * cancelled.
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { systemPorts } from '../system-ports.js'
-import { assertHas, disregard } from './checks.js'
-import type { GuardedClock, TellPort } from './guarded-clock.js'
+import { assertHasMethods, discard } from './checks.js'
+import type { GuardedClock, ReportPortFailure } from './guarded-clock.js'
 
 export class GuardedTimers implements Timers {
   readonly #given: Timers
   readonly #clock: GuardedClock
-  readonly #tell: TellPort
+  readonly #report: ReportPortFailure
 
-  constructor (given: Timers, clock: GuardedClock, tell: TellPort) {
+  constructor (given: Timers, clock: GuardedClock, report: ReportPortFailure) {
     this.#given = given
     this.#clock = clock
-    this.#tell = tell
+    this.#report = report
   }
 
   after (delayMs: number, fn: () => void): Timer {
@@ -25,7 +25,7 @@ export class GuardedTimers implements Timers {
     const fire = (): void => {
       if (isOver) return
       isOver = true
-      this.#clock.ranOut(setMs, delayMs)
+      this.#clock.timerFired(setMs, delayMs)
       fn()
     }
     const timer = this.#set(delayMs, fire)
@@ -34,9 +34,9 @@ export class GuardedTimers implements Timers {
         if (isOver) return
         isOver = true
         try {
-          disregard(timer.cancel())
+          discard(timer.cancel())
         } catch (error) {
-          this.#tell('timers.after', `returned a timer whose cancel failed: ${messageOf(error)}`)
+          this.#report('timers.after', `returned a timer whose cancel failed: ${messageOf(error)}`)
         }
       }
     }
@@ -46,13 +46,13 @@ export class GuardedTimers implements Timers {
     try {
       return setTimer(this.#given, delayMs, fire)
     } catch (error) {
-      this.#tell('timers.after', `failed: ${messageOf(error)}`)
+      this.#report('timers.after', `failed: ${messageOf(error)}`)
       return systemPorts.timers.after(delayMs, fire)
     }
   }
 }
 
-/** @throws TypeError when it gives no timer, or calls before it returns; what it throws */
+/** @throws TypeError if the port returns no timer or fires synchronously; what the port throws */
 export function setTimer (timers: Timers, delayMs: number, fn: () => void): Timer {
   let isSet = false
   let isEarly = false
@@ -60,7 +60,7 @@ export function setTimer (timers: Timers, delayMs: number, fn: () => void): Time
     if (isSet) fn()
     else isEarly = true
   })
-  assertHas(timer, ['cancel'], 'it must return a Timer')
+  assertHasMethods(timer, ['cancel'], 'it must return a Timer')
   if (isEarly) throw new TypeError('it must not call the function before it returns')
   isSet = true
   return timer as Timer

@@ -20,7 +20,7 @@ import { intervals } from '../../engine/timing.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { IncomingMessage, Subscription,
   Transport } from '../../replication/transport/transport.js'
-import { assertHas, disregard, mayReachCaller, refused, whenRejected } from './checks.js'
+import { assertHasMethods, discard, mayReachCaller, describeRejected, whenRejected } from './checks.js'
 import { checkConnected, checkedMessage, checkInbox, checkIsWhole, checkMaxMessageBytes,
   isMessageBytes } from './transport-checks.js'
 
@@ -34,9 +34,9 @@ export interface GuardOptions {
   readonly onProblem: (error: unknown) => void
 }
 
-/** @throws TypeError when it is no Transport: it names the part that is missing or cannot be */
+/** @throws TypeError naming the part of the Transport that is missing or invalid */
 export function guardedTransport (given: unknown, options: GuardOptions): Transport {
-  assertHas(given, METHODS, 'network.connect must return a Transport')
+  assertHasMethods(given, METHODS, 'network.connect must return a Transport')
   return new GuardedTransport(given as Transport, options)
 }
 
@@ -48,7 +48,7 @@ class GuardedTransport implements Transport {
   #maxMessageBytes: number
   /** Messages that were dropped here, because publish threw. */
   #dropped = 0
-  /** When each kind of trouble was last told. */
+  /** When each kind of problem was last reported. */
   readonly #reportedMs = new Map<string, number>()
   #closing: Promise<void> | undefined
 
@@ -60,14 +60,14 @@ class GuardedTransport implements Transport {
     this.#maxMessageBytes = checkMaxMessageBytes(inner.maxMessageBytes, options.limits)
   }
 
-  /** A value that cannot be, after one that could, changes nothing; nor does one that throws. */
+  /** If the inner getter throws or returns an invalid value, the last valid one is used. */
   get maxMessageBytes (): number {
     const bytes = this.#read('maxMessageBytes')
     if (isMessageBytes(bytes, this.#options.limits)) this.#maxMessageBytes = bytes
     return this.#maxMessageBytes
   }
 
-  /** A transport that cannot say counts as lost. */
+  /** A transport that does not return true counts as disconnected. */
   get connected (): boolean {
     return this.#read('connected') === true
   }
@@ -77,7 +77,7 @@ class GuardedTransport implements Transport {
     return this.#dropped + (typeof dropped === 'number' ? dropped : 0)
   }
 
-  /** Properties are read by timers as well: what they throw is reported, and gives undefined. */
+  /** Timers read these properties too, so an exception is reported and the result is undefined. */
   #read (name: 'maxMessageBytes' | 'connected' | 'dropped'): unknown {
     try {
       const value: unknown = this.#inner[name]
@@ -100,17 +100,18 @@ class GuardedTransport implements Transport {
       return false
     }
     if (typeof sent !== 'boolean') this.#reportGiven(sent)
-    // With no word of a drop the message may be on its way: an increment must not be sent again.
+    // Unless the transport reports a drop, the message may be in flight, and an increment must not
+    // be sent again.
     return sent !== false
   }
 
   #reportGiven (sent: unknown): void {
-    const text = `publish must return true or false, got ${refused(sent)}`
+    const text = `publish must return true or false, got ${describeRejected(sent)}`
     this.#report('publish', new TypeError(text))
     this.#reportRejection('publish', sent)
   }
 
-  /** A promise where none belongs is nobody's to wait for, and must not end the process. */
+  /** No code awaits an unexpected promise, and its rejection must not end the process. */
   #reportRejection (method: string, given: unknown): void {
     whenRejected(given, error => this.#report(method, this.#failure(method, error)))
   }
@@ -135,8 +136,8 @@ class GuardedTransport implements Transport {
   }
 
   /**
-   * Nothing that the adapter calls throws, and once the subscription or the connection is closed
-   * nothing that it gives is taken.
+   * Registers a callback that never throws into the adapter, and that ignores all deliveries once
+   * the subscription or the connection is closed.
    */
   #listening<T> (
     method: string,
@@ -151,7 +152,7 @@ class GuardedTransport implements Transport {
         try {
           value = check(given)
         } catch (error) {
-          disregard(given)
+          discard(given)
           this.#report(`${method} gave`, asError(error))
           return
         }
@@ -162,7 +163,7 @@ class GuardedTransport implements Transport {
           this.#report(`${method} took`, asError(error))
         }
       })
-      assertHas(opened, ['close'], `${method} must return a Subscription`)
+      assertHasMethods(opened, ['close'], `${method} must return a Subscription`)
       return opened as Subscription
     })
     return {
@@ -173,7 +174,7 @@ class GuardedTransport implements Transport {
     }
   }
 
-  /** Never fails: whoever closes a subscription can do nothing about it. */
+  /** Never throws, because the caller could do nothing about a failure. */
   #closeSubscription (subscription: Subscription): void {
     const what = 'close of a subscription'
     try {
@@ -227,7 +228,7 @@ class GuardedTransport implements Transport {
     )
   }
 
-  /** Once a second at most of each kind: a network that fails does so with every message. */
+  /** Reports each kind at most once a second, because a broken network fails for every message. */
   #report (kind: string, error: Error): void {
     const nowMs = this.#options.ports.clock.monotonicMs()
     if (nowMs - (this.#reportedMs.get(kind) ?? -Infinity) < intervals.tallyMs) return

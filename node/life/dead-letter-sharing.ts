@@ -1,6 +1,7 @@
 /**
- * Tells the other nodes of a cache where its consumer groups keep their dead letters (SPEC W8). A
- * member names that cache only to its coordinator, which may be gone when somebody looks for it.
+ * Sends the other nodes of a cache the names of the caches in which its consumer groups keep dead
+ * letters (SPEC W8). A member reports that name only to its coordinator, which may be gone by the
+ * time the name is needed.
  */
 import type { DeadLetterCache } from '../../pubsub/groups/dead-letter-caches.js'
 import type { RequestClient } from '../../pubsub/requests/ask/request-client.js'
@@ -10,7 +11,7 @@ import type { CacheReplica } from '../replica/cache-replica.js'
 
 interface Peer {
   readonly incarnation: number
-  /** By cache, all that it has been told. */
+  /** By cache, the list that was last sent to this peer. */
   readonly told: Map<string, readonly DeadLetterCache[]>
   isBusy: boolean
 }
@@ -22,7 +23,7 @@ export function shareDeadLetterCaches (
 ): void {
   const peers = new Map<string, Peer>()
 
-  async function tell ({ id, caches }: Member, { told }: Peer): Promise<void> {
+  async function share ({ id, caches }: Member, { told }: Peer): Promise<void> {
     for (const [cache, { deadLetterCaches: { all } }] of replicas) {
       if (!Object.hasOwn(caches, cache) || told.get(cache) === all) continue
       for (const named of new Set(all).difference(new Set(told.get(cache)))) {
@@ -33,7 +34,7 @@ export function shareDeadLetterCaches (
   }
 
   membership.onLeft(({ id }) => void peers.delete(id))
-  membership.onBeat(member => {
+  membership.onHeartbeat(member => {
     const { id, incarnation } = member
     if (peers.get(id)?.incarnation !== incarnation) {
       peers.set(id, { incarnation, told: new Map(), isBusy: false })
@@ -42,6 +43,6 @@ export function shareDeadLetterCaches (
     if (peer.isBusy) return
     peer.isBusy = true
     // After a failure, the next heartbeat tries again.
-    void tell(member, peer).catch(() => {}).finally(() => peer.isBusy = false)
+    void share(member, peer).catch(() => {}).finally(() => peer.isBusy = false)
   })
 }

@@ -1,10 +1,10 @@
 /**
- * The nodes that have left the view of this one, for its status (SPEC W7). Membership forgets a
- * node at once, and with it any cache that only this node ran.
+ * The nodes that have left this node's view, for its status (SPEC W7). Membership cannot provide
+ * them: it forgets a node at once, and with it any cache that only that node ran.
  *
  * A node is listed until it returns or is forgotten. After an hour it is dropped, unless one of its
- * caches still has fewer nodes than replicas. A node that starts adopts the list of a peer, so that
- * it outlasts a rolling restart.
+ * caches still has fewer nodes than replicas. A starting node adopts the list of a peer, so that
+ * the list survives a rolling restart.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
@@ -18,7 +18,7 @@ type Description = Omit<DepartedNode, 'state' | 'agoMs'>
 
 interface Departure {
   readonly described: Description
-  /** The id of its store, by cache. Empty if a peer has reported it. */
+  /** The id of its store, by cache. Empty if the departure was adopted from a peer. */
   readonly stores: ReadonlyMap<string, string>
   readonly saidGoodbye: boolean
   readonly atMs: number
@@ -28,9 +28,9 @@ interface Departure {
  * If NATS freezes, a peer may time out a heartbeat before this node notices that it is cut off
  * itself. So a silent peer counts as down only after this many more heartbeats.
  */
-const BEATS_OF_DOUBT = 1.5
+const GRACE_HEARTBEATS = 1.5
 
-/** What a status says of a node that has left, by its last heartbeat. */
+/** Describes a departed node for a status, from its last heartbeat. */
 export function describeMember ({ id, incarnation, caches }: Member): Description {
   return {
     node: id,
@@ -54,7 +54,7 @@ export class Departures {
     private readonly clock: Clock,
     private readonly limits: Limits
   ) {
-    membership.onBeat(({ id }) => void this.#departures.delete(id))
+    membership.onHeartbeat(({ id }) => void this.#departures.delete(id))
     membership.onLeft((member, why) =>
       this.#add({
         described: describeMember(member),
@@ -104,9 +104,10 @@ export class Departures {
   }
 
   /**
-   * An operator says that a node will not return.
+   * Removes a node that an operator has declared gone for good.
    * @param named its name, or the id of one of its stores
-   * @returns its stores of the caches that no node runs any more, which no roster could give up
+   * @returns its stores of the caches that no node runs any more. No roster is left to give those
+   *   up
    */
   forget (named: string): Array<{ cache: string, id: string, node: string }> {
     const departure = this.#departures.get(named) ??
@@ -121,7 +122,7 @@ export class Departures {
   #isInDoubt (node: string, agoMs: number): boolean {
     const { membership } = this
     return membership.isCutOff || membership.isAwaited(node) ||
-      agoMs < BEATS_OF_DOUBT * membership.pace.heartbeatMs
+      agoMs < GRACE_HEARTBEATS * membership.pace.heartbeatMs
   }
 
   #isMissed ({ caches }: Description): boolean {

@@ -1,19 +1,21 @@
 /**
- * The order in which a busy node takes what waits for its event loop (SPEC B11).
+ * The order in which a busy node runs the work that waits for its event loop (SPEC B11).
  *
- *   writes     in the order in which they came ---------+
- *                                                       +--> half of the time for each side
- *   requests   a lane for each process, round robin ----+
+ *   writes     in order of arrival -------------------------+
+ *                                                           +--> half of the time for each
+ *   requests   one queue for each process, round robin -----+
  *
- * This is fair queuing (Nagle, RFC 970). A process of a thousand consumers keeps a get of another
- * one waiting for one poll, and not for a thousand.
+ * This is fair queuing (Nagle, RFC 970). If one process runs a thousand consumers, a get from
+ * another process waits for one poll, not for a thousand.
  */
-import { turnsOf, type TurnPorts } from '../../engine/turns.js'
+import { timeSlicerOf, type SlicerPorts } from '../../engine/turns.js'
 import { asError } from '../../engine/base/thrown.js'
 import { BusyError } from '../../engine/errors.js'
 
-/** A piece counts for so long at least: a clock may be too coarse for it. */
-const LEAST_PIECE_MS = 0.01
+/**
+ * The minimum time that is charged for a task, because the clock may be too coarse to measure it.
+ */
+const MIN_TASK_MS = 0.01
 
 interface Job {
   readonly run: () => void
@@ -21,45 +23,52 @@ interface Job {
 }
 
 export class FairQueue {
-  readonly #ports: TurnPorts
-  /** The caller bounds both. No lane is empty, and the first one is next. */
-  readonly #lanes = new Map<string, Job[]>()
+  readonly #ports: SlicerPorts
+  /**
+   * The caller bounds requests and writes. No sender's queue is empty, and the first one is served
+   * next.
+   */
+  readonly #requestsBySender = new Map<string, Job[]>()
   readonly #writes: Job[] = []
   /** How much more time writes have had than requests, while both waited. */
   #leadMs = 0
   #isWorking = false
 
-  constructor (ports: TurnPorts) {
+  constructor (ports: SlicerPorts) {
     this.#ports = ports
   }
 
-  /** Whether a piece may be done at once. */
+  /** Whether a task may run at once, without being queued. */
   get isFree (): boolean {
-    return this.#isEmpty && !turnsOf(this.#ports).isOver()
+    return this.#isEmpty && !timeSlicerOf(this.#ports).isOver()
   }
 
   get #isEmpty (): boolean {
-    return this.#lanes.size + this.#writes.length === 0
+    return this.#requestsBySender.size + this.#writes.length === 0
   }
 
-  /** @throws what the piece throws */
-  write (piece: () => unknown): Promise<unknown> {
-    return this.#add(this.#writes, piece)
+  /** @throws what the task throws */
+  write (task: () => unknown): Promise<unknown> {
+    return this.#add(this.#writes, task)
   }
 
-  /** @throws BusyError where it has to make room; what the piece throws */
-  request (sender: string, piece: () => unknown): Promise<unknown> {
-    const lane = this.#lanes.get(sender) ?? []
-    this.#lanes.set(sender, lane)
-    return this.#add(lane, piece)
+  /** @throws BusyError if it is evicted by `freeCapacityFor`; what the task throws */
+  request (sender: string, task: () => unknown): Promise<unknown> {
+    const requests = this.#requestsBySender.get(sender) ?? []
+    this.#requestsBySender.set(sender, requests)
+    return this.#add(requests, task)
   }
 
-  /** Refuses the last request of a process that has more waiting. @returns whether there is one */
-  makeRoomFor (sender: string): boolean {
+  /**
+   * Rejects the newest request of the process with the longest queue, unless that is at most one
+   * longer than the sender's.
+   * @returns whether a request was rejected
+   */
+  freeCapacityFor (sender: string): boolean {
     let longest: Job[] = []
-    for (const lane of this.#lanes.values()) if (lane.length > longest.length) longest = lane
+    for (const requests of this.#requestsBySender.values()) if (requests.length > longest.length) longest = requests
     const { length } = longest
-    if (length <= (this.#lanes.get(sender)?.length ?? 0) + 1) return false
+    if (length <= (this.#requestsBySender.get(sender)?.length ?? 0) + 1) return false
     longest.pop()?.refuse(
       new BusyError(
         `${length} requests of this process are already queued on the node. Make fewer calls ` +
@@ -69,15 +78,15 @@ export class FairQueue {
     return true
   }
 
-  #add (jobs: Job[], piece: () => unknown): Promise<unknown> {
+  #add (jobs: Job[], task: () => unknown): Promise<unknown> {
     return new Promise((resolve, refuse) => {
-      jobs.push({ run: () => resolve(piece()), refuse })
+      jobs.push({ run: () => resolve(task()), refuse })
       if (!this.#isWorking) void this.#work()
     })
   }
 
   async #work (): Promise<void> {
-    const turns = turnsOf(this.#ports)
+    const turns = timeSlicerOf(this.#ports)
     this.#isWorking = true
     while (!this.#isEmpty) {
       await turns.run(() => {
@@ -90,8 +99,8 @@ export class FairQueue {
 
   #doNext (): void {
     const { clock } = this.#ports
-    const isShared = this.#lanes.size > 0 && this.#writes.length > 0
-    const isWrite = isShared ? this.#leadMs <= 0 : this.#lanes.size === 0
+    const isShared = this.#requestsBySender.size > 0 && this.#writes.length > 0
+    const isWrite = isShared ? this.#leadMs <= 0 : this.#requestsBySender.size === 0
     const job = isWrite ? this.#writes.shift() : this.#nextRequest()
     const fromMs = clock.monotonicMs()
     try {
@@ -99,14 +108,14 @@ export class FairQueue {
     } catch (error) {
       job?.refuse(asError(error))
     }
-    const tookMs = Math.max(LEAST_PIECE_MS, clock.monotonicMs() - fromMs)
+    const tookMs = Math.max(MIN_TASK_MS, clock.monotonicMs() - fromMs)
     this.#leadMs = isShared ? this.#leadMs + (isWrite ? tookMs : -tookMs) : 0
   }
 
   #nextRequest (): Job | undefined {
-    const [sender, lane] = this.#lanes.entries().next().value as [string, Job[]]
-    this.#lanes.delete(sender)
-    if (lane.length > 1) this.#lanes.set(sender, lane)
-    return lane.shift()
+    const [sender, requests] = this.#requestsBySender.entries().next().value as [string, Job[]]
+    this.#requestsBySender.delete(sender)
+    if (requests.length > 1) this.#requestsBySender.set(sender, requests)
+    return requests.shift()
   }
 }

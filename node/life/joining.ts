@@ -1,21 +1,22 @@
 /**
- * A node listens before it speaks: settings that contradict the cluster are found before anything
- * of the node counts.
+ * Joining. A node listens before it sends its first heartbeat, so that settings which contradict
+ * the cluster are found before the node has any effect.
  */
 import { pause } from '../../engine/base/pause.js'
 import { ConfigConflictError } from '../../engine/errors.js'
-import { answerRestMs, joinWaitMs, wholeEveryMs } from '../../engine/timing.js'
+import { helloLingerMs, joinWaitMs, fullHeartbeatEveryMs } from '../../engine/timing.js'
 import type { ClusterContext } from '../../replication/contexts.js'
-import { conflictBetween, sameShape,
+import { conflictBetween, isCompatibleConfig,
   type CacheShape } from '../../replication/membership/cache-shape.js'
 import type { Membership } from '../../replication/membership/membership.js'
 
 /**
- * Says hello, and waits for as long as the heartbeats of the other nodes may be apart. A node
- * that has missed the hello is heard by a partial heartbeat: its whole one is waited for too.
- * @throws ConfigConflictError when one of them has another format
+ * Requests heartbeats, and waits for as long as the heartbeats of the other nodes may be apart. A
+ * node that missed the request may send only a partial heartbeat. Its full heartbeat is then
+ * awaited too.
+ * @throws ConfigConflictError if a node uses another message format
  */
-export async function listen (context: ClusterContext, membership: Membership): Promise<void> {
+export async function listenForPeers (context: ClusterContext, membership: Membership): Promise<void> {
   const { timing, ports: { clock, timers } } = context
   membership.hello()
   const startedMs = clock.monotonicMs()
@@ -25,16 +26,16 @@ export async function listen (context: ClusterContext, membership: Membership): 
     leftMs = startedMs + joinWaitMs(timing, membership.pace) - clock.monotonicMs()
   } while (leftMs > 0)
   await membership.readAll(timing.requestTimeoutMs) // this process may have been busy meanwhile
-  const untilMs = clock.monotonicMs() + wholeEveryMs(membership.pace)
-  while (membership.hasUnread && clock.monotonicMs() < untilMs) {
-    await pause(timers, answerRestMs(membership.pace))
+  const untilMs = clock.monotonicMs() + fullHeartbeatEveryMs(membership.pace)
+  while (membership.hasUndecoded && clock.monotonicMs() < untilMs) {
+    await pause(timers, helloLingerMs(membership.pace))
   }
   assertSameRelease(context)
 }
 
 /**
- * Waits for the heartbeats of the nodes that run, without joining them.
- * @throws ConfigConflictError when one of them has another format
+ * Waits for the heartbeats of the running nodes, without joining them.
+ * @throws ConfigConflictError if a node uses another message format
  */
 export async function listenForOtherRelease (context: ClusterContext): Promise<void> {
   const { messenger, subjects, timing, ports } = context
@@ -50,7 +51,7 @@ function assertSameRelease ({ messenger }: ClusterContext): void {
 }
 
 /** A node that is about to join, and the settings of its caches. */
-export interface Newcomer {
+export interface JoiningNode {
   readonly name: string
   readonly cluster: string
   readonly shapes: ReadonlyMap<string, CacheShape>
@@ -59,11 +60,11 @@ export interface Newcomer {
 }
 
 /**
- * @throws ConfigConflictError when the name is taken, or a member runs a cache of the newcomer with
- *   other settings, or with the same store: a copy would pass for the store it was made of
+ * @throws ConfigConflictError if the name is taken, or a member runs one of the caches with other
+ *   settings or with the same store id. A copied store would be mistaken for its original
  */
-export function assertFits (
-  { name, cluster, shapes, stores }: Newcomer,
+export function assertCanJoin (
+  { name, cluster, shapes, stores }: JoiningNode,
   { takenBy, members }: Membership
 ): void {
   if (takenBy !== undefined) {
@@ -84,7 +85,7 @@ export function assertFits (
     }
     for (const [cache, mine] of shapes) {
       const theirs = caches[cache]
-      if (theirs !== undefined && !sameShape(mine, theirs)) {
+      if (theirs !== undefined && !isCompatibleConfig(mine, theirs)) {
         throw new ConfigConflictError(
           `cache ${cache} has different settings on node ${id}: ` +
             `${conflictBetween(mine, theirs)}. Use the cluster's settings, or another cache ` +

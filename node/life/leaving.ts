@@ -1,11 +1,8 @@
 /**
- * How a node leaves, because its program closes it or because another process has its name.
- *
- *   end its own program's calls -> hand over -> publish -> goodbye -> make durable -> disconnect
- *
- * The writes of others are taken until the hand-over refuses them (moves/drain.ts).
+ * Shutdown. A node closes because its program asks it to, or because another process has taken its
+ * name. It accepts the writes of other processes until the handover rejects them (moves/drain.ts).
  */
-import { everyStepAtOnce, everyStepInTurn } from '../../engine/base/every-step.js'
+import { runAllStepsConcurrently, runAllStepsInOrder } from '../../engine/base/every-step.js'
 import { NameTakenError } from '../../engine/errors.js'
 import { defaultWriteTimeoutMs } from '../../replication/deltas/write-concern.js'
 import type { Membership } from '../../replication/membership/membership.js'
@@ -15,30 +12,33 @@ import type { NodeContext } from '../node-context.js'
 import { undoAll } from '../undoing.js'
 import type { NodeSelf } from './node-self.js'
 import type { Readiness } from './readiness.js'
-import type { Serving } from './serving.js'
+import type { NodeServer } from './serving.js'
 
-export interface LeavingParts {
+export interface ShutdownParts {
   readonly self: NodeSelf
   readonly membership: Membership
   readonly caches: Caches
   readonly replicas: ReadonlyMap<string, CacheReplica>
-  readonly serving: Serving
+  readonly serving: NodeServer
   readonly readiness: Readiness
 }
 
-export class Leaving {
-  /** As MillpondNode.ended. */
+export class Shutdown {
+  /** See MillpondNode.ended. */
   readonly ended: Promise<NameTakenError | undefined>
   readonly #context: NodeContext
-  readonly #parts: LeavingParts
+  readonly #parts: ShutdownParts
   #end: (why: NameTakenError | undefined) => void = () => {}
-  /** Why this node closes by itself, and what failed while it did. */
+  /**
+   * Set if the node closes because it lost its name. Creates the error, with any failure of the
+   * close as its cause.
+   */
   #nameTaken: ((cause?: unknown) => NameTakenError) | undefined
   #closing: Promise<void> | undefined
-  /** Whether a drain has ended in which others took over everything. */
+  /** Whether a drain has finished with all data handed over. */
   #handedOver = false
 
-  constructor (context: NodeContext, parts: LeavingParts) {
+  constructor (context: NodeContext, parts: ShutdownParts) {
     this.#context = context
     this.#parts = parts
     this.ended = new Promise(resolve => {
@@ -50,7 +50,7 @@ export class Leaving {
     return this.#closing !== undefined
   }
 
-  /** As MillpondNode.close. */
+  /** See MillpondNode.close. */
   close (): Promise<void> {
     this.#parts.readiness.close()
     this.#closing ??= this.#close()
@@ -61,13 +61,13 @@ export class Leaving {
     const { messenger } = this.#context
     const { caches, membership } = this.#parts
     const replicas = [...this.#parts.replicas.values()]
-    const steps = everyStepInTurn([
+    const steps = runAllStepsInOrder([
       // The wait is bounded, because others wait for the data of this node.
       () => caches.close(defaultWriteTimeoutMs(membership.pace)),
       () => this.#drain(),
       ...replicas.map(replica => () => replica.stop()),
       () => membership.close(),
-      () => everyStepAtOnce(replicas.map(replica => () => replica.close())),
+      () => runAllStepsConcurrently(replicas.map(replica => () => replica.close())),
       () => messenger.close(),
       () => messenger.transport.close()
     ])
@@ -78,9 +78,9 @@ export class Leaving {
   }
 
   /**
-   * Another process has the name (SPEC R17). A write that was taken here may be nowhere else: this
-   * node goes on under another id, only to hand over what it has, and closes.
-   * @param incarnation the process that has the name
+   * Another process has taken the name (SPEC R17). Writes that this node accepted may exist nowhere
+   * else. So it continues under another id, only to hand over its data, and then closes.
+   * @param incarnation that of the other process
    */
   giveWay (incarnation: number): void {
     const { self, membership, replicas, serving } = this.#parts
@@ -88,21 +88,21 @@ export class Leaving {
     if (this.#nameTaken !== undefined || this.hasBegun) return
     this.#nameTaken = cause =>
       new NameTakenError(
-        `a newer process took the name ${name}, so this one closed${this.#left()}. Run only ` +
+        `a newer process took the name ${name}, so this one closed${this.#describeHandover()}. Run only ` +
           'one of the two, or give one another name',
         cause
       )
     this.#context.onEvent({ type: 'name-lost', node: name, incarnation })
     self.giveUpName(this.#context.limits)
-    serving.peersOnly()
-    self.takeNoMore()
-    for (const { replicator } of replicas.values()) replicator.gaveWay()
+    serving.servePeersOnly()
+    self.markLeaving()
+    for (const { replicator } of replicas.values()) replicator.onNameLost()
     membership.renamed()
-    void this.close().catch(() => {}) // told by `ended`, and to a program that calls close
+    void this.close().catch(() => {}) // reported by `ended` and by a later call of `close`
   }
 
-  /** How much of what this node had is with others, as the end of a sentence. */
-  #left (): string {
+  /** Says how much of the data was handed over, as the end of a sentence. */
+  #describeHandover (): string {
     if (this.#handedOver) return ' after it had handed over its data'
     return '. Data that it could not hand over is only in its data directory, or is lost if it ' +
       'has none'
@@ -113,10 +113,10 @@ export class Leaving {
     const { timing: { drainTimeoutMs }, onEvent } = this.#context
     const { self, membership, replicas } = this.#parts
     if (drainTimeoutMs === 0) return
-    self.takeNoMore()
-    membership.beatSoon()
+    self.markLeaving()
+    membership.heartbeatSoon()
     let handedOver = true
-    await everyStepAtOnce(
+    await runAllStepsConcurrently(
       [...replicas].map(([cache, { replicator }]) => async () => {
         const groups = await replicator.drain(drainTimeoutMs, this.#nameTaken !== undefined)
         if (groups.length === 0) return
@@ -125,10 +125,12 @@ export class Leaving {
       })
     )
     this.#handedOver = handedOver
-    membership.beatNow()
+    membership.heartbeatNow()
   }
 
-  /** Undoes a join that failed: the node says and writes nothing, and frees all that it can. */
+  /**
+   * Cleans up after a failed join. The node sends and writes nothing, and frees all that it can.
+   */
   async abandon (): Promise<void> {
     const { membership, replicas } = this.#parts
     await undoAll([

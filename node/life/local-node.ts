@@ -10,7 +10,7 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { Membership } from '../../replication/membership/membership.js'
-import { repairRatesOf } from '../../replication/peers/rates/repair-rates.js'
+import { repairRateLimiterOf } from '../../replication/peers/rates/repair-rates.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { NodeStatus } from '../../pubsub/requests/status-protocol.js'
@@ -26,14 +26,14 @@ import type { MillpondEvent } from '../events.js'
 import type { Inside } from '../inside.js'
 import { shareDeadLetterCaches } from './dead-letter-sharing.js'
 import { Departures } from './departures.js'
-import { assertFits, listen } from './joining.js'
+import { assertCanJoin, listenForPeers } from './joining.js'
 import type { NodeContext } from '../node-context.js'
 import { regionsOf } from '../replica/region-settings.js'
-import { Leaving } from './leaving.js'
+import { Shutdown } from './leaving.js'
 import { NodeSelf } from './node-self.js'
-import { Placing } from './placing.js'
+import { PlaceChanges } from './placing.js'
 import { Readiness } from './readiness.js'
-import { replicatorOf, Serving } from './serving.js'
+import { replicatorOf, NodeServer } from './serving.js'
 import { finish, type Steps } from '../../engine/steps.js'
 import { nodeStatus } from './status.js'
 import { MemoryBudget } from '../../storage/budget/memory-budget.js'
@@ -107,8 +107,8 @@ export type NodeCaches = ReadonlyMap<
 
 export interface LocalNodeConfig extends CheckedNodeConfig {
   /**
-   * The caches that it has a store of and runs without, each with the id of that store; undefined
-   * where that is not known.
+   * The caches that have a store on this node but are not configured, each with the id of that
+   * store. Undefined if they cannot be determined.
    */
   readonly shelved: Array<[cache: string, store: string]> | undefined
 }
@@ -126,9 +126,9 @@ export class LocalNode implements MillpondNode {
   readonly #replicators = new Map<string, Replicator>()
   readonly #caches: Caches
   readonly #readiness: Readiness
-  readonly #placing: Placing
-  readonly #serving: Serving
-  readonly #leaving: Leaving
+  readonly #placeChanges: PlaceChanges
+  readonly #server: NodeServer
+  readonly #shutdown: Shutdown
 
   constructor (
     name: string,
@@ -151,7 +151,7 @@ export class LocalNode implements MillpondNode {
         return self.id
       },
       incarnation,
-      onNameLost: other => this.#leaving.giveWay(other),
+      onNameLost: other => this.#shutdown.giveWay(other),
       describe: () => ({
         weight: self.weight,
         ...self.zone !== undefined && { zone: self.zone },
@@ -168,8 +168,9 @@ export class LocalNode implements MillpondNode {
     this.#departures = new Departures(membership, it => replicas.has(it), ports.clock, limits)
     const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
     const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
-    membership.onBeat(() => readiness.look()) // it may run without a cache that is waited for
-    const placing = this.#placing = new Placing(context, {
+    // the peer may not run a cache that this node waits for
+    membership.onHeartbeat(() => readiness.look())
+    const placeChanges = this.#placeChanges = new PlaceChanges(context, {
       self,
       membership,
       replicators,
@@ -178,7 +179,7 @@ export class LocalNode implements MillpondNode {
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
-      place: change => placing.change(change),
+      place: change => placeChanges.change(change),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
       deadLetterCachesOf: cache => (replicas.get(cache) as CacheReplica).deadLetterCaches,
@@ -195,18 +196,18 @@ export class LocalNode implements MillpondNode {
       replicators,
       answer: request => requests.answer(request, true)
     })
-    const serving = this.#serving = new Serving(context, { self, clock, replicators, requests })
-    this.#leaving = new Leaving(context, {
+    const server = this.#server = new NodeServer(context, { self, clock, replicators, requests })
+    this.#shutdown = new Shutdown(context, {
       self,
       membership,
       caches,
       replicas,
-      serving,
+      serving: server,
       readiness
     })
   }
 
-  /** Its settings, as they were checked. */
+  /** The validated settings. */
   get config (): CheckedNodeConfig {
     return this.#config
   }
@@ -222,28 +223,28 @@ export class LocalNode implements MillpondNode {
     }
   }
 
-  /** @throws ConfigConflictError, StoreError; the node is then to be abandoned */
+  /** @throws ConfigConflictError, StoreError. The caller must then call `abandon` */
   async join (): Promise<void> {
     const { messenger: { transport }, onEvent } = this.#context
-    this.#placing.load()
-    // Replicas answer the question who is there (strangers.ts). They are made first, so that a node
-    // that leaves now learns that this one is about to join.
+    this.#placeChanges.load()
+    // Replicas answer presence probes (strangers.ts). They are created first, so that a node which
+    // is leaving now learns that this one is about to join.
     this.#makeReplicas()
     for (const replica of this.#replicas.values()) replica.readRows()
-    await listen(this.#context, this.#membership)
-    this.#assertFits()
+    await listenForPeers(this.#context, this.#membership)
+    this.#assertCanJoin()
     for (const replica of this.#replicas.values()) await replica.load()
-    this.#assertFits() // others may have joined meanwhile
-    // From here on nothing can refuse this node.
+    this.#assertCanJoin() // others may have joined meanwhile
+    // From here on, the cluster can no longer reject this node.
     for (const { writeSettings } of this.#stores.values()) writeSettings(this.name)
-    this.#placing.save()
+    this.#placeChanges.save()
     for (const replica of this.#replicas.values()) replica.hold()
-    this.#serving.start()
+    this.#server.start()
     transport.onConnection(connected => {
       onEvent({ type: 'connection', connected })
       if (!connected) return
       this.#membership.hello() // the next heartbeats show which messages were lost meanwhile
-      this.#membership.beatSoon()
+      this.#membership.heartbeatSoon()
     })
     for (const replicator of this.#replicators.values()) replicator.start()
     this.#membership.start()
@@ -253,9 +254,9 @@ export class LocalNode implements MillpondNode {
     this.#readiness.look()
   }
 
-  #assertFits (): void {
+  #assertCanJoin (): void {
     if (this.#context.messenger.denial !== undefined) throw this.#context.messenger.denial
-    assertFits(
+    assertCanJoin(
       {
         name: this.name,
         cluster: this.#config.cluster,
@@ -269,17 +270,17 @@ export class LocalNode implements MillpondNode {
   #makeReplicas (): void {
     const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
     const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
-    const rates = repairRatesOf(this.#context, this.#config.repair)
+    const rates = repairRateLimiterOf(this.#context, this.#config.repair)
     for (const [cache, { shape, store, identity, migrated }] of this.#stores) {
-      // A migrated store is no new cache, and has its own rule for the nodes that it waits for.
-      const usualNodes = this.#config.nats === undefined || migrated !== undefined
+      // A migrated store is not a new cache, and has its own rule for which nodes it waits for.
+      const defaultNodes = this.#config.nats === undefined || migrated !== undefined
         ? 1
         : shape.replicas
       const context = {
         ...this.#context,
         onEvent: (event: MillpondEvent) => {
           this.#context.onEvent(event)
-          if (event.type === 'store-committed') this.#placing.save()
+          if (event.type === 'store-committed') this.#placeChanges.save()
           if (event.type === 'group-phase' || event.type === 'store-committed') {
             this.#readiness.look()
           }
@@ -289,7 +290,7 @@ export class LocalNode implements MillpondNode {
         topology: new Topology(shape),
         self: this.#self,
         store: identity,
-        expectNodes: this.#config.expectNodes ?? usualNodes,
+        expectNodes: this.#config.expectNodes ?? defaultNodes,
         migrated,
         membership: this.#membership,
         rates,
@@ -330,7 +331,7 @@ export class LocalNode implements MillpondNode {
   }
 
   get waitsFor (): string | undefined {
-    if (this.#leaving.hasBegun) return `${this.name} is closing`
+    if (this.#shutdown.hasBegun) return `${this.name} is closing`
     for (const { readiness: { waitsFor } } of this.#replicators.values()) {
       if (waitsFor !== undefined) return waitsFor
     }
@@ -351,7 +352,8 @@ export class LocalNode implements MillpondNode {
       for (const replica of this.#replicas.values()) reports.push(await replica.salvage())
       return reports.flat()
     }
-    // Without that, a node with damage that nobody can repair would never be ready.
+    // Accept the damage meanwhile. Otherwise a node with damage that no replica can repair would
+    // never become ready.
     return [...this.#replicators.values()].reduce(
       (work, replicator) => () => replicator.acceptingDamage(work),
       salvageAll
@@ -363,16 +365,16 @@ export class LocalNode implements MillpondNode {
   }
 
   get ended (): Promise<NameTakenError | undefined> {
-    return this.#leaving.ended
+    return this.#shutdown.ended
   }
 
   close (none?: never): Promise<void> {
     assertNoOptions(none, 'close')
-    return this.#leaving.close()
+    return this.#shutdown.close()
   }
 
-  /** As Leaving.abandon, after a join that failed. */
+  /** Cleans up after a failed join. */
   abandon (): Promise<void> {
-    return this.#leaving.abandon()
+    return this.#shutdown.abandon()
   }
 }

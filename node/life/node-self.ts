@@ -6,12 +6,12 @@
 import type { Limits } from '../../engine/limits.js'
 import type { PlaceChange } from '../../pubsub/requests/place-protocol.js'
 import type { NodePlace } from '../../pubsub/requests/status-protocol.js'
-import type { NodeLife } from '../../replication/membership/heartbeat.js'
+import type { NodeIncarnation } from '../../replication/membership/heartbeat.js'
 import { DRAINED_WEIGHT, type Place } from '../../replication/membership/placement.js'
-import type { Whereabouts } from '../../replication/places/nearness.js'
+import type { Locality } from '../../replication/places/nearness.js'
 
-export class NodeSelf implements Place, NodeLife {
-  /** The name that its program gave it. */
+export class NodeSelf implements Place, NodeIncarnation {
+  /** The name that the node was opened with. */
   readonly name: string
   readonly incarnation: number
   zone: string | undefined
@@ -24,7 +24,7 @@ export class NodeSelf implements Place, NodeLife {
   constructor (
     name: string,
     incarnation: number,
-    { weight, zone, host }: Whereabouts & { readonly weight: number }
+    { weight, zone, host }: Locality & { readonly weight: number }
   ) {
     this.name = name
     this.incarnation = incarnation
@@ -38,13 +38,13 @@ export class NodeSelf implements Place, NodeLife {
     return this.#id
   }
 
-  /** As placement and heartbeats have it. */
+  /** The effective weight, as used in heartbeats and for placement. */
   get weight (): number {
     if (this.#isLeaving) return 0
     return this.#isDrained ? DRAINED_WEIGHT : this.#weight
   }
 
-  /** As an operator has it. */
+  /** The placement settings, as an operator has set them. */
   get place (): NodePlace {
     const { zone, host } = this
     return {
@@ -62,12 +62,15 @@ export class NodeSelf implements Place, NodeLife {
     if (host !== undefined) this.host = host ?? undefined
   }
 
-  /** Takes no placement group from now on. */
-  takeNoMore (): void {
+  /** Sets the weight to 0, so that placement assigns this node no placement group. */
+  markLeaving (): void {
     this.#isLeaving = true
   }
 
-  /** Leaves the name to another process. */
+  /**
+   * Leaves the name to another process, and continues under an id that is unique to this
+   * incarnation.
+   */
   giveUpName ({ maxLostNameChars }: Limits): void {
     this.#id = `${this.name.slice(0, maxLostNameChars)}-${this.incarnation.toString(36)}`
   }

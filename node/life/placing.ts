@@ -1,10 +1,11 @@
 /**
- * Changes the weight, zone or host of a running node, or drains it (SPEC R44, R45). The node
- * reports its place in each heartbeat, and all nodes compute placement from that. So a change is
- * one more heartbeat, and placement groups move as after a join.
+ * Changes the weight, zone or host of a running node, or drains it (SPEC R44, R45). Each heartbeat
+ * carries these settings, and all nodes compute placement from them. So a change takes only one
+ * more heartbeat, and placement groups then move as after a join.
  *
- * The change is kept in the store of each cache, with the settings that it replaced. After a
- * restart it holds for each setting that is still the same, so the operator's last action wins.
+ * The change is saved in the store of each cache, together with the configuration that it
+ * overrides. After a restart it still applies to each setting whose configured value is unchanged,
+ * so the operator's last action wins.
  */
 import * as v from '../../engine/checks/schema.js'
 import { UnavailableError } from '../../engine/errors.js'
@@ -18,32 +19,35 @@ import type { NodeSelf } from './node-self.js'
 
 const SETTING = 'place'
 
-/** The revision tells which store has the last change, if a cache was not run for a while. */
+/**
+ * The revision identifies the store with the latest change, in case a cache was not run for a
+ * while.
+ */
 const StoredPlace = v.object({ revision: v.count, configured: NodePlace, place: NodePlace })
 type StoredPlace = v.InferOutput<typeof StoredPlace>
 
-export interface PlacingParts {
-  /** With the place that its settings give. */
+export interface PlaceChangesParts {
+  /** Starts with the configured placement settings. */
   readonly self: NodeSelf
   readonly membership: Pick<View, 'selfChanged'>
   readonly replicators: ReadonlyMap<string, Pick<Replicator, 'placeGroups'>>
   readonly stores: readonly Store[]
 }
 
-export class Placing {
+export class PlaceChanges {
   readonly #context: NodeContext
-  readonly #parts: PlacingParts
+  readonly #parts: PlaceChangesParts
   readonly #configured: NodePlace
   #revision = 0
   readonly #unsaved = new Set<Store>()
 
-  constructor (context: NodeContext, parts: PlacingParts) {
+  constructor (context: NodeContext, parts: PlaceChangesParts) {
     this.#context = context
     this.#parts = parts
     this.#configured = parts.self.place
   }
 
-  /** Takes the stored change. Call it before the first heartbeat. @throws StoreError */
+  /** Applies the stored change. Call it before the first heartbeat. @throws StoreError */
   load (): void {
     const { self, stores } = this.#parts
     const [last] = stores.flatMap(storedPlace).sort((a, b) => b.revision - a.revision)
@@ -74,7 +78,7 @@ export class Placing {
     return self.place
   }
 
-  /** Writes the place to the stores that lack it. */
+  /** Writes the placement settings to the stores that lack the latest change. */
   save (): void {
     for (const store of this.#unsaved) {
       const { place } = this.#parts.self
@@ -83,8 +87,8 @@ export class Placing {
         store.setMeta(SETTING, JSON.stringify(stored))
         this.#unsaved.delete(store)
       } catch {
-        // A full disk is a reason to drain a node, so it must not refuse the change. The store
-        // reports its failure with its next commit, and the first commit that succeeds calls again.
+        // A full disk is a reason to drain a node, so it must not block the change. The next commit
+        // reports the failure, and the first successful commit calls `save` again.
       }
     }
   }
@@ -101,6 +105,6 @@ function storedPlace (store: Store): StoredPlace[] {
   try {
     return text === undefined ? [] : [v.parse(StoredPlace, JSON.parse(text))]
   } catch {
-    return [] // a damaged place costs no data, and must not keep the node from starting
+    return [] // a damaged setting loses no data, and must not prevent a start
   }
 }

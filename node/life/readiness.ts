@@ -1,12 +1,12 @@
 /**
- * Tells whether a node has all that it should hold, and waits until it has. A supervisor that goes
- * on to the next node before that would have the last good copies stopped (SPEC R24).
+ * Readiness waits until a node has all the data that it should hold. A supervisor that stopped the
+ * next node before then could take down the last good copies (SPEC R24).
  */
 import { abortedBy, checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { ClosedError, TimeoutError } from '../../engine/errors.js'
 import type { Timer, Timers } from '../../engine/ports.js'
-import { turnsOf, type TurnPorts, type Turns } from '../../engine/turns.js'
+import { timeSlicerOf, type SlicerPorts, type TimeSlicer } from '../../engine/turns.js'
 
 interface ReadyWaiter {
   readonly resolve: () => void
@@ -15,35 +15,36 @@ interface ReadyWaiter {
 
 export class Readiness {
   readonly #timers: Timers
-  readonly #turns: Turns
-  readonly #lack: () => string | undefined
+  readonly #turns: TimeSlicer
+  readonly #waitsFor: () => string | undefined
   readonly #waiting = new Set<ReadyWaiter>()
   #timer: Timer | undefined
   #closed = false
 
-  /** @param lack what the node waits for, in words; undefined when it is ready */
-  constructor (ports: TurnPorts, lack: () => string | undefined) {
+  /** @param waitsFor what the node waits for, in words; undefined when it is ready */
+  constructor (ports: SlicerPorts, waitsFor: () => string | undefined) {
     this.#timers = ports.timers
-    this.#turns = turnsOf(ports)
-    this.#lack = lack
+    this.#turns = timeSlicerOf(ports)
+    this.#waitsFor = waitsFor
   }
 
   /**
-   * Call it whenever what the node lacks may have changed. It counts in the next turn: as a member
-   * leaves, one cache may lack nothing, and the next one is about to get more placement groups.
+   * Call it whenever readiness may have changed. Waiters are resolved only if the node is still
+   * ready in the next turn of the event loop: when a member leaves, one cache may look complete
+   * while the next is about to get more placement groups.
    */
   look (): void {
-    if (this.#waiting.size === 0 || this.#lack() !== undefined) return
+    if (this.#waiting.size === 0 || this.#waitsFor() !== undefined) return
     this.#timer ??= this.#timers.after(0, () => {
       this.#timer = undefined
-      if (this.#lack() !== undefined) return
+      if (this.#waitsFor() !== undefined) return
       for (const { resolve } of [...this.#waiting]) resolve()
     })
   }
 
   /**
-   * Resolves in the turn in which the node was found ready. So it gives way before it looks, and
-   * not after: a turn later a holder may have been met again.
+   * Resolves in the same turn of the event loop in which the node was found ready. It yields before
+   * the check and not after it, because a replica may have reappeared a turn later.
    * @throws TypeError; rejects with TimeoutError, AbortedError, ClosedError
    */
   when (options: CallOptions): Promise<void> {
@@ -55,10 +56,10 @@ export class Readiness {
   }
 
   async #when ({ timeoutMs, signal }: CallOptions): Promise<void> {
-    await Promise.resolve() // a listener of events calls from the middle of a change
+    await Promise.resolve() // an event listener may call this in the middle of a state change
     if (this.#closed) throw new ClosedError('node')
     if (signal?.aborted === true) throw abortedBy(signal, 'no')
-    if (this.#lack() === undefined && !this.#turns.isOver()) return
+    if (this.#waitsFor() === undefined && !this.#turns.isOver()) return
     let end = (): void => {}
     try {
       await new Promise<void>((resolve, reject) => {
@@ -68,11 +69,11 @@ export class Readiness {
         const timer = timeoutMs === undefined ? undefined : this.#timers.after(
           timeoutMs,
           () => {
-            const lack = this.#lack()
-            if (lack === undefined) resolve()
+            const waitsFor = this.#waitsFor()
+            if (waitsFor === undefined) resolve()
             else {
               reject(
-                new TimeoutError(`waiting for the node to be ready (${lack})`, timeoutMs, {
+                new TimeoutError(`waiting for the node to be ready (${waitsFor})`, timeoutMs, {
                   changed: 'no'
                 })
               )

@@ -1,5 +1,5 @@
-/** The answers of a node to others: to questions of peers, to writes, to requests of readers. */
-import { isBytes, isPlainObject, isPromised } from '../../engine/checks/plain.js'
+/** The answers of a node to others: to requests of peers, to writes, to requests of readers. */
+import { isBytes, isPlainObject, isThenable } from '../../engine/checks/plain.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -8,36 +8,39 @@ import { subjectOfRequest } from '../../replication/messages/permissions.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
 import { NO_ANSWER } from '../../replication/messages/request-reply.js'
-import { taking } from '../../replication/tracing/write-traces.js'
+import { traceReceive } from '../../replication/tracing/write-traces.js'
 import { WriteServer } from '../../replication/writes/write-server.js'
 import type { NodeContext } from '../node-context.js'
 import type { NodeSelf } from './node-self.js'
 import { FairQueue } from './fair-queue.js'
 
-export interface ServingParts {
+export interface NodeServerParts {
   readonly self: NodeSelf
   readonly clock: HybridClock
   readonly replicators: ReadonlyMap<string, Replicator>
   readonly requests: RequestServer
 }
 
-/** A batch of writes, as meters know it. */
+/** Stands for a batch of writes when a meter is selected. */
 const WRITES = { op: 'write' }
 
-/** A batch that waits behind less is late because of other work. Fewer writes would not help. */
-const LEAST_BACKLOG_BYTES = 64 * 1024
+/**
+ * A batch that waits behind fewer bytes is delayed by other work, so slowing the writers would not
+ * help.
+ */
+const MIN_BACKLOG_BYTES = 64 * 1024
 
-export class Serving {
+export class NodeServer {
   readonly #context: NodeContext
-  readonly #parts: ServingParts
+  readonly #parts: NodeServerParts
   readonly #queue: FairQueue
   #subscriptions: Subscription[] = []
   #waiting = 0
-  /** Of the waiting batches of writes: as they count for the bound, and as they were sent. */
+  /** The size of the queued write batches: as charged against the limit, and as actually sent. */
   #waitingBytes = 0
   #backlogBytes = 0
 
-  constructor (context: NodeContext, parts: ServingParts) {
+  constructor (context: NodeContext, parts: NodeServerParts) {
     this.#context = context
     this.#parts = parts
     this.#queue = new FairQueue(context.ports)
@@ -53,16 +56,16 @@ export class Serving {
       monotonic: ports.clock,
       limits
     })
-    const take = taking(
+    const take = traceReceive(
       this.#context.tracing,
-      batch => this.#measured(WRITES, () => this.#takeInTurn(writes, batch)) as Promise<unknown>
+      batch => this.#measured(WRITES, () => this.#queueWrites(writes, batch)) as Promise<unknown>
     )
     const answer = (request: unknown, subject: string, sender: string): unknown => {
       const needed = subjectOfRequest(subjects, self.name, request)
       if (subject !== needed) {
         throw new EnvelopeError('shape', `this request must be sent on the subject ${needed}`)
       }
-      return this.#measured(request, () => this.#inTurn(request, sender))
+      return this.#measured(request, () => this.#answerOrQueue(request, sender))
     }
     this.#subscriptions = [
       this.#servePeers(),
@@ -78,20 +81,21 @@ export class Serving {
     if (meter === undefined) return answer()
     const begunMs = meter.begin()
     const given = answer()
-    if (isPromised(given)) return meter.until(begunMs, given)
+    if (isThenable(given)) return meter.until(begunMs, given)
     meter.end(begunMs)
     return given
   }
 
   /**
-   * Many requests may come in one turn of the event loop, and each may read thousands of records.
-   * Those that wait are bounded in number and time: nobody would wait for their answers any more.
-   * An answer that is there is given without a promise: it leaves before the next one is made.
-   * @throws BusyError, and as RequestServer.answer
+   * Many requests may arrive in one turn of the event loop, and each may read thousands of records,
+   * so they are queued. The queue is bounded in length and in waiting time, because clients give up
+   * on late answers. An answer that is ready is returned without a promise, so that it is sent
+   * before the next one is computed.
+   * @throws BusyError, and the errors of RequestServer.answer
    */
-  #inTurn (request: unknown, sender: string): unknown {
+  #answerOrQueue (request: unknown, sender: string): unknown {
     const { maxWaitingRequests } = this.#context.limits
-    if (this.#waiting >= maxWaitingRequests && !this.#queue.makeRoomFor(sender)) {
+    if (this.#waiting >= maxWaitingRequests && !this.#queue.freeCapacityFor(sender)) {
       return Promise.reject(
         new BusyError(
           `${this.#waiting} requests are already queued on the node. Make fewer calls at a time`
@@ -101,7 +105,7 @@ export class Serving {
     const answer = this.#queue.isFree
       ? this.#parts.requests.answer(request)
       : this.#answerLater(request, sender)
-    return isPromised(answer) ? this.#counted(answer) : answer
+    return isThenable(answer) ? this.#counted(answer) : answer
   }
 
   #answerLater (request: unknown, sender: string): Promise<unknown> {
@@ -125,17 +129,18 @@ export class Serving {
   }
 
   /**
-   * A batch of writes takes milliseconds, and dozens arrive together. One that finds no room is
-   * dropped as if it was lost: a refusal might be untrue of a copy. Its writer sends it again.
+   * A batch of writes takes milliseconds, and dozens may arrive together. If the queue is full, the
+   * batch is dropped as if it were lost, and its writer resends it. A rejection could be false,
+   * because another copy of the batch may have been applied.
    */
-  async #takeInTurn (writes: WriteServer, batch: unknown): Promise<unknown> {
+  async #queueWrites (writes: WriteServer, batch: unknown): Promise<unknown> {
     const { limits: { maxWaitingRequests, maxWaitingWriteBytes } } = this.#context
     if (this.#waitingBytes >= maxWaitingWriteBytes) return NO_ANSWER
     const sent = isPlainObject(batch) && isBytes(batch['writes']) ? batch['writes'].length : 0
     const bytes = Math.max(sent, Math.ceil(maxWaitingWriteBytes / maxWaitingRequests))
     const [served, { clock }] = [this.#subscriptions, this.#context.ports]
     const arrivedMs = clock.monotonicMs()
-    const isBehindWrites = this.#backlogBytes >= LEAST_BACKLOG_BYTES
+    const isBehindWrites = this.#backlogBytes >= MIN_BACKLOG_BYTES
     this.#waitingBytes += bytes
     this.#backlogBytes += sent
     return await this.#queue.write(() => {
@@ -147,8 +152,10 @@ export class Serving {
     })
   }
 
-  /** The id of this node has changed: only peers are answered from now on, under the new one. */
-  peersOnly (): void {
+  /**
+   * Call it when the node's id has changed. From then on it answers only peers, under the new id.
+   */
+  servePeersOnly (): void {
     for (const subscription of this.#subscriptions) subscription.close()
     this.#subscriptions = [this.#servePeers()]
   }
@@ -158,8 +165,8 @@ export class Serving {
     const { self, replicators } = this.#parts
     return messenger.serve(
       subjects.peerAll(self.id),
-      question =>
-        replicatorOf(replicators, self.name, cacheOf(question)).peerServer.answer(question)
+      request =>
+        replicatorOf(replicators, self.name, cacheOf(request)).peerServer.answer(request)
     )
   }
 }
@@ -177,7 +184,7 @@ export function replicatorOf (
   return replicator
 }
 
-function cacheOf (question: unknown): string {
-  const cache = (question as { cache?: unknown } | null)?.cache
+function cacheOf (request: unknown): string {
+  const cache = (request as { cache?: unknown } | null)?.cache
   return typeof cache === 'string' ? cache : ''
 }

@@ -1,4 +1,3 @@
-/** The status of a node: members, caches, placement groups and consumers as it sees them now. */
 import type { Steps } from '../../engine/steps.js'
 import type { Membership } from '../../replication/membership/membership.js'
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
@@ -17,7 +16,10 @@ export interface StatusParts {
   readonly shelved: readonly string[]
 }
 
-/** Records are counted in steps (SPEC B13). */
+/**
+ * The members, caches, placement groups and consumers as this node sees them now. Records are
+ * counted in steps (SPEC B13).
+ */
 export function* nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
   { self, membership: { members, pace }, departures, replicas, caches, shelved }: StatusParts,

@@ -1,31 +1,32 @@
 /** All that health and metrics are told of a node, and of a client. */
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
-import { isOfHints } from '../../replication/messages/subjects.js'
+import { isHintPattern } from '../../replication/messages/subjects.js'
 import type { Transport } from '../../replication/transport/transport.js'
 import type { ConsumerStatus } from '../../pubsub/requests/status-protocol.js'
 import type { Inside } from '../inside.js'
 import type { Vitals } from '../observe/health.js'
-import { LagLooks } from '../observe/lag-looks.js'
+import { LagSampler } from '../observe/lag-looks.js'
 import { storeSizes } from '../observe/store-sizes.js'
-import type { Surroundings } from '../wiring.js'
+import type { Environment } from '../wiring.js'
 import type { LocalNode, NodeCaches } from './local-node.js'
 
 export function nodeVitals (
   node: LocalNode,
   stores: NodeCaches,
-  { ports, limits, metrics }: Surroundings
+  { ports, limits, metrics }: Environment
 ): Vitals {
   const { messenger, membership, replicas } = node.inside
   let isClosed = false
   void node.ended.then(() => isClosed = true)
   const sizes = storeSizes(stores, ports.timers)
   const everyMs = metrics?.lagEveryMs ?? 0
-  const lag = new LagLooks({
+  const lag = new LagSampler({
     clock: ports.clock,
     limits,
     everyMs,
-    // Of the nodes that run a cache, the first by name. Two look while their views differ.
-    inCharge () {
+    // Of the nodes that run a cache, the first by name samples its lag. Two may do so while their
+    // views differ.
+    assignedCaches () {
       const before = [...membership.members.values()].filter(({ id }) => id < node.name)
       const taken = cachesRunBy(before)
       return everyMs === 0 ? [] : [...replicas.keys()].filter(cache => !taken.includes(cache))
@@ -39,13 +40,15 @@ export function nodeVitals (
       refusalProblem(messenger.transport) ??
         replicas.values().map(({ replicator }) => replicator.held.damage).find(Boolean),
     waitsFor () {
-      // It serves from memory. But the next node may be the last one that can store.
+      // A node with a failing store still serves from memory. It is not ready, because the next
+      // node to be stopped may be the last one that can store.
       const failing = [...replicas].filter(([, replica]) => replica.isStoreFailing)
         .map(([cache]) => `${node.name} cannot write its store of ${cache}`)
       return [...failing, node.waitsFor ?? []].flat().join('; ') || undefined
     },
     async shown () {
-      // That counts the records in steps. A node that closes answers no request.
+      // `statusOf` counts the records in time slices. A closing node answers no request, hence the
+      // fallback.
       const status = await node.statusOf(node.name).catch(() => node.status())
       return { ...status, stores: await sizes(), monitored: lag.scraped() }
     }
@@ -59,24 +62,24 @@ export function clientVitals (
   return {
     isClosed,
     isConnected: () => messenger.transport.connected,
-    problem: () => refusalProblem(messenger.transport) ?? unheldProblem(consumers.status()),
+    problem: () => refusalProblem(messenger.transport) ?? noReplicaProblem(consumers.status()),
     waitsFor: () => undefined,
     shown: () => ({ members: [...membership.members.keys()], consumers: consumers.status() })
   }
 }
 
-/** A line on the first subscription without which it cannot work, if the server refuses one. */
+/** Describes the first essential subscription that the server refuses, if any. */
 function refusalProblem (
   { refusedPatterns = [], subscriptionProblem }: Transport
 ): string | undefined {
   if (subscriptionProblem !== undefined) return subscriptionProblem
-  const found = refusedPatterns.find(pattern => !isOfHints(pattern))
+  const found = refusedPatterns.find(pattern => !isHintPattern(pattern))
   return found &&
     `NATS refuses the subscription to ${found}. Grant the output of millpond permissions`
 }
 
-/** A line on the first consumer that misses nodes to read from, if there is one. */
-function unheldProblem (consumers: readonly ConsumerStatus[]): string | undefined {
+/** Describes the first consumer that cannot reach a replica of some placement group, if any. */
+function noReplicaProblem (consumers: readonly ConsumerStatus[]): string | undefined {
   const found = consumers.find(({ groupsWithoutHolder }) => groupsWithoutHolder > 0)
   if (found === undefined) return undefined
   const { cache, groupsWithoutHolder: count } = found

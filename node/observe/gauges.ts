@@ -1,4 +1,4 @@
-/** A status as gauges: every name with its meaning and labels, and where its value stands. */
+/** Gauges. */
 import { PHASES } from '../../replication/membership/phase-names.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
 import type { ConsumerStatus, NodeStatus,
@@ -131,11 +131,11 @@ export const GAUGES = {
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
 export type GaugeName = keyof typeof GAUGES
 
-/** The outcome of a look at the consumer groups of a cache. */
-export interface LookedLag {
+/** The result of measuring the lag of a cache's consumer groups. */
+export interface LagSample {
   readonly cache: string
   readonly groups: readonly MonitoredGroup[]
-  /** Of the last look that did not fail, by the wall clock; 0 where there was none. */
+  /** The wall time of the last successful sample, or 0 if there was none. */
   readonly atMs: number
 }
 
@@ -146,16 +146,18 @@ export interface StoreSize {
   readonly freeBytes: number
 }
 
-/** A node's status, and what is known beside it. A client has no more of it than its consumers. */
-export type Shown =
+/**
+ * The input of one scrape: a node's status and some extra values. A client has only its consumers.
+ */
+export type MetricsSnapshot =
   & { readonly consumers: readonly ConsumerStatus[] }
-  & { readonly monitored?: readonly LookedLag[], readonly stores?: readonly StoreSize[] }
+  & { readonly monitored?: readonly LagSample[], readonly stores?: readonly StoreSize[] }
   & { readonly isConnected?: boolean, readonly isReady?: boolean }
   & Partial<Omit<NodeStatus, 'consumers'>>
 
 export type SetGauge = (name: GaugeName, labels: Record<string, string>, value: number) => void
 
-export function setStatus (shown: Shown, set: SetGauge): void {
+export function setStatus (shown: MetricsSnapshot, set: SetGauge): void {
   const { members, caches = {}, consumers, monitored = [], stores = [] } = shown
   set('millpond_connected', {}, Number(shown.isConnected === true))
   set('millpond_ready', {}, Number(shown.isReady === true))
@@ -211,8 +213,8 @@ export function setStatus (shown: Shown, set: SetGauge): void {
     for (const [phase, groups] of phases) set('millpond_groups', { cache, phase }, groups)
   }
   for (const { labels, running } of byGroup(consumers)) {
-    const sum = (figure: (consumer: ConsumerStatus) => number): number =>
-      running.reduce((total, consumer) => total + figure(consumer), 0)
+    const sum = (valueOf: (consumer: ConsumerStatus) => number): number =>
+      running.reduce((total, consumer) => total + valueOf(consumer), 0)
     const silentMs = running.map(({ ageMs, deliveredAgoMs }) => deliveredAgoMs ?? ageMs)
     set('millpond_consumers', labels, running.length)
     const starting = running.filter(({ phase }) => phase === 'starting').length

@@ -1,11 +1,12 @@
 /**
  * Whether a node or client can do its work, and whether it is ready (SPEC H2).
  *
- * There is no figure for liveness: a process that answers is alive. All that is told here ends by
- * itself or by a change elsewhere, so a restart of this process would only lose what it holds.
+ * There is no liveness value, because a process that answers is alive. Every problem that is
+ * reported here ends by itself or by a change elsewhere, so a restart would only lose what the
+ * process holds.
  */
 import { describe } from '../../engine/checks/plain.js'
-import type { Shown } from './gauges.js'
+import type { MetricsSnapshot } from './gauges.js'
 
 export interface Health {
   /**
@@ -28,15 +29,15 @@ export interface Health {
 export interface Vitals {
   readonly isClosed: () => boolean
   readonly isConnected: () => boolean
-  /** Anything else that keeps it from its work, in words. */
+  /** Describes any other problem that makes it unhealthy. */
   readonly problem: () => string | undefined
-  /** Anything that keeps it from being ready while it does its work, in words. */
+  /** Describes why it is not ready although it is healthy. */
   readonly waitsFor: () => string | undefined
-  /** The figures of one scrape. */
-  readonly shown: () => Shown | Promise<Shown>
+  /** The values for one scrape. */
+  readonly shown: () => MetricsSnapshot | Promise<MetricsSnapshot>
 }
 
-/** By node or client. They stand here so that no user sees them. */
+/** By node or client. A WeakMap keeps the vitals out of the public API. */
 export const vitalsOf = new WeakMap<object, Vitals>()
 
 /**

@@ -1,15 +1,16 @@
 /**
- * Durations as histograms, in seconds. They are counted here and not by prom-client, whose
- * `observe` checks and hashes its labels each time: a put has no time for that.
+ * Histograms of durations, in seconds. They do not use prom-client, whose `observe` validates and
+ * hashes its labels on every call, which is too slow for a put.
  *
- *   invariants   an observation finds its bucket and adds to two numbers; it allocates nothing
- *                a series is there, with zeros, from the moment that its cache is known
+ * Invariants:
+ * - An observation finds its bucket and adds to two numbers. It allocates nothing.
+ * - A series exists, with zeros, as soon as its cache is known.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { CacheMeters, Meter, Metering } from '../../engine/calls/meters.js'
 import type { Clock } from '../../engine/ports.js'
 
-/** Upper bounds in milliseconds, from a read of memory to beyond the time of a call. */
+/** Upper bounds in milliseconds, from a read from memory to beyond the timeout of a call. */
 const WORK_MS = [0.01, 0.05, 0.25, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000]
 /** A consumer may be a day behind. */
 const AGE_MS = [1, 2.5, 5, 10, 25, 50, 100, 250, 1000, 2500, 10_000, 60_000, 600_000, 3_600_000,
@@ -50,7 +51,7 @@ export const SHARD_MOVES = ['shard-spilled', 'shard-hydrated'] as const
 
 class Buckets {
   readonly #boundsMs: Float64Array
-  /** The last one is for all beyond the bounds. */
+  /** The last bucket counts everything above the highest bound. */
   readonly #counts: Float64Array
   #sumMs = 0
 
@@ -124,7 +125,7 @@ export interface MeteringListener {
 export class Histograms {
   readonly #series = new Map<HistogramName, Map<string, Buckets>>()
 
-  /** @param labels their values are names of caches or our own words: none needs an escape */
+  /** @param labels their values are cache names or fixed words, so they need no escaping */
   of (name: HistogramName, labels: Readonly<Record<string, string>>): Buckets {
     const key = Object.entries(labels).map(([label, value]) => `${label}="${value}"`).join()
     const all = this.#series.get(name) ?? new Map<string, Buckets>()
@@ -134,8 +135,9 @@ export class Histograms {
   }
 
   /**
-   * By bucket, and last for all beyond the bounds: the counts of all series of a name together.
-   * @param only the labels of the one series that counts, as they are written
+   * The count of each bucket, summed over all series of a name. The last one is the overflow
+   * bucket.
+   * @param only selects a single series by its formatted labels
    */
   counts (name: HistogramName, only?: string): Float64Array {
     const sums = new Float64Array(HISTOGRAMS[name][1].length + 1)
@@ -145,7 +147,7 @@ export class Histograms {
     return sums
   }
 
-  /** The meters of one node or client, by its clock. */
+  /** The meters of one node or client, which use its clock. */
   metering (clock: Clock, { onCache, onDelivered }: MeteringListener): Metering {
     const meter = (name: HistogramName, labels: Record<string, string>): Meter =>
       new BucketMeter(this.of(name, labels), clock)

@@ -1,13 +1,11 @@
 /**
- * Events as log lines: JSON on standard error, one line each. pino is imported here and nowhere
- * else.
+ * Writes events as JSON lines to standard error. Only this file imports pino.
  *
- *   error   an operator has to act: two processes share a name, data is damaged, the disk refuses
- *   warn    something went wrong and is dealt with, or is well again; where it happens often, it is
- *           worth a look
- *   info    comings and goings, of nodes and of this process's consumers, to be read afterwards
- *   debug   routine that comes in bursts: phases of groups, repairs, packed logs, dropped messages
- *   trace   routine that comes many times a second: commits of the store
+ *   error   an operator must act: two processes share a name, data is damaged, the disk fails
+ *   warn    a problem that is being handled, or its recovery. Investigate if it is frequent
+ *   info    nodes and local consumers that come and go
+ *   debug   routine events in bursts: phase changes, repairs, compactions, dropped messages
+ *   trace   routine events that occur many times a second: store commits
  */
 import pino from 'pino'
 import { MillpondError } from '../../engine/errors.js'
@@ -19,12 +17,12 @@ export type LogLevel = typeof LOG_LEVELS[number]
 export interface LoggerOptions {
   readonly level: LogLevel
   /**
-   * Facts that stand in every line. An event's own `node` is another node, so this process's name
-   * needs a different key.
+   * Fields that are added to every line. `node` in an event names another node, so the name of this
+   * process needs a different key.
    */
   readonly facts?: Readonly<Record<string, string>>
   /**
-   * Takes the lines. Default: standard error, written at once, so that no line is lost in a crash.
+   * Receives the lines. Default: standard error, written synchronously so that a crash loses none.
    */
   readonly stream?: { write(line: string): void }
 }
@@ -48,27 +46,30 @@ export function createLogger ({ level, facts = {}, stream }: LoggerOptions): Log
     onEvent (event) {
       const severity = levelOf(event)
       const { type, ...rest } = event
-      if (log.isLevelEnabled(severity)) unlessFull(() => log[severity](rest, type))
+      if (log.isLevelEnabled(severity)) ignoreWriteErrors(() => log[severity](rest, type))
     },
-    info: (more, message) => unlessFull(() => log.info(more, message)),
-    warn: (more, message) => unlessFull(() => log.warn(more, message)),
-    error: (more, message) => unlessFull(() => log.error(more, message))
+    info: (more, message) => ignoreWriteErrors(() => log.info(more, message)),
+    warn: (more, message) => ignoreWriteErrors(() => log.warn(more, message)),
+    error: (more, message) => ignoreWriteErrors(() => log.error(more, message))
   }
 }
 
-/** The stack of an outage says nothing, and would bury the message once a second. */
+/**
+ * Omits the stack of a retryable error. During an outage it adds nothing, and would bury the
+ * message once a second.
+ */
 function serializeError (error: Error): object {
   const serialized = pino.stdSerializers.err(error)
   if (!(error instanceof MillpondError) || !error.retryable) return serialized
   return { ...serialized, stack: undefined }
 }
 
-/** The disk of a log may be full. That must not keep a node from leaving in good order. */
-function unlessFull (write: () => void): void {
+/** The log's disk may be full. That must not prevent an orderly shutdown. */
+function ignoreWriteErrors (write: () => void): void {
   try {
     write()
   } catch {
-    // There is nowhere left to say so.
+    // There is nowhere left to report this.
   }
 }
 
@@ -110,7 +111,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'consumer-unheld':
     case 'commit-failed':
     case 'commit-fenced':
-    // the ends of troubles: a log of this level that shows a loss shows the recovery
+    // Recoveries are warnings too, so that a log which shows a problem also shows its end.
     case 'connection':
     case 'subscription-allowed':
     case 'timing-agrees':

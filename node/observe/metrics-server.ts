@@ -9,7 +9,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertMethods } from '../../engine/checks/has-calls.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -48,14 +48,14 @@ export async function serveMetrics (
   metrics: Metrics,
   options: MetricsServerOptions
 ): Promise<MetricsServer> {
-  assertCalls('metrics', metrics, ['text', 'health'])
+  assertMethods('metrics', metrics, ['text', 'health'])
   assertKnown(options, OPTIONS, 'serveMetrics')
   const { port, host = '127.0.0.1', dashboard } = options
-  if (dashboard !== undefined) assertCalls('dashboard', dashboard, ['handle'])
+  if (dashboard !== undefined) assertMethods('dashboard', dashboard, ['handle'])
   if (!Number.isInteger(port) || port < 0 || port > 65_535) {
     throw new ConfigError(`port must be a whole number from 0 to 65535, got ${describe(port)}`)
   }
-  // Node.js would take an empty one for all interfaces.
+  // Node.js would treat an empty host as all interfaces.
   if (typeof host !== 'string' || host === '') {
     throw new ConfigError(`host must be an address such as 0.0.0.0, got ${describe(host)}`)
   }
@@ -71,7 +71,8 @@ export async function serveMetrics (
       })
   })
   await new Promise<void>((resolve, reject) => {
-    // It stays: a later error, such as a lack of files for a connection, ends no process.
+    // The listener stays attached, so that a later error, such as running out of file descriptors,
+    // does not end the process.
     server.on('error', (error: NodeJS.ErrnoException) => {
       const fix = error.code === 'EADDRINUSE' || error.code === 'EACCES'
         ? 'choose a free port from 1024 up'

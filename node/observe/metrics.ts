@@ -1,12 +1,3 @@
-/**
- * Events, status and durations as Prometheus metrics (SPEC H3). prom-client is loaded here and
- * nowhere else, at its first use: it would make each import of the package slower.
- *
- * Events are counted as they are reported (`_total`, counters.ts). Current values are read from a
- * status when the metrics are scraped (gauges.ts), so a process that is not scraped spends nothing
- * on them. The meaning of each name is also in the text Prometheus gets. Labels have few values:
- * a cache, a reason, a phase, a consumer group; never a key, a shard or a peer.
- */
 import { createRequire } from 'node:module'
 import type * as Prom from 'prom-client'
 import type { Metering } from '../../engine/calls/meters.js'
@@ -14,22 +5,25 @@ import { limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { MillpondEvent } from '../events.js'
 import { countEvent, COUNTERS, type Count } from './counters.js'
-import { GAUGES, setStatus, type SetGauge, type Shown } from './gauges.js'
+import { GAUGES, setStatus, type SetGauge, type MetricsSnapshot } from './gauges.js'
 import { Histograms } from './histograms.js'
-import { beginAtZero, StatusTotals } from './totals.js'
+import { initializeCounters, StatusTotals } from './totals.js'
 import { readVersion } from './version.js'
 
 export interface MetricSet {
   /** Counts an event. */
   onEvent(event: MillpondEvent): void
   metering(clock: Clock): Metering
-  /** Everything in Prometheus' text format. @param status for the gauges; default: as they were */
-  text(status?: Shown): Promise<string>
+  /** All metrics in Prometheus' text format. @param status updates the gauges, if given */
+  text(status?: MetricsSnapshot): Promise<string>
   readonly contentType: string
   readonly histograms: Histograms
 }
 
-/** Gauges of prom-client that are named as counters. Each is the sum of a gauge that stays. */
+/**
+ * Default gauges of prom-client that are named like counters. Each is only the sum of another
+ * gauge, which is kept.
+ */
 const MISNAMED = ['handles', 'requests', 'resources'].map(kind => `nodejs_active_${kind}_total`)
 
 const promClient = (): typeof Prom => createRequire(import.meta.url)('prom-client') as typeof Prom
@@ -53,7 +47,10 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
   const set: SetGauge = (name, labels, value) => gauges.get(name)?.set(labels, value)
   const [histograms, totals] = [new Histograms(), new StatusTotals(count)]
   const build = { version: readVersion(), node_version: process.versions.node }
-  /** A program may make up names without end, and a counter stays. */
+  /**
+   * The consumer groups with their own label. The set is bounded, because a program may create any
+   * number of names and a series is never removed.
+   */
   const groups = new Set<string>()
   const onDelivered = (cache: string, group: string, records: number): void => {
     const key = `${cache} ${group}`
@@ -61,7 +58,7 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
     const labels = { cache, consumer_group: groups.has(key) ? group : '' }
     count('millpond_consumer_delivered_records_total', labels, records)
   }
-  beginAtZero(count)
+  initializeCounters(count)
   return {
     contentType: registry.contentType,
     histograms,
@@ -76,7 +73,7 @@ export function createMetricSet (hasProcessMetrics = true): MetricSet {
     metering (clock) {
       totals.forget()
       return histograms.metering(clock, {
-        onCache: cache => beginAtZero(count, cache),
+        onCache: cache => initializeCounters(count, cache),
         onDelivered
       })
     },

@@ -12,7 +12,7 @@ import { describe } from '../../engine/checks/plain.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondEvent } from '../events.js'
-import type { Shown } from './gauges.js'
+import type { MetricsSnapshot } from './gauges.js'
 import { healthBy, vitalsOf, type Health, type Vitals } from './health.js'
 import { createMetricSet, type MetricSet } from './metrics.js'
 
@@ -53,11 +53,11 @@ export function createMetrics (options: MetricsOptions = {}): Metrics {
 export class ProcessMetrics implements Metrics {
   readonly contentType: string
   readonly lagEveryMs: number
-  /** The figures of a command that are no part of a status. */
-  more: () => Partial<Shown> = () => ({})
-  /** They hear each event after it was counted. */
+  /** Extra values that a command adds to the status for each scrape. */
+  more: () => Partial<MetricsSnapshot> = () => ({})
+  /** They receive each event after it has been counted. */
   readonly listeners = new Set<(event: MillpondEvent) => void>()
-  /** The node or client, from when it has opened until the next one begins to. */
+  /** The node or client, from when it has opened until the next one starts to open. */
   opened: object | undefined
   readonly #set: MetricSet
   #vitals: Vitals | undefined
@@ -77,7 +77,10 @@ export class ProcessMetrics implements Metrics {
     this.contentType = this.#set.contentType
   }
 
-  /** A node or client begins to open. @throws TypeError while another one has these metrics */
+  /**
+   * Call it when a node or client starts to open. @throws TypeError if another open one uses these
+   * metrics
+   */
   begin (clock: Clock): Metering {
     if (this.#vitals?.isClosed() === false) {
       throw new TypeError(
@@ -98,7 +101,7 @@ export class ProcessMetrics implements Metrics {
     return this.#set.histograms
   }
 
-  /** The node or client has opened. */
+  /** Call it when the node or client has opened. */
   show (opened: object): void {
     this.opened = opened
     this.#vitals = vitalsOf.get(opened)
@@ -120,7 +123,7 @@ export class ProcessMetrics implements Metrics {
   }
 }
 
-/** @throws TypeError when createMetrics has not made them */
+/** @throws TypeError if they do not come from createMetrics */
 export function checkMetrics (given: unknown): ProcessMetrics {
   if (given instanceof ProcessMetrics) return given
   throw new TypeError(`metrics must be the result of createMetrics(), got ${describe(given)}`)

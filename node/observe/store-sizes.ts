@@ -1,7 +1,7 @@
 /**
- * The sizes of a node's files, and the room beside them, as the file system tells them. A disk that
- * hangs must not silence the metrics that show it: a scrape then goes without sizes, and no second
- * question joins the one that waits (SPEC H6).
+ * Reads the sizes of a node's files and the free disk space. A hanging disk must not silence the
+ * metrics that would reveal it. So the scrape then omits the sizes, and no second read starts while
+ * the first is pending (SPEC H6).
  */
 import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -11,9 +11,9 @@ import { intervals } from '../../engine/timing.js'
 import type { StoreSize } from './gauges.js'
 
 /**
- * @param stores by cache; those without a path are no files of ours
- * @param read the file system, but for tests
- * @returns a function that never rejects; it leaves out a store that cannot be asked
+ * @param stores by cache. Those without a path are skipped
+ * @param read replaces the file system in tests
+ * @returns a function that never rejects. It omits a store whose size cannot be read
  */
 export function storeSizes (
   stores: ReadonlyMap<string, { readonly path: string | undefined }>,
@@ -21,18 +21,18 @@ export function storeSizes (
   read = sizeOfStore
 ): () => Promise<StoreSize[]> {
   const paths = [...stores].flatMap(([cache, { path }]) => path ? [{ cache, path }] : [])
-  let isAsking = false
+  let isReading = false
   return async () => {
     const sizes: StoreSize[] = []
-    if (isAsking || paths.length === 0) return sizes
-    const ask = async (): Promise<void> => {
-      isAsking = true
+    if (isReading || paths.length === 0) return sizes
+    const readAll = async (): Promise<void> => {
+      isReading = true
       for (const { cache, path } of paths) {
         await read(path).then(size => sizes.push({ cache, ...size }), () => {})
       }
-      isAsking = false
+      isReading = false
     }
-    await settledWithin(ask(), timers, intervals.storeSizesTimeoutMs)
+    await settledWithin(readAll(), timers, intervals.storeSizesTimeoutMs)
     return [...sizes]
   }
 }

@@ -1,7 +1,9 @@
-/** The version of this package. */
 import { existsSync, readFileSync } from 'node:fs'
 
-/** package.json lies two levels above the source of this file, and three above its build. */
+/**
+ * The version of this package. package.json is two levels above this source file, and three above
+ * its build.
+ */
 export function readVersion (): string {
   const file = ['../../package.json', '../../../package.json']
     .map(path => new URL(path, import.meta.url)).find(url => existsSync(url))

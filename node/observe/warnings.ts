@@ -1,7 +1,3 @@
-/**
- * Warnings of the process (`process.on('warning')`), for what a program may overlook: the mistakes
- * of a listener, and failed writes, lost data and long waits if nothing listens.
- */
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
 import { limits, type Limits } from '../../engine/limits.js'
@@ -14,41 +10,41 @@ export function warn (message: string): void {
 }
 
 /**
- * Listens where a program does not: the first failed write of each code and cache is a warning. So
- * is the first loss of a store, a hand-over that did not end, a handler that keeps failing, and a
- * wait for NATS.
- * @param tell a warning of the process, but for tests
+ * The listener for a program that has none. It warns of the first failed write of each code and
+ * cache, the first loss of a store, an unfinished handover, a handler that keeps failing, and a
+ * wait for NATS or for other nodes.
+ * @param emit replaces the process warning in tests
  */
-export function warningOfLosses (
+export function warningListener (
   { maxFailureCodes }: Pick<Limits, 'maxFailureCodes'>,
-  tell: (message: string) => void = warn
+  emit: (message: string) => void = warn
 ): OnMillpondEvent {
   const codes = new Set<string>()
   /** Two for each cache that the node runs. */
   const losses = new Set<string>()
-  let hasToldRetries = false
-  let hasToldWait = false
+  let hasWarnedOfRetries = false
+  let hasWarnedOfWait = false
   return event => {
     if (event.type === 'write-failed') {
       const code = event.error instanceof MillpondError ? event.error.code : ''
       const kind = `${event.cache} ${code}`
       if (codes.has(kind) || codes.size >= maxFailureCodes) return
       codes.add(kind)
-      tell(warningOf(event))
+      emit(warningOf(event))
     } else if (event.type === 'drain-ended' || event.type === 'data-lost') {
       const kind = `${event.cache} ${event.type}`
       if (losses.has(kind)) return
       losses.add(kind)
-      tell(warningOf(event))
+      emit(warningOf(event))
     } else if (event.type === 'waiting-for-nodes') {
-      tell(event.reason)
-    } else if (event.type === 'waiting-for-nats' && !hasToldWait) {
-      hasToldWait = true
-      tell(`this node is waiting for NATS: ${event.reason}`)
-    } else if (event.type === 'handler-threw' && !hasToldRetries) {
+      emit(event.reason)
+    } else if (event.type === 'waiting-for-nats' && !hasWarnedOfWait) {
+      hasWarnedOfWait = true
+      emit(`this node is waiting for NATS: ${event.reason}`)
+    } else if (event.type === 'handler-threw' && !hasWarnedOfRetries) {
       if (event.outcome !== 'retry' || event.attempt < limits.handlerAttempts) return
-      hasToldRetries = true
-      tell(
+      hasWarnedOfRetries = true
+      emit(
         `the handler of group ${event.consumerGroup} keeps failing for ` +
           `${JSON.stringify(event.key)}, and is retried: ${messageWithCauses(event.error)}. To ` +
           'see further failures, pass onEvent'

@@ -5,13 +5,13 @@
 import type { Steps } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { everyStep, everyStepInTurn } from '../../engine/base/every-step.js'
+import { runAllSteps, runAllStepsInOrder } from '../../engine/base/every-step.js'
 import { StoreError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
-import { turnsOf, type Turns } from '../../engine/turns.js'
+import { timeSlicerOf, type TimeSlicer } from '../../engine/turns.js'
 import { DEAD_LETTER_CACHES, DeadLetterCaches } from '../../pubsub/groups/dead-letter-caches.js'
 import { ReplayQueue } from '../../pubsub/groups/replay-queue.js'
 import { HintPublisher } from '../../pubsub/hints/hints.js'
@@ -26,7 +26,7 @@ import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import type { KnownByShard } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { BACKUP, COPIED, type KeptText, REPLICAS, ROSTER, SPLITS,
+import { BACKUP, COPIED, type StoredSetting, REPLICAS, ROSTER, SPLITS,
   type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
@@ -35,9 +35,9 @@ import type { MemoryBudget } from '../../storage/budget/memory-budget.js'
 import type { ShardSetContext } from '../../storage/shard-set-context.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { readBack } from '../../storage/start/starting.js'
-import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
+import { readStartupMetadata, type StartupMetadata } from '../../storage/start/reading-rows.js'
 import { Splits } from '../../replication/upkeep/splits.js'
-import { DamageMark } from './damage-mark.js'
+import { DamageMarker } from './damage-mark.js'
 import { RecordCounts } from './record-counts.js'
 import { ShardHeat } from './shard-heat.js'
 import { splitPartsOf } from './split-parts.js'
@@ -49,11 +49,13 @@ export interface CacheReplicaParts {
   readonly clock: HybridClock
   /** The fields that queries can ask for. Default: none. */
   readonly indexes: IndexDeclaration | undefined
-  /** Of the node. Undefined where its data is in memory only: a spill would free nothing. */
+  /**
+   * The node's budget. Undefined if the store is in memory, because eviction would free nothing.
+   */
   readonly budget?: MemoryBudget | undefined
 }
 
-/** The context of replication, whose listener hears the events of storage as well. */
+/** The replication context, with a listener that also receives storage events. */
 export interface CacheReplicaContext extends CacheContext {
   readonly onEvent: OnMillpondEvent
 }
@@ -71,7 +73,7 @@ export class CacheReplica {
   readonly #indexes: IndexDeclaration | undefined
   readonly #store: Store
   readonly #persister: Persister
-  readonly #damage: DamageMark
+  readonly #damage: DamageMarker
   readonly #sources: CopySources
   readonly #hints: HintPublisher
   readonly #limits: Limits
@@ -79,8 +81,8 @@ export class CacheReplica {
   readonly #cache: string
   readonly #clock: Ports['clock']
   readonly #timers: Timers
-  readonly #turns: Turns
-  #rows: Promise<StartRows | null> | undefined
+  readonly #turns: TimeSlicer
+  #rows: Promise<StartupMetadata | null> | undefined
   #cold: ColdShards | undefined
   #loaded: KnownByShard = new Map()
 
@@ -96,7 +98,7 @@ export class CacheReplica {
     this.#cache = cache
     this.#clock = ports.clock
     this.#timers = ports.timers
-    this.#turns = turnsOf(ports)
+    this.#turns = timeSlicerOf(ports)
     const persister = this.#persister = new Persister({
       store: {
         commit: batch => {
@@ -116,7 +118,7 @@ export class CacheReplica {
         onEvent({ ...event, cache })
       }
     })
-    const damage = this.#damage = new DamageMark({
+    const damage = this.#damage = new DamageMarker({
       store,
       topology,
       isBeingRepaired: shard =>
@@ -124,7 +126,7 @@ export class CacheReplica {
       synced: () => persister.synced()
     })
     this.#hints = new HintPublisher(context, onEvent)
-    const kept = (name: string): KeptText => (
+    const kept = (name: string): StoredSetting => (
       { read: () => store.getMeta(name), write: text => store.setMeta(name, text) }
     )
     const sources = new CopySources(context.store.durable ? kept(COPIED) : undefined, limits)
@@ -154,7 +156,7 @@ export class CacheReplica {
           }
         }
         const onChange = (shard: number): void => {
-          if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(onChange)
+          if (topology.isParent(shard)) return topology.childrenOf(shard).forEach(onChange)
           this.#hints.changed(shard)
           this.replicator.regions?.offers.changed(shard)
         }
@@ -189,24 +191,24 @@ export class CacheReplica {
     this.heat = new ShardHeat(replicator, context)
     this.writers = new WriterNames(kept(WRITERS), ports.clock, limits)
     this.writers.addProcess(incarnation, self.id)
-    context.membership.onBeat(peer => this.writers.addProcess(peer.incarnation, peer.id))
+    context.membership.onHeartbeat(peer => this.writers.addProcess(peer.incarnation, peer.id))
   }
 
   /**
-   * Begins the part of `load` that changes nothing, while the node listens for others.
+   * Starts the read-only part of `load`, so that it runs while the node listens for peers.
    * @throws StoreError
    */
   readRows (): void {
     this.replicaChanges.load()
     this.splits.load()
-    this.#rows = this.#cold && readStartRows(this.#cold.context)
+    this.#rows = this.#cold && readStartupMetadata(this.#cold.context)
     this.#rows?.catch(() => {}) // `load` throws it
   }
 
   /**
-   * Reads the store back, and lets heartbeats have their turns meanwhile. Call hold() when nothing
-   * can refuse this node any more.
-   * @throws StoreError when it cannot be read; the replica is then to be abandoned
+   * Loads the store, and yields so that heartbeats are handled meanwhile. Call `hold` once the
+   * cluster can no longer reject this node.
+   * @throws StoreError if the store cannot be read. The caller must then call `abandon`
    */
   async load (): Promise<void> {
     const { shards, roster, topology } = this.replicator
@@ -222,12 +224,13 @@ export class CacheReplica {
       })
     }
     if (this.#cold === undefined) return await this.#loadWhole(this.#store)
-    const rows = await (this.#rows ?? readStartRows(this.#cold.context))
+    const rows = await (this.#rows ?? readStartupMetadata(this.#cold.context))
     this.#rows = undefined
     const cold = await readBack(this.#cold, rows, store => this.#loadWhole(store))
     for (const [shard, known] of this.#loaded) cold.set(shard, known)
     this.#loaded = cold
-    // They are kept. The first heartbeat would compute all in one turn.
+    // Compute and cache the digests now. Otherwise the first heartbeat would compute them all in
+    // one time slice.
     for (const group of shards.rows.size > 0 ? topology.allGroups() : []) {
       await this.#turns.run(() => shards.loggedRoot(group))
     }
@@ -253,7 +256,7 @@ export class CacheReplica {
     }
   }
 
-  /** Takes its placement groups back, whose shards were loaded. */
+  /** Resumes the placement groups whose shards were loaded. */
   hold (): void {
     this.replicaChanges.start()
     this.#sources.restore(this.#loaded.keys())
@@ -263,7 +266,7 @@ export class CacheReplica {
     this.splits.start()
   }
 
-  /** Finds the damage that no read has met yet. Placement groups may be unproven afterwards. */
+  /** Finds damage that no read has hit yet. Placement groups may be out of sync afterwards. */
   async check (): Promise<void> {
     await this.#cold?.check()
   }
@@ -283,7 +286,7 @@ export class CacheReplica {
       this.#cold?.isPressed === true]
   }
 
-  /** Whether the last commit has failed. It is tried again. */
+  /** Whether the last commit has failed. It is being retried. */
   get isStoreFailing (): boolean {
     return this.#persister.isFailing
   }
@@ -309,10 +312,10 @@ export class CacheReplica {
       ...this.#cold === undefined ? {} : { residency: this.#cold.status },
       ...shape.history !== undefined && this.splits.progress,
       lostGroups,
-      scrub: this.replicator.upkeep.scrub.status,
+      scrub: this.replicator.maintenance.scrub.status,
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
-      repair: this.replicator.repairFigures,
+      repair: this.replicator.repairStats,
       ...this.replicator.regions && { regions: this.replicator.regions.status },
       unstoredBytes: this.#persister.unstoredBytes,
       ...this.isStoreFailing && { isStoreFailing: true },
@@ -322,7 +325,7 @@ export class CacheReplica {
         owners: [...held.owners(group)],
         ...byGroup.has(group) && { records: byGroup.get(group) },
         sequence: outbox.sequence(group),
-        root: shards.root(group) // who asks whether replicas agree means buffered writes too
+        root: shards.root(group) // includes buffered writes, as a comparison of replicas should
       })),
       consumerGroups: consumerGroups.slice(0, maxStatusItems)
         .map(([name, count]) => ({ name, shards: count })),
@@ -333,22 +336,21 @@ export class CacheReplica {
     }
   }
 
-  /** Publishes the last deltas and hints, and takes nothing more. */
+  /** Publishes the last deltas and hints, and accepts nothing more. */
   stop (): void {
     this.splits.close()
     this.heat.close()
-    everyStep([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
+    runAllSteps([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
   }
 
   /**
-   * Lets go without a word to other nodes, for a node that never took part. The store stays open:
-   * whoever opened it closes it.
-   * @throws StoreError when what was left could not be written within
-   *   intervals.storeCloseTimeoutMs
+   * Shuts down without notifying other nodes, for a node that never joined. The store stays open,
+   * and the code that opened it must close it.
+   * @throws StoreError if pending data could not be written within intervals.storeCloseTimeoutMs
    */
   async abandon (): Promise<void> {
     const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
-    await everyStepInTurn([
+    await runAllStepsInOrder([
       () => this.splits.close(),
       () => this.replicator.abandon(),
       () => this.#hints.abandon(),
@@ -358,18 +360,18 @@ export class CacheReplica {
   }
 
   /**
-   * Makes everything durable and lets go of the files.
-   * @throws StoreError when it could not be stored, or not within intervals.storeCloseTimeoutMs
+   * Makes everything durable and closes the store.
+   * @throws StoreError if that fails, or takes longer than intervals.storeCloseTimeoutMs
    */
   async close (): Promise<void> {
     const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
-    await everyStepInTurn([
+    await runAllStepsInOrder([
       () => this.#until(endMs, this.#persister.close(), 'write its pending data'),
       () => this.#until(endMs, this.#store.close(), 'close')
     ])
   }
 
-  /** A store that hangs must not keep the other stores and the connection of its node. */
+  /** A hanging store must not keep the node's other stores and its connection open. */
   async #until (endMs: number, step: Promise<void>, what: string): Promise<void> {
     const { storeCloseTimeoutMs } = intervals
     const leftMs = Math.max(0, endMs - this.#clock.monotonicMs())
@@ -383,7 +385,10 @@ export class CacheReplica {
   }
 }
 
-/** Batches that are kept for peers get a sixteenth as much as the budget, and fill one answer. */
+/**
+ * Limits the batches that are kept for resending to a sixteenth of the memory budget, but to no
+ * less than one diff reply.
+ */
 function withinBudget (context: CacheContext, budget: MemoryBudget | undefined): CacheContext {
   const { limits } = context
   const maxResendBytes = Math.max(

@@ -1,35 +1,35 @@
 /**
  * Carries the damage that a store has found over to the roster, which decides what may be served.
  *
- * Once damage is set aside, the store looks whole. So a SQLite store marks it in the same
- * transaction (DAMAGED), and the mark stays until a restart would lose nothing without it: each
- * marked shard was stored again from memory, or the stored roster has its placement group.
+ * Once damage is quarantined, the store looks intact. So a SQLite store writes a marker (DAMAGED)
+ * in the same transaction. The marker stays until a restart is safe without it: either each marked
+ * shard was stored again from memory, or the stored roster records its placement group as damaged.
  */
 import type { Topology } from '../../engine/topology/topology.js'
 import { ANY_SHARD, DAMAGED, type Store } from '../../storage/store.js'
 
-export interface DamageMarkParts {
+export interface DamageMarkerParts {
   readonly store: Store
   readonly topology: Topology
   /** Whether the shard has yet to be read back, or to be stored again. */
   readonly isBeingRepaired: (shard: number) => boolean
-  /** Resolves when all that was given to the store is durable. */
+  /** Resolves when everything that was passed to the store is durable. */
   readonly synced: () => Promise<void>
 }
 
-export class DamageMark {
-  readonly #parts: DamageMarkParts
-  /** Shards that were reported as damaged, and may be in the mark. */
+export class DamageMarker {
+  readonly #parts: DamageMarkerParts
+  /** Shards that were reported as damaged, and may be in the marker. */
   readonly #shards = new Set<number>()
   #reports = 0
   #isLoaded = false
   #isRosterSaved = true
 
-  constructor (parts: DamageMarkParts) {
+  constructor (parts: DamageMarkerParts) {
     this.#parts = parts
   }
 
-  /** Only a store with a quarantine keeps a mark. */
+  /** Only a store with a quarantine keeps a marker. */
   get #isKept (): boolean {
     return this.#parts.store.quarantined !== undefined
   }
@@ -50,7 +50,7 @@ export class DamageMark {
       ? (store.getMeta(DAMAGED) ?? '').split(',').filter(it => it !== '')
       : [...this.#shards]
     this.#shards.clear()
-    // The number of a shard may be what is damaged.
+    // The shard number itself may be damaged.
     const isAny = marked.some(it => it === ANY_SHARD || !topology.knows(Number(it)))
     const groups = isAny ? topology.allGroups() : marked.map(it => topology.groupOf(Number(it)))
     record([...new Set(groups)])
@@ -58,7 +58,7 @@ export class DamageMark {
     if (marked.length > 0) this.#clear()
   }
 
-  /** Runs each save of the roster. */
+  /** Wraps each save of the roster. */
   savingRoster (save: () => void): void {
     const hadFailed = !this.#isRosterSaved
     this.#isRosterSaved = false
@@ -85,7 +85,7 @@ export class DamageMark {
     try {
       if ((store.getMeta(DAMAGED) ?? '') !== '') store.setMeta(DAMAGED, '')
     } catch {
-      // A mark that stays is safe: the next start treats those placement groups as damaged again.
+      // A leftover marker is safe: the next start treats those placement groups as damaged again.
     }
   }
 }

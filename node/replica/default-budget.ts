@@ -1,10 +1,10 @@
-/** The memory budget of a node that was given none. */
 import { totalmem } from 'node:os'
 import { getHeapStatistics } from 'node:v8'
 
 /**
- * Half of the least of them. Records lie in V8's heap, which ends at 4 GiB by default on whatever
- * machine. A cgroup without a limit is told as 0, as undefined or as 2^64.
+ * The default memory budget: half of the lowest of these limits. Records live in V8's heap, which
+ * by default ends at 4 GiB whatever the machine. A cgroup without a limit reports 0, undefined or
+ * 2^64.
  */
 export function defaultBudgetBytes (
   limitsBytes = [process.constrainedMemory(), totalmem(), getHeapStatistics().heap_size_limit]

@@ -1,7 +1,6 @@
-/** Opens the SQLite file of a cache: on the store thread, wherever that can be (SPEC S8). */
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Ports } from '../../engine/ports.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { Store } from '../../storage/store.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import type { ThreadedStoreOptions } from '../../storage/stores/thread/messages.js'
@@ -11,19 +10,22 @@ import { warn } from '../observe/warnings.js'
 import { systemPorts } from '../system-ports.js'
 
 export interface OpenFileOptions extends ThreadedStoreOptions {
-  /** As for a ThreadedStore. A store on the event loop does not call it. */
+  /** Used only by a ThreadedStore. A store on the event loop never calls it. */
   readonly onSlow?: () => void
 }
 
-/** @throws StoreError as openSqliteStore does */
+/**
+ * Opens the SQLite file of a cache, on the store thread if possible (SPEC S8).
+ * @throws StoreError as openSqliteStore does
+ */
 export async function openFile (
   { onSlow, ...options }: OpenFileOptions,
   ports: Ports,
   startThread: () => Promise<StoreThread> = sharedStoreThread
 ): Promise<Store> {
   const onEventLoop = (): Store =>
-    openSqliteStore({ ...options, pace: piece => turnsOf(ports).runAhead(piece) })
-  // A program's own time may be virtual, and would run on while a thread works.
+    openSqliteStore({ ...options, pace: work => timeSlicerOf(ports).runWithPriority(work) })
+  // User-supplied time may be virtual, and would keep advancing while a thread works.
   if (ports !== systemPorts) return onEventLoop()
   let thread: StoreThread
   try {

@@ -12,7 +12,7 @@ import { isToken } from '../../engine/checks/names.js'
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
-import { inTurns } from '../../engine/steps.js'
+import { runInSlices } from '../../engine/steps.js'
 import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
@@ -24,7 +24,7 @@ import type { CheckedNodeConfig } from '../config.js'
 import { openGuardedStore } from '../guards/guarded-store.js'
 import { warn } from '../observe/warnings.js'
 import { undoAll } from '../undoing.js'
-import type { Surroundings } from '../wiring.js'
+import type { Environment } from '../wiring.js'
 import { openFile, type OpenFileOptions } from './open-file.js'
 
 const UNSPLIT = ' (this setting keeps its value from before any split)'
@@ -32,28 +32,28 @@ const UNSPLIT = ' (this setting keeps its value from before any split)'
 const EXTENSION = '.sqlite'
 
 /**
- * The caches whose files are in the data directory of a node that runs without them, each with the
- * id of its store; none where the node keeps its data in memory. One without an id was never
- * written to.
- * @returns undefined where it cannot be known, because another process has one of them open, one
- *   is a symbolic link, or there are more than a heartbeat names
+ * The caches that have a file in the data directory but are not configured, each with the id of its
+ * store. The list is empty for a node without a data directory. A file without an id was never
+ * written to, and is skipped.
+ * @returns undefined if the list cannot be determined: another process has one of the files open,
+ *   one is a symbolic link, or there are more than fit into a heartbeat
  */
-export function shelvedCaches (
+export function offlineCaches (
   { dataDir, caches }: Pick<CheckedNodeConfig, 'dataDir' | 'caches'>,
   { maxShelvedCaches }: Limits
 ): Array<[cache: string, store: string]> | undefined {
   if (dataDir === undefined) return []
   try {
-    const shelved = readdirSync(dataDir).filter(file => file.endsWith(EXTENSION))
+    const offline = readdirSync(dataDir).filter(file => file.endsWith(EXTENSION))
       .map(file => file.slice(0, -EXTENSION.length))
       .filter(name => isToken(name) && !Object.hasOwn(caches, name))
       .flatMap((name): Array<[string, string]> => {
         const id = settingIn(join(dataDir, `${name}${EXTENSION}`), 'store')
         return id === undefined ? [] : [[name, id]]
       })
-    return shelved.length > maxShelvedCaches ? undefined : shelved
+    return offline.length > maxShelvedCaches ? undefined : offline
   } catch {
-    return undefined // also where the directory may not be listed
+    return undefined // also if the directory cannot be listed
   }
 }
 
@@ -62,12 +62,12 @@ function drawStoreId (random: Ports['random']): string {
     .map(word => word.toString(16).padStart(8, '0')).join('')
 }
 
-/** A store that goes with its cache. */
+/** An open store that was checked against the settings of its cache. */
 export interface OpenedStore {
   readonly store: Store
-  /** Of its file; undefined for memory, and for a store of the program. */
+  /** The path of its file. Undefined for a store in memory or a user-supplied one. */
   readonly path: string | undefined
-  /** By which other nodes know it again. */
+  /** Lets other nodes recognize the store after a restart. */
   readonly identity: OwnStore
   readonly migrated: MigratedStore | undefined
   /** The name of the node that last had this file. */
@@ -77,21 +77,22 @@ export interface OpenedStore {
 }
 
 export interface OpenStoreHooks {
-  /** Opens the program's own store. */
+  /** Opens a user-supplied store. */
   readonly openOwn: ((cache: string) => Store) | undefined
   /** Rejects to leave a store of an earlier release as it is. */
   readonly beforeMigration: () => Promise<void>
 }
 
 /**
- * Opens a cache's store and checks that it belongs to this cluster and has its shape.
- * @throws StoreError; ConfigConflictError naming what differs; TypeError when `openOwn` gives none
+ * Opens a cache's store, and checks that it belongs to this cluster and matches the cache config.
+ * @throws StoreError; ConfigConflictError naming what differs; TypeError if `openOwn` returns no
+ *   store
  */
 export async function openStore (
   config: CheckedNodeConfig,
   cache: string,
   shape: CacheShape,
-  { limits, ports, onEvent }: Surroundings,
+  { limits, ports, onEvent }: Environment,
   { openOwn: open, beforeMigration }: OpenStoreHooks
 ): Promise<OpenedStore> {
   const path = config.dataDir === undefined
@@ -142,19 +143,20 @@ export async function openStore (
         if (path !== undefined && node !== lastNode) store.setMeta('node', node)
         store.setMeta('opened', String(openedMs))
       } catch {
-        // A full disk keeps no node from starting. It matters only if the clock is set back, or the
-        // name is left out, at the next start. The next commit reports it (store-commit-failed).
+        // A full disk must not prevent a start. These values matter only if the clock is set back
+        // or the name is omitted at the next start. The next commit reports the failure
+        // (store-commit-failed).
       }
     }
   }
 }
 
-/** The settings that say whose a store is. */
-type Facts = Readonly<Record<'cluster' | 'cache' | 'shards' | 'groups', string>>
+/** The settings that tie a store to its cluster and cache. */
+type StoreFacts = Readonly<Record<'cluster' | 'cache' | 'shards' | 'groups', string>>
 
 /** The facts that the store does not have yet. @throws ConfigConflictError if it has other ones */
 function missingFacts (
-  facts: Facts,
+  facts: StoreFacts,
   settingOf: (name: string) => string | undefined,
   path: string | undefined
 ): Array<[name: string, value: string]> {
@@ -179,7 +181,7 @@ function missingFacts (
  */
 async function openOrMigrate (
   { onSlow, ...options }: OpenFileOptions & { readonly onSlow: () => void },
-  facts: Facts,
+  facts: StoreFacts,
   ports: Ports,
   beforeMigration: () => Promise<void>
 ): Promise<Store> {
@@ -196,7 +198,7 @@ async function openOrMigrate (
       )
     }
     const now = Math.floor(ports.clock.wallMs() * VERSION_UNITS_PER_MS)
-    await inTurns(migrateSchema1({ options, now, onStart }), { ports, limits })
+    await runInSlices(migrateSchema1({ options, now, onStart }), { ports, limits })
     return await open()
   })
   removeMigrationCopy(path) // a kill may have come between the swap and its removal

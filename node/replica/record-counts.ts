@@ -1,8 +1,8 @@
-/** The records of one cache on one node. A count visits every record, so it is kept for reuse. */
+/** Record counts. Counting visits every record, so the result is cached. */
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { Steps } from '../../engine/steps.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { isInSync } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ShardCounts } from '../../storage/residency/residency.js'
 
@@ -24,7 +24,7 @@ export class RecordCounts {
   /** @param maxAgeMs 0 always counts */
   *get ({ shards, held }: Replicator, maxAgeMs: number): Steps<RecordCount> {
     const [last, atMs] = [this.#last, this.clock.monotonicMs()]
-    const inSync = held.all.filter(group => isProven(held.phase(group)))
+    const inSync = held.all.filter(group => isInSync(held.phase(group)))
     if (last !== undefined && maxAgeMs > 0) {
       const isComplete = inSync.every(group => last.byGroup.has(group))
       if (atMs - last.atMs <= maxAgeMs / (isComplete ? 1 : INCOMPLETE_SPEEDUP)) return last

@@ -1,4 +1,4 @@
-/** The setting `regions` of a node: its checks, and what it means for one cache (SPEC R50). */
+/** The setting `regions` (SPEC R50). */
 import * as v from '../../engine/checks/schema.js'
 import { ConfigError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'

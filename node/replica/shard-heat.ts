@@ -1,16 +1,16 @@
 /**
- * Counts the writes that this node takes, by shard and by key, for the heat map (SPEC W6). Each
- * write is taken by one node, so the rates of all nodes add up to those of the cluster.
+ * Counts the writes that this node accepts, by shard and by key, for the heat map (SPEC W6). Each
+ * write is accepted by one node, so the rates of all nodes add up to those of the cluster.
  *
- * Counting begins with the first request, and ends when none has come for a while. Until then a
- * write pays one check. Meanwhile it pays an increment, and only a bounded number of writes per
- * second are counted by key. Counts decay, so a rate is the mean of the last few seconds. A sample
- * is made in steps, is shared by all who ask, and loads no cold shard.
+ * Counting starts with the first request, and stops when none has come for a while. While it is
+ * off, a write costs one check. While it is on, a write costs an increment, and a bounded number of
+ * writes per second are also counted by key. Counts decay, so a rate is the mean of the last few
+ * seconds. A sample is computed in steps, is shared by all callers, and loads no cold shard.
  */
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timer } from '../../engine/ports.js'
-import { eachInSteps, inTurns, type Steps } from '../../engine/steps.js'
+import { eachInSteps, runInSlices, type Steps } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 import { RATE_UNITS, SHARD_STATE, SHARD_STATE_RANGE,
   type HeatReply } from '../../pubsub/requests/heat-protocol.js'
@@ -23,12 +23,12 @@ import { roundRate } from './traffic.js'
 const DECAY_MS = 4000
 
 interface Counters {
-  /** The splits and merges by which the shards are numbered. */
+  /** The splits and merges that determine the shard numbers. */
   readonly history: string
-  /** By the place of the shard in the cache. */
+  /** Indexed by the shard's offset from the first shard. */
   readonly writes: Float32Array
   readonly keys: HotKeys
-  /** One write in so many, on average, is counted by key. */
+  /** On average, one in this many writes is counted by key. */
   stride: number
   /** The time that the counts cover. It decays with them. */
   spanMs: number
@@ -53,7 +53,7 @@ export class ShardHeat {
     const nowMs = clock.monotonicMs()
     if (this.#sample !== undefined && nowMs < this.#sample.freshUntilMs) return this.#sample.reply
     const steps = this.#read(this.#counters ??= this.#start(nowMs), nowMs)
-    const reply = (inTurns(steps, this.context) as Promise<HeatReply>)
+    const reply = (runInSlices(steps, this.context) as Promise<HeatReply>)
       .finally(() => sample.freshUntilMs = nowMs + intervals.dashboardTickMs)
     const sample = this.#sample = { reply, freshUntilMs: Infinity }
     return reply
@@ -83,7 +83,7 @@ export class ShardHeat {
       if (place < writes.length) writes[place] = (writes[place] as number) + 1
       if (skip-- > 0) return
       keys.add(key)
-      // A fixed gap would miss a key that a writer's loop always has at another place.
+      // A fixed gap could always miss a key that has a fixed position in a writer's loop.
       random = (Math.imul(random, 1_664_525) + 1_013_904_223) | 0
       skip = (random >>> 16) % (2 * counters.stride - 1)
     }
@@ -121,7 +121,10 @@ export class ShardHeat {
   }
 }
 
-/** In memory, a deleted record counts until its tombstone is purged: to skip it takes a scan. */
+/**
+ * In memory, a deleted record counts until its tombstone is purged, because excluding it would need
+ * a scan.
+ */
 function recordsAndState (shards: ShardSet, shard: number): number {
   if (shards.isSpilled(shard)) {
     return shards.rows.get(shard).facts.records * SHARD_STATE_RANGE + SHARD_STATE.cold

@@ -1,12 +1,12 @@
-/** The parts of a replica that a split or a merge has to do with (SPEC R61). */
+/** Connects a split or merge to the parts of the replica that it affects (SPEC R61). */
 import type { Replicator } from '../../replication/replicator.js'
 import type { SplitParts } from '../../replication/upkeep/splits.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 
 export function splitPartsOf (
-  { shards, roster, brought, upkeep, regions }: Replicator,
-  kept: KeptText,
+  { shards, roster, recovered, maintenance, regions }: Replicator,
+  kept: StoredSetting,
   cold: ColdShards | undefined
 ): SplitParts {
   return {
@@ -15,8 +15,8 @@ export function splitPartsOf (
     away: () => roster.absent.map(({ node }) => node),
     onNumbers: numbers => cold?.account.extendTo(numbers),
     onSplit: () => {
-      brought.followSplit()
-      upkeep.scrub.followSplit()
+      recovered.followSplit()
+      maintenance.scrub.followSplit()
       regions?.followSplit()
     }
   }

@@ -14,9 +14,9 @@ export interface TrafficRates {
   readonly readsPerSecond: number
 }
 
-/** A heartbeat has the rates of the last second, for charts. */
+/** Heartbeats carry the rates of the last second, for charts. */
 export const HEARTBEAT_WINDOW_MS = 1000
-/** A status has those of a longer window, which jump less. */
+/** A status uses a longer window, which gives steadier rates. */
 export const STATUS_WINDOW_MS = 5000
 const MIN_SAMPLE_GAP_MS = 200
 

@@ -1,12 +1,12 @@
 /**
- * The node names behind the incarnation ids that entries carry (SPEC W9). An id changes with each
- * restart, so every node keeps the names in its store: those of its own ids, and those of the
- * peers that it has heard. The names are for people only. A failure to keep them costs no data.
+ * Maps the incarnation ids in entries to node names (SPEC W9). An id changes with each restart, so
+ * every node saves the names in its store: those of its own ids, and those of the peers that it has
+ * seen. The names are only for display, so losing them costs no data.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 
 /** The name of the setting in the store. */
 export const WRITERS = 'writers'
@@ -14,27 +14,27 @@ export const WRITERS = 'writers'
 /** A save blocks the event loop, and new ids of shards may keep coming for a while. */
 const SAVE_GAP_MS = 10_000
 
-const Names = v.array(v.tuple([v.number(), v.string()]))
-const Saved = v.object({ processes: Names, shards: Names })
+const NamesById = v.array(v.tuple([v.number(), v.string()]))
+const SavedWriterNames = v.object({ processes: NamesById, shards: NamesById })
 
 export class WriterNames {
   /** The ids of processes, the oldest first. */
   readonly #processes = new Map<number, string>()
   /**
-   * Ids that this node drew for single shards, such as one that it gave away and took back. They
-   * have their own bound, so that many of them push no process out.
+   * Ids that this node drew for single shards, such as one that it handed over and later took back.
+   * They have a separate bound, so that they cannot evict the ids of processes.
    */
   readonly #shards = new Map<number, string>()
   #isSaved = true
   #nextSaveMs = -Infinity
 
   constructor (
-    private readonly kept: KeptText,
+    private readonly kept: StoredSetting,
     private readonly clock: Clock,
     private readonly limits: Limits
   ) {
     try {
-      const { processes, shards } = v.parse(Saved, JSON.parse(kept.read() ?? ''))
+      const { processes, shards } = v.parse(SavedWriterNames, JSON.parse(kept.read() ?? ''))
       for (const [id, name] of processes) this.#processes.set(id, name)
       for (const [id, name] of shards) this.#shards.set(id, name)
     } catch {
@@ -52,7 +52,7 @@ export class WriterNames {
     this.#nextSaveMs = -Infinity
   }
 
-  /** This node has written under the id. */
+  /** Records an id under which this node has written. */
   addOwn (id: number, name: string): void {
     if (this.nameOf(id) === undefined) this.#add(this.#shards, id, name)
   }
@@ -73,7 +73,7 @@ export class WriterNames {
       this.#isSaved = true
       this.#nextSaveMs = this.clock.monotonicMs() + SAVE_GAP_MS
     } catch {
-      // The commit reports a store that fails, and the next one calls again.
+      // The commit reports the failing store, and the next commit calls `save` again.
     }
   }
 }

@@ -16,7 +16,10 @@ import { warn } from '../observe/warnings.js'
 
 const CONVENTIONS_VERSION = '1.45.0'
 
-/** Forward and take are a question and its answer: the write was counted as sent already. */
+/**
+ * 'forward' and 'take' are the two sides of a request. They have no type, because the write already
+ * counts as sent.
+ */
 const STEPS: Record<SpanStart['step'], { readonly kind: SpanKind, readonly type?: string }> = {
   write: { kind: SpanKind.PRODUCER, type: 'send' },
   forward: { kind: SpanKind.CLIENT },
@@ -28,12 +31,13 @@ const STEPS: Record<SpanStart['step'], { readonly kind: SpanKind, readonly type?
 const NO_SPAN: OpenSpan = { traceparent: undefined, within: run => run(), end: () => {} }
 
 /**
- * A mistake in the SDK, as in a processor of the program, is told once as a warning of the process.
- * @param name of the node or client
+ * An exception in the SDK, such as one from the program's span processor, is reported once as a
+ * process warning.
+ * @param name that of the node or client
  */
 export function openTelemetry (cluster: string, name: string, limits: Limits): Tracing {
   const schemaUrl = `https://opentelemetry.io/schemas/${CONVENTIONS_VERSION}`
-  // It follows a provider that the program registers later.
+  // This tracer also works with a provider that the program registers later.
   const tracer = trace.getTracerProvider().getTracer('millpond', undefined, { schemaUrl })
   let hasWarned = false
   const guarded = <T>(call: () => T): T | undefined => {
@@ -63,13 +67,19 @@ export function openTelemetry (cluster: string, name: string, limits: Limits): T
   return { begin: start => guarded(() => begin(start)) ?? NO_SPAN }
 }
 
-/** The work of the library runs in timers, whose active span is that of some earlier call. */
+/**
+ * Only a write inherits the active span. Other work runs in timers, where the active span belongs
+ * to some earlier call.
+ */
 function parentOf ({ step, parent }: SpanStart): Context {
   if (parent !== undefined) return trace.setSpanContext(ROOT_CONTEXT, spanContextOf(parent))
   return step === 'write' ? context.active() : ROOT_CONTEXT
 }
 
-/** No key and no value of a record: they may be personal. The API leaves out what is undefined. */
+/**
+ * Keys and values are never included, because they may be personal data. The API omits undefined
+ * attributes.
+ */
 function attributesOf (start: SpanStart, cluster: string, name: string): Attributes {
   return {
     'messaging.system': 'millpond',
@@ -81,7 +91,7 @@ function attributesOf (start: SpanStart, cluster: string, name: string): Attribu
     'messaging.batch.message_count': start.count,
     'messaging.client.id': name,
     'millpond.cluster': cluster,
-    'millpond.holder': start.holder,
+    'millpond.holder': start.replica,
     'millpond.attempt': start.attempt
   }
 }
@@ -90,7 +100,7 @@ function end (span: Span, failure: { readonly error: unknown } | undefined): voi
   if (failure !== undefined) {
     const { error } = failure
     const name = error instanceof Error ? error.name : '_OTHER'
-    // Without the message, which names keys.
+    // The message is omitted, because it may contain keys.
     span.setAttribute('error.type', error instanceof MillpondError ? error.code : name)
     span.setStatus({ code: SpanStatusCode.ERROR })
   }

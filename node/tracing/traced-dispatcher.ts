@@ -1,7 +1,7 @@
 /**
- * The dispatcher of a cache where tracing is on: each call has a span until its write concern is
- * reached, and its writes carry the context of that span (SPEC O2). It is a class of its own, so
- * that the usual dispatcher has no branch for tracing.
+ * TracedDispatcher is used if tracing is enabled. Each call has a span until its write concern is
+ * reached, and its writes carry the context of that span (SPEC O2). It is a subclass so that the
+ * plain dispatcher has no branch for tracing.
  */
 import { NO_NAMES } from '../../engine/row/shape.js'
 import { isPut, type Write } from '../../engine/write/write.js'
@@ -23,20 +23,23 @@ export class TracedDispatcher extends WriteDispatcher {
   override start (write: Write, options: AckOptions): WriteCall {
     const operation = operationOf(write)
     const span = this.#tracing.begin({ step: 'write', operation, cache: this.#cache })
-    return ending(span, () => super.start(carrying(write, span), options), ({ done }) => done)
+    return endSpanWithCall(span, () => super.start(withTraceparent(write, span), options), ({ done }) => done)
   }
 
   override sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
     const operation = writes.every(isPut) ? 'put' : 'patch'
     const count = new Set(writes.map(({ key }) => key)).size
     const span = this.#tracing.begin({ step: 'write', operation, cache: this.#cache, count })
-    const send = () => super.sendAll(writes.map(write => carrying(write, span)), options)
-    return ending(span, send, done => done)
+    const send = () => super.sendAll(writes.map(write => withTraceparent(write, span)), options)
+    return endSpanWithCall(span, send, done => done)
   }
 }
 
-/** The program gets the promise of the call itself: a failure of that one is told elsewhere too. */
-function ending<Call> (span: OpenSpan, send: () => Call, doneOf: (call: Call) => Promise<void>) {
+/**
+ * Returns the original call instead of a derived promise, because the original's rejection is
+ * already handled and reported.
+ */
+function endSpanWithCall<Call> (span: OpenSpan, send: () => Call, doneOf: (call: Call) => Promise<void>) {
   try {
     const call = send()
     doneOf(call).then(() => span.end(), (error: unknown) => span.end({ error }))
@@ -47,7 +50,7 @@ function ending<Call> (span: OpenSpan, send: () => Call, doneOf: (call: Call) =>
   }
 }
 
-function carrying (write: Write, { traceparent }: OpenSpan): Write {
+function withTraceparent (write: Write, { traceparent }: OpenSpan): Write {
   return traceparent === undefined ? write : { ...write, traceparent }
 }
 

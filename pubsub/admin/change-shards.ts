@@ -1,66 +1,69 @@
-/**
- * Asks for a split or a merge (SPEC R61, R69). One node makes it, and the others have to follow.
- * So all nodes in view are asked first whether they have room for the heirs.
- */
 import { pause } from '../../engine/base/pause.js'
-import { besides } from '../../engine/calls/all-of.js'
+import { asPartialFailure } from '../../engine/calls/all-of.js'
 import { abortedBy, unlessAborted, type Call } from '../../engine/calls/call.js'
 import { MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Timers } from '../../engine/ports.js'
 import { readRetryMs } from '../../engine/timing.js'
-import { BEFORE_OTHERS, type RequestClient } from '../requests/ask/request-client.js'
-import type { Asked } from '../requests/request-protocol.js'
+import { WITH_FALLBACK, type RequestClient } from '../requests/ask/request-client.js'
+import type { RequestBody } from '../requests/request-protocol.js'
 
-const BEGUN = 'the merge has started'
+const MERGE_STARTED = 'the merge has started'
 
-export interface ShardsWish {
+export interface ShardChange {
   readonly how: 'split' | 'merge'
-  readonly asked: Asked<'split'>
-  /** The nodes that run the cache, in the order in which they are to be chosen. At least one. */
+  readonly asked: RequestBody<'split'>
+  /** The nodes that run the cache, in order of preference. Never empty. */
   readonly nodes: ReadonlyArray<{ readonly id: string }>
 }
 
-/** @throws as RequestClient.ask; UnavailableError where a node may lack room (nothing changed) */
+/**
+ * @throws the errors of RequestClient.ask; UnavailableError if a node may lack capacity (nothing
+ *   has changed then)
+ */
 export async function changeShards (
   requests: RequestClient,
   timers: Timers,
-  wish: ShardsWish,
+  change: ShardChange,
   call: Call
 ): Promise<void> {
-  const node = await nodeToAsk(requests, wish, call)
-  let awaited = await requests.ask(node, wish.how, wish.asked, call)
+  const node = await nodeToAsk(requests, change, call)
+  let awaited = await requests.ask(node, change.how, change.asked, call)
   for (let round = 1; awaited.length > 0; round++) {
     await unlessAborted(pause(timers, readRetryMs(round)), call.signal, 'maybe')
-    const what = `${BEGUN}, and node ${node} will carry it out when it has the agreement of ` +
+    const what = `${MERGE_STARTED}, and node ${node} will carry it out when it has the agreement of ` +
       awaited.join(', ')
-    awaited = await requests.ask(node, wish.how, wish.asked, call).catch((error: unknown) => {
+    awaited = await requests.ask(node, change.how, change.asked, call).catch((error: unknown) => {
       if (error instanceof TimeoutError) throw new TimeoutError(what, call.timeoutMs)
-      throw error instanceof MillpondError ? besides(error, BEGUN) : error
+      throw error instanceof MillpondError ? asPartialFailure(error, MERGE_STARTED) : error
     })
   }
 }
 
-/** A node that has missed a change could have the wanted number, and take the work for done. */
+/**
+ * Picks a node that has applied every earlier split and merge. A node that missed one could already
+ * have the requested shard count, and would report the work as done.
+ */
 async function nodeToAsk (
   requests: RequestClient,
-  { asked, nodes }: ShardsWish,
+  { asked, nodes }: ShardChange,
   call: Call
 ): Promise<string> {
-  // A silent node is treated like one that is away.
+  // A node that does not answer is treated like one that is offline.
   const ids = nodes.map(({ id }) => id)
   const answers = await Promise.all(
     ids.map(id =>
-      requests.ask<'outlook'>(id, 'outlook', asked, call, BEFORE_OTHERS)
+      requests.ask<'outlook'>(id, 'outlook', asked, call, WITH_FALLBACK)
         .then(outlook => [{ id, ...outlook }], () => [])
     )
   )
-  // An abort has ended the questions as silence does.
+  // An abort fails the requests too, and must not be mistaken for silent nodes.
   if (call.signal?.aborted === true) throw abortedBy(call.signal, 'no')
   const most = Math.max(...answers.flat().map(({ changes }) => changes))
   const latest = answers.flat().filter(({ changes }) => changes === most)
   const full = latest.find(({ lack }) => lack !== null)
   if (full !== undefined) throw new UnavailableError(`on node ${full.id}, ${full.lack}`)
-  // One without room would come back with writes that its peers wait for, and cannot fetch.
+  // An unchecked node that lacks capacity would return with writes that its peers wait for and
+  // cannot fetch.
   const silent = ids.filter((_, at) => answers[at]?.length === 0)
   const [unasked] = [...silent, ...latest.flatMap(({ away }) => away)]
   if (unasked !== undefined && latest.some(({ isLarge }) => isLarge)) {

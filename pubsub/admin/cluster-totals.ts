@@ -1,5 +1,5 @@
-/** The whole cluster, from the status of each node, for the dashboard and `millpond status`. */
-import { isProven, type Phase } from '../../replication/membership/phase-names.js'
+/** Cluster-wide totals from the status of each node, for the dashboard and `millpond status`. */
+import { isInSync, type Phase } from '../../replication/membership/phase-names.js'
 import type { CacheStatus, DepartedNode, NodeStatus } from '../requests/status-protocol.js'
 
 export interface CacheTotals {
@@ -11,17 +11,17 @@ export interface CacheTotals {
   readonly uncountedGroups: number
   readonly writesPerSecond: number
   readonly readsPerSecond: number
-  /** Batches of writes that replicas have heard of and not merged yet. */
+  /** Batches of writes that replicas know to exist but have not merged yet. */
   readonly replicationLag: number
 }
 
-/** @param statuses of one cache, from at least one node */
+/** @param statuses the status of one cache on at least one node */
 export function totalsOf (statuses: readonly CacheStatus[]): CacheTotals {
   const counts = new Map<number, { readonly records: number, readonly isExact: boolean }>()
   for (const { held, residency } of statuses) {
     const isExact = residency?.areCountsExact !== false
     for (const { group, phase, records } of held) {
-      if (records === undefined || !isProven(phase as Phase)) continue
+      if (records === undefined || !isInSync(phase as Phase)) continue
       const best = counts.get(group)
       // Of two upper bounds, the lower one is nearer to the truth.
       if (best === undefined || (!best.isExact && (isExact || records < best.records))) {
@@ -44,10 +44,11 @@ export function totalsOf (statuses: readonly CacheStatus[]): CacheTotals {
 const CERTAINTY = { unknown: 0, down: 1, stopped: 2 }
 
 /**
- * Merges what several nodes report of those that have left. The latest departure of a name counts.
- * If reports of it differ, a node that heard the goodbye knows more than one that did not.
- * @param present the nodes that are in view of the caller, whatever others report of them
- * @returns sorted by name
+ * Merges the reports of several nodes about nodes that have left. For each name, the latest
+ * departure counts. If reports of the same departure differ, the most certain one wins: a node that
+ * received the goodbye knows more than one that did not.
+ * @param present the nodes that the caller can reach; reports of their departure are ignored
+ * @returns the departed nodes, sorted by name
  */
 export function mergeDepartures (
   reports: ReadonlyArray<Pick<NodeStatus, 'departed'>>,

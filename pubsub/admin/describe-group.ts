@@ -1,12 +1,12 @@
-/** A consumer group as an operator wants to see it: its members, and its lag (SPEC C27). */
+/** Describing a consumer group: its members and its lag (SPEC C27). */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor } from '../../engine/cursor.js'
 import { GroupInUseError } from '../../engine/errors.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 import type { ConsumerContext, ReadContext } from '../context.js'
 import type { SeatedMember } from '../groups/member-protocol.js'
 import { coordinatorsOf } from '../member/member-beats.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import { cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 import { pausedShardsOf } from './pause-group.js'
@@ -28,10 +28,10 @@ export interface DescribedGroup {
 }
 
 /**
- * @param onWaiting is told each placement group in which keys wait, with a number that changes when
- *   the group commits some progress there
- * @returns undefined where it has neither cursors nor members
- * @throws as cursorsOfGroup
+ * @param onWaiting called for each placement group that has unread keys, with a number that changes
+ *   whenever the consumer group commits progress there
+ * @returns undefined if the group has neither cursors nor members
+ * @throws the errors of cursorsOfGroup
  */
 export async function describeGroup (
   context: ConsumerContext,
@@ -40,16 +40,16 @@ export async function describeGroup (
   onWaiting: (group: number, position: number) => void = () => {}
 ): Promise<DescribedGroup | undefined> {
   const { router, requests } = context
-  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
   const [described, waiting] = await withSameShards(router, async () => {
     const found = new Map<number, number>()
-    return [await describe(context, name, options, found), found] as const
+    return [await describeOnce(context, name, options, found), found] as const
   })
   for (const [group, position] of waiting) onWaiting(group, position)
   return described
 }
 
-async function describe (
+async function describeOnce (
   context: ConsumerContext,
   name: string,
   options: CallOptions,
@@ -57,9 +57,9 @@ async function describe (
 ): Promise<DescribedGroup | undefined> {
   const [{ router }, positions] = [context, new Map<number, number>()]
   const cursors = await cursorsOfGroup(context, name, options)
-  const members = await seatedMembersOf(context, name, options)
+  const members = await fetchMembers(context, name, options)
   let committedShards = 0
-  await inTurns(
+  await runInSlices(
     eachInSteps(cursors, context.limits, ([shard, bytes]) => {
       const { isForgotten, generation, seen } = decodeCursor(bytes, shard, context.limits)
       if (isForgotten !== true) committedShards++
@@ -82,8 +82,8 @@ async function describe (
 }
 
 /**
- * A coordinator that does not answer counts as having no members: they go on after the change as
- * a new consumer would.
+ * Fails if the group has running members. If the coordinator does not answer, the group counts as
+ * unused: any members then continue after the change as a new consumer would.
  * @throws GroupInUseError
  */
 export async function assertUnused (
@@ -91,7 +91,7 @@ export async function assertUnused (
   name: string,
   options: CallOptions
 ): Promise<void> {
-  const running = (await seatedMembersOf(context, name, options))?.find(({ isAway }) => !isAway)
+  const running = (await fetchMembers(context, name, options))?.find(({ isAway }) => !isAway)
   if (running === undefined) return
   throw new GroupInUseError(
     `consumer group ${JSON.stringify(name)} has running members, such as ` +
@@ -101,7 +101,7 @@ export async function assertUnused (
 }
 
 /** @returns null if the coordinator does not answer */
-export async function seatedMembersOf (
+export async function fetchMembers (
   { router, requests }: ReadContext,
   consumerGroup: string,
   options: CallOptions
@@ -112,7 +112,7 @@ export async function seatedMembersOf (
     const request = { cache: router.cache, consumerGroup }
     return await requests.ask(node, 'members', request, requests.begin(options))
   } catch (error) {
-    if (mayBeAnswered(error)) return null
+    if (isRetryable(error)) return null
     throw error
   }
 }

@@ -1,10 +1,10 @@
-/** How much waits for a consumer group, at its cursors or at others (SPEC C27). */
+/** The lag of a consumer group, at its committed cursors or at any others (SPEC C27). */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import type { ReadContext } from '../context.js'
-import type { Asked } from '../requests/request-protocol.js'
+import type { RequestBody } from '../requests/request-protocol.js'
 
 export interface GroupLag {
   /**
@@ -25,10 +25,10 @@ export interface GroupLag {
 }
 
 /**
- * @param cursors by shard. One without counts from its start
- * @param options the time is for each question
- * @param onWaiting is told the placement group of each shard in which keys wait
- * @throws as RequestClient.askHolder
+ * @param cursors the cursors by shard. A shard without one is counted from its start
+ * @param options the timeout applies to each request
+ * @param onWaiting called with the placement group of each shard that has unread keys
+ * @throws the errors of RequestClient.askReplica
  */
 export async function lagAt (
   { router, requests, limits, ports }: ReadContext,
@@ -40,13 +40,13 @@ export async function lagAt (
   const behind = new Set<number>()
   let [keys, deletes, oldestMs] = [0, 0, Infinity]
   for (const group of topology.allGroups()) {
-    for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerPoll)) {
-      let open: Asked<'lag'>['shards'] = some.map(
+    for (const some of chunksOf(topology.shardsOf(group), limits.maxShardsPerPoll)) {
+      let open: RequestBody<'lag'>['shards'] = some.map(
         shard => [shard, cursors.get(shard) ?? null, null]
       )
       while (open.length > 0) {
         const request = { cache, shape, shards: open }
-        const reply = await requests.askHolder(
+        const reply = await requests.askReplica(
           router,
           group,
           'lag',

@@ -1,4 +1,4 @@
-/** The consumer groups of a cache, from a proven holder of each placement group. */
+/** Listing the consumer groups of a cache, from an in-sync replica of each placement group. */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import type { ReadContext } from '../context.js'
@@ -14,17 +14,20 @@ export interface ListedGroup {
   readonly usedAtMs: number | null
 }
 
-/** @param options the time is for each placement group. @throws as RequestClient.askHolder */
+/**
+ * @param options the timeout applies to each placement group
+ * @throws the errors of RequestClient.askReplica
+ */
 export async function listGroups (
   { router, requests }: ReadContext,
   options: CallOptions
 ): Promise<ListedGroup[]> {
-  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
   const { cache, topology } = router
   const found = new Map<string, ListedGroup>()
   for (const group of topology.allGroups()) {
     const request = { cache, shape: topology.shape, group }
-    const uses = await requests.askHolder(router, group, 'groups', request, requests.begin(options))
+    const uses = await requests.askReplica(router, group, 'groups', request, requests.begin(options))
     for (const [name, more, usedAt] of uses) {
       const { shards = 0, usedAtMs } = found.get(name) ?? {}
       const latestMs = Math.max(usedAtMs ?? 0, Math.floor(usedAt / VERSION_UNITS_PER_MS))

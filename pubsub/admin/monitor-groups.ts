@@ -1,4 +1,4 @@
-/** Describes consumer groups again and again, with the trend of their lag (SPEC C27). */
+/** Monitoring: describes consumer groups periodically, with the trend of their lag (SPEC C27). */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { Wake } from '../consumer/wake.js'
@@ -32,13 +32,22 @@ export interface MonitoredGroup extends DescribedGroup {
   readonly catchUpMs: number | null
 }
 
-/** By placement group in which keys wait: where the group stands, and since which look. */
-type Standstills = Map<number, { readonly position: number, readonly sinceMs: number }>
+/**
+ * For each placement group with unread keys: the committed position, and when it was first
+ * measured.
+ */
+type Stalls = Map<number, { readonly position: number, readonly sinceMs: number }>
 
-/** By consumer group. They outlast a monitor, which ends with the first look that fails. */
-const standstillsOf = new WeakMap<ConsumerContext, Map<string, Standstills>>()
+/**
+ * By consumer group. Kept outside the monitor, because a monitor ends at its first failed
+ * measurement.
+ */
+const stallsOf = new WeakMap<ConsumerContext, Map<string, Stalls>>()
 
-/** @param ends each of these ends it. @throws as describeGroup */
+/**
+ * @param ends aborting any of these signals ends the iteration
+ * @throws the errors of describeGroup
+ */
 export async function* monitorGroups (
   context: ConsumerContext,
   { groups, everyMs, ...bounds }: MonitorOptions & { readonly everyMs: number },
@@ -51,28 +60,29 @@ export async function* monitorGroups (
   onAbort(ending.signal, () => pauses.end())
   const options = { ...bounds, signal: ending.signal }
   const isOver = (): boolean => ends.some(({ aborted }) => aborted)
-  const known = standstillsOf.get(context) ?? new Map<string, Standstills>()
-  standstillsOf.set(context, known)
+  const known = stallsOf.get(context) ?? new Map<string, Stalls>()
+  stallsOf.set(context, known)
   let last = new Map<string, LagTrend>()
   try {
     while (!isOver()) {
       const [before, all] = [last, [] as MonitoredGroup[]]
       last = new Map()
       for (const name of groups ?? (await listGroups(context, options)).map(it => it.name)) {
-        const [begunMs, stills] = [clock.monotonicMs(), new Map() as Standstills]
-        let stoodMs = 0
+        const [begunMs, stalls] = [clock.monotonicMs(), new Map() as Stalls]
+        let stalledMs = 0
         const found = await describeGroup(context, name, options, (group, position) => {
-          const still = known.get(name)?.get(group)
-          const stands = still?.position === position
-          if (stands) stoodMs = Math.max(stoodMs, Math.floor(begunMs - still.sinceMs))
-          stills.set(group, stands ? still : { position, sinceMs: clock.monotonicMs() })
+          const stall = known.get(name)?.get(group)
+          const isStalled = stall?.position === position
+          if (isStalled) stalledMs = Math.max(stalledMs, Math.floor(begunMs - stall.sinceMs))
+          stalls.set(group, isStalled ? stall : { position, sinceMs: clock.monotonicMs() })
         })
-        if (stills.size > 0) known.set(name, stills)
+        if (stalls.size > 0) known.set(name, stalls)
         else known.delete(name)
         if (found === undefined) continue
         const [{ keys, ageMs }, atMs] = [found.lag, clock.monotonicMs()]
-        // Each overwrite makes a key young again, also for a group that reads nothing.
-        const lag = { ...found.lag, ageMs: Math.max(ageMs, stoodMs) }
+        // Each overwrite resets the age of a key, even if the group reads nothing, so the stall
+        // counts too.
+        const lag = { ...found.lag, ageMs: Math.max(ageMs, stalledMs) }
         const samples = before.get(name) ?? new LagTrend()
         last.set(name, samples)
         const trend = samples.add(keys, atMs, `${found.pausedShards} ${found.members?.length}`)

@@ -1,16 +1,16 @@
 /**
- * Has all nodes of a cache remove deleted data from their files (SPEC I16). They compact their
- * shards at the same time. Then they rewrite their files one after the other, because a node stores
- * nothing while it does that.
+ * A purge makes all nodes of a cache remove deleted data from their files (SPEC I16). The nodes
+ * compact their shards at the same time. They then rewrite their files one after the other, because
+ * a node can store nothing during a rewrite.
  */
 import { pause } from '../../engine/base/pause.js'
 import { unlessAborted } from '../../engine/calls/call.js'
 import type { Ports } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { ErasureStatus } from '../../replication/upkeep/erasure.js'
-import { mayBeAnswered, type RequestClient } from '../requests/ask/request-client.js'
+import { isRetryable, type RequestClient } from '../requests/ask/request-client.js'
 
-const MOST_ROUNDS_MISSED = 10
+const MAX_ROUNDS_MISSED = 10
 
 export interface PurgeOptions {
   /**
@@ -63,7 +63,7 @@ export async function purge (
         return [node,
           await requests.ask(node, 'purge', request, requests.begin({ ...signal && { signal } }))]
       } catch (error) {
-        if (!mayBeAnswered(error) || error.code === 'STORE') throw error
+        if (!isRetryable(error) || error.code === 'STORE') throw error
         return [node, undefined]
       }
     }
@@ -73,24 +73,27 @@ export async function purge (
     // A node that has left stays on the list until the others report its store as away.
     for (const [node, status] of answers) {
       const missed = inView.includes(node) || inView.length === 0 ? 0 : (pending.get(node) ?? 0) + 1
-      if (status?.stage === 'erased' || missed > MOST_ROUNDS_MISSED) pending.delete(node)
+      if (status?.stage === 'erased' || missed > MAX_ROUNDS_MISSED) pending.delete(node)
       else pending.set(node, missed)
     }
     if (progress.nodes.length + progress.stores.length === 0) return
     onProgress?.(progress)
-    const isCalm = progress.stores.length === 0 &&
+    const mayRewrite = progress.stores.length === 0 &&
       answers.every(([, status]) => status !== undefined && status.stage !== 'compacting')
-    rewriting = isCalm ? progress.nodes[0] : undefined
+    rewriting = mayRewrite ? progress.nodes[0] : undefined
     await unlessAborted(pause(timers, intervals.purgePollMs), signal, 'maybe')
   }
 }
 
-/** A single node is out of view while it rewrites a large store. */
+/**
+ * Tolerates an empty view: the only node of a cluster is unreachable while it rewrites a large
+ * store.
+ */
 function nodesIfAny (nodes: PurgeContext['nodes']): readonly string[] {
   try {
     return nodes()
   } catch (error) {
-    if (!mayBeAnswered(error)) throw error
+    if (!isRetryable(error)) throw error
     return []
   }
 }

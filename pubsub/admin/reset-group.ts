@@ -1,12 +1,15 @@
-/** Moves a consumer group to other cursors, or says what would wait there (SPEC C28). */
+/**
+ * Resetting a consumer group to other cursors, or previewing the lag that this would cause (SPEC
+ * C28).
+ */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, inGeneration, isStart, startOf } from '../../engine/cursor.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 import { commitsOf } from '../consumer/commits.js'
 import type { ConsumerContext } from '../context.js'
 import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
-import { inPlaceOf } from '../cursors/in-place.js'
+import { replacingCursor } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
 import { assertUnused } from './describe-group.js'
 import { cursorsOfGroup } from './group-cursors.js'
@@ -19,8 +22,8 @@ export interface ResetOptions extends CallOptions {
 }
 
 /**
- * @returns what waits for the group at these cursors
- * @throws as RequestClient.askHolder and Commits.write, CursorError, GroupInUseError
+ * @returns the lag of the group at the new cursors
+ * @throws the errors of RequestClient.askReplica and Commits.write; CursorError, GroupInUseError
  */
 export async function resetGroup (
   context: ConsumerContext,
@@ -29,11 +32,11 @@ export async function resetGroup (
   { preview = false, ...options }: ResetOptions
 ): Promise<GroupLag> {
   const { router, requests } = context
-  if (router.isUnheard) await requests.heard(router, requests.begin(options))
-  return await withSameShards(router, () => reset(context, name, to, preview, options))
+  if (router.isUndiscovered) await requests.heard(router, requests.begin(options))
+  return await withSameShards(router, () => resetOnce(context, name, to, preview, options))
 }
 
-async function reset (
+async function resetOnce (
   context: ConsumerContext,
   name: string,
   to: CheckedFrom,
@@ -41,22 +44,24 @@ async function reset (
   options: CallOptions
 ): Promise<GroupLag> {
   const { router, router: { topology }, requests, limits } = context
-  const targets = await cursorsOf(context, to, options)
+  const targets = await targetCursors(context, to, options)
   const lag = await lagAt(context, targets, options)
   if (preview) return lag
   await assertUnused(context, name, options)
   const committed = await cursorsOfGroup(context, name, options)
   const cursors: ShardCursor[] = []
-  await inTurns(
+  await runInSlices(
     eachInSteps(topology.allShards(), limits, shard => {
-      const [target = startOf(shard), standing] = [targets.get(shard), committed.get(shard)]
+      const [target = startOf(shard), stored] = [targets.get(shard), committed.get(shard)]
         .map(bytes => bytes && decodeCursor(bytes, shard, limits))
-      // A generation of another group may be a date, and would end a pause (engine/cursor.ts).
-      const next = (standing?.generation ?? Infinity) + 1
+      // A generation from another group's cursor may be a timestamp, which would end a pause
+      // (engine/cursor.ts).
+      const next = (stored?.generation ?? Infinity) + 1
       const own = target.generation > next ? inGeneration(target, next) : target
-      const moved = inPlaceOf(own, standing)
-      // A member that the coordinator did not know of follows only a new generation.
-      const isUnnoticed = moved.generation === standing?.generation && !isStart(moved)
+      const moved = replacingCursor(own, stored)
+      // A member that the coordinator did not know of notices the reset only if the generation
+      // changes.
+      const isUnnoticed = moved.generation === stored?.generation && !isStart(moved)
       const placed = isUnnoticed ? inGeneration(moved, next) : moved
       const isReplay = placed.generation > 0 && isStart(placed)
       cursors.push([shard, encodeCursor({ ...placed, ...isReplay && { isReplay } })])
@@ -64,12 +69,13 @@ async function reset (
     context
   )
   const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
-  // A shard that one of the maps lacks would be reset to its start.
+  // Skip the write after a split or merge: a shard that is missing from one of the maps would be
+  // reset to its start.
   if (router.topology === topology) await commitsOf(context, name, options).write(cursors, call)
   return lag
 }
 
-async function cursorsOf (
+async function targetCursors (
   context: ConsumerContext,
   to: CheckedFrom,
   options: CallOptions
@@ -80,7 +86,7 @@ async function cursorsOf (
   if (to.kind === 'own') {
     const texts = await to.textsOf([...topology.allNumbers()])
     const home = { cache, topology }
-    return await inTurns(joinTexts(texts, home, limits), context) ?? cursors
+    return await runInSlices(joinTexts(texts, home, limits), context) ?? cursors
   }
   for (const group of topology.allGroups()) {
     const search = (since: number): Promise<ShardCursor[]> =>
@@ -88,11 +94,12 @@ async function cursorsOf (
         context,
         topology.shardsOf(group),
         since,
-        request => requests.askHolder(router, group, 'seek', request, requests.begin(options))
+        request => requests.askReplica(router, group, 'seek', request, requests.begin(options))
       )
     const since = to.since()
     let found = await search(since)
-    if (to.since() < since) found = await search(to.since()) // the nodes were heard meanwhile
+    // heartbeats that arrived meanwhile have lowered the time
+    if (to.since() < since) found = await search(to.since())
     for (const [shard, cursor] of found) cursors.set(shard, cursor)
   }
   return cursors

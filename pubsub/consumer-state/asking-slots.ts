@@ -1,36 +1,38 @@
 /**
- * Spreads the questions of many consumers of one process and cache (SPEC C20). One hint, or a
- * connection that is back, wakes all of them at once. This is a semaphore whose slots are leases.
+ * A semaphore that spreads out the requests of many consumers of one process and cache (SPEC C20).
+ * Without it, one hint or a restored connection would make all of them send at once.
  *
- *   invariants   consumers get their slots in the order in which they came
- *                a slot is free again after intervals.askingSlotMs, unless all nodes that are asked
- *                keep answering: more questions would only make them slower
- *                no consumer waits in a process that has limits.maxAskingConsumers or fewer
+ * - Consumers get their slots in order of arrival.
+ * - A slot is a lease that expires after intervals.askingSlotMs. It is renewed while all nodes with
+ *   open requests keep answering, because more requests would only slow them down.
+ * - No consumer waits if the process has at most limits.maxAskingConsumers consumers.
  */
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { abortedBy } from '../../engine/calls/call.js'
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf, type TurnPorts } from '../../engine/turns.js'
+import { timeSlicerOf, type SlicerPorts } from '../../engine/turns.js'
 import type { AwaitedNodes } from '../requests/ask/awaited-nodes.js'
 
-export interface AskingSlotsOptions {
-  readonly ports: TurnPorts
+export interface RequestSlotsOptions {
+  readonly ports: SlicerPorts
   readonly limits: Limits
   readonly requests: {
-    readonly farthestTripMs: number,
+    readonly farthestRoundTripMs: number,
     readonly awaited: Pick<AwaitedNodes, 'areAllAnswering'>
   }
   readonly consumers: { readonly size: number }
 }
 
-export class AskingSlots {
-  readonly #options: AskingSlotsOptions
-  /** Two for each consumer at most, and one for each holder that it compares digests with. */
+export class RequestSlots {
+  readonly #options: RequestSlotsOptions
+  /**
+   * Each consumer has at most two waiters, plus one for each replica that it compares digests with.
+   */
   readonly #waiting = new Set<() => void>()
   #taken = 0
 
-  constructor (options: AskingSlotsOptions) {
+  constructor (options: RequestSlotsOptions) {
     this.#options = options
   }
 
@@ -39,21 +41,21 @@ export class AskingSlots {
     return this.#options.consumers.size > this.#options.limits.maxAskingConsumers
   }
 
-  /** Questions that are on a long way keep no node busy. */
+  /** Grows with the round-trip time, because a request in transit puts no load on a node. */
   get #slots (): number {
     const { requests, limits } = this.#options
-    const times = Math.max(1, Math.floor(requests.farthestTripMs / intervals.nearTripMs))
+    const times = Math.max(1, Math.floor(requests.farthestRoundTripMs / intervals.nearTripMs))
     return Math.min(limits.maxAskingConsumers * times, limits.maxFarAskingConsumers)
   }
 
-  /** The pause of a consumer that no holder could answer. */
+  /** How long a consumer waits before it retries, if no replica could answer. */
   get retryMs (): number {
     const { consumers, limits } = this.#options
     const rounds = Math.max(1, consumers.size / limits.maxAskingConsumers)
     return Math.min(Math.ceil(intervals.consumerRetryMs * rounds), intervals.maxConsumerRetryMs)
   }
 
-  /** @throws AbortedError where the consumer ends before it has a slot; what `ask` throws */
+  /** @throws AbortedError if the consumer ends before it gets a slot; the errors of `ask` */
   run<T> (ending: AbortSignal, ask: () => Promise<T>): Promise<T> {
     return this.areMany ? this.#inSlot(ending, ask) : ask()
   }
@@ -65,16 +67,16 @@ export class AskingSlots {
     else await this.#wait(ending)
     let isHeld = true
     const free = (): void => {
-      if (isHeld) this.#handOn()
+      if (isHeld) this.#release()
       isHeld = false
     }
-    const look = (): void => {
+    const checkLease = (): void => {
       if (!awaited.areAllAnswering(intervals.askingSlotMs)) free()
-      else lease = ports.timers.after(intervals.askingSlotMs, look)
+      else lease = ports.timers.after(intervals.askingSlotMs, checkLease)
     }
-    let lease = ports.timers.after(intervals.askingSlotMs, look)
+    let lease = ports.timers.after(intervals.askingSlotMs, checkLease)
     try {
-      return await turnsOf(ports).run(ask)
+      return await timeSlicerOf(ports).run(ask)
     } finally {
       lease.cancel()
       free()
@@ -95,7 +97,7 @@ export class AskingSlots {
     })
   }
 
-  #handOn (): void {
+  #release (): void {
     this.#taken--
     for (const give of this.#waiting) {
       if (this.#taken >= this.#slots) return

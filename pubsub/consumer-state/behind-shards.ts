@@ -1,26 +1,29 @@
 /**
- * Shards where replicas have seen less than one consumer's cursor. One replica that is behind is
- * nothing special: the consumer asks another one. Once every holder of a shard is behind, the
- * consumer reports it. If that lasts for too long, the shard is read from the start.
+ * Tracks the shards in which replicas are behind a consumer's cursor. If one replica is behind, the
+ * consumer simply asks another. If all replicas of a shard are behind, it reports that. If this
+ * lasts too long, the shard is read again from the start.
  *
- * Patience does not end while one of the holders was not asked, or may lack something itself. A
- * holder that may lack something is itself waiting for nodes that may have what the consumer saw.
- * Starting over there would show older records.
+ * The timeout cannot expire while some replica has not been asked, or is not in sync. A replica
+ * that is not in sync is waiting for nodes that may have what the consumer saw, so starting over
+ * there would show older records.
  */
-import { behindPatienceMs } from '../../engine/timing.js'
+import { behindTimeoutMs } from '../../engine/timing.js'
 import type { ConsumerContext } from '../context.js'
 import type { ConsumerReport } from './consumer-report.js'
 import { LazyMap } from '../../engine/lazy-collections.js'
 
 interface Behind {
   readonly sinceMs: number
-  /** Since when no holder was found that may lack something ... */
-  provenSinceMs: number
-  /** ... and when one answered last: time in which nobody was asked is no patience. */
+  /**
+   * When the timeout began: at the first answer, or the last one from a replica that was not in
+   * sync.
+   */
+  inSyncSinceMs: number
+  /** When a replica last answered. Time after that does not count towards the timeout. */
   answeredMs: number
-  /** The holders that were asked and are behind, and whether they may lack something. */
-  readonly holders: Map<string, boolean>
-  isTold: boolean
+  /** The replicas that answered that they are behind, each with true if it was not in sync. */
+  readonly replicas: Map<string, boolean>
+  isReported: boolean
 }
 
 export class BehindShards {
@@ -38,64 +41,64 @@ export class BehindShards {
   }
 
   /**
-   * Whether a shard is to be read from the start soon: it has holders, and none of them says that
-   * it may lack something.
+   * Whether the timeout is running for some shard: the shard has replicas, and none of them has
+   * answered that it is not in sync.
    */
-  get isRunningOut (): boolean {
+  get isTimingOut (): boolean {
     const { router } = this.#context
-    return [...this.#shards].some(([shard, { holders }]) => {
-      const known = router.holders(router.topology.groupOf(shard))
-      return known.length > 0 && known.every(holder => holders.get(holder) !== true)
+    return [...this.#shards].some(([shard, { replicas }]) => {
+      const known = router.replicas(router.topology.groupOf(shard))
+      return known.length > 0 && known.every(replica => replicas.get(replica) !== true)
     })
   }
 
-  /** @param mayLack whether the holder may lack something that was acknowledged */
-  add (shard: number, holder: string, mayLack: boolean): void {
+  /** @param mayLack whether the replica may be missing acknowledged writes */
+  add (shard: number, replica: string, mayLack: boolean): void {
     const nowMs = this.#context.ports.clock.monotonicMs()
     let behind = this.#shards.get(shard)
     if (behind === undefined) {
       behind = {
         sinceMs: nowMs,
-        provenSinceMs: nowMs,
+        inSyncSinceMs: nowMs,
         answeredMs: 0,
-        holders: new Map(),
-        isTold: false
+        replicas: new Map(),
+        isReported: false
       }
       this.#shards.set(shard, behind)
     }
-    if (mayLack) behind.provenSinceMs = nowMs
+    if (mayLack) behind.inSyncSinceMs = nowMs
     behind.answeredMs = nowMs
-    behind.holders.set(holder, mayLack)
+    behind.replicas.set(replica, mayLack)
   }
 
   delete (shard: number): void {
     this.#shards.delete(shard)
   }
 
-  /** Reports the shards that all their holders are behind in and that were not reported yet. */
+  /** Reports the shards in which all replicas are behind, once for each shard. */
   tell (): void {
     const { router, ports } = this.#context
     const shards: number[] = []
     let sinceMs = Infinity
     for (const [shard, behind] of this.#shards) {
-      const holders = router.holders(router.topology.groupOf(shard))
-      if (behind.isTold || !holders.every(holder => behind.holders.has(holder))) continue
-      behind.isTold = true
+      const replicas = router.replicas(router.topology.groupOf(shard))
+      if (behind.isReported || !replicas.every(replica => behind.replicas.has(replica))) continue
+      behind.isReported = true
       shards.push(shard)
       sinceMs = Math.min(sinceMs, behind.sinceMs)
     }
     this.#report.behind(shards, Math.floor(ports.clock.monotonicMs() - sinceMs))
   }
 
-  /** Takes out and reports those of these shards for which patience is over. */
-  takeOutOfPatience (shards: readonly number[]): number[] {
+  /** Removes, reports and returns those of the given shards whose timeout has expired. */
+  takeTimedOut (shards: readonly number[]): number[] {
     const { pace, router } = this.#context
     const over = shards.filter(shard => {
       const behind = this.#shards.get(shard)
-      const holders = router.holders(router.topology.groupOf(shard))
+      const replicas = router.replicas(router.topology.groupOf(shard))
       return behind !== undefined &&
-        holders.every(holder => behind.holders.get(holder) === false) &&
-        behind.answeredMs - behind.provenSinceMs >= behindPatienceMs(pace())
+        replicas.every(replica => behind.replicas.get(replica) === false) &&
+        behind.answeredMs - behind.inSyncSinceMs >= behindTimeoutMs(pace())
     })
     for (const shard of over) this.#shards.delete(shard)
     this.#report.reset(over, 'patience')

@@ -1,9 +1,9 @@
 /**
- * Which shards a consumer has read to their end (SPEC C17).
+ * Tracks which shards a consumer has read to their end (SPEC C17).
  *
- *   loading --a proven holder has nothing more--> caught up, told with the next batch
- *      ^                                               |
- *      +------------- named in `resets` ---------------+
+ *   loading --an in-sync replica has nothing more--> caught up, reported with the next batch
+ *      ^                                                 |
+ *      +------------- listed in `resets` ----------------+
  */
 import type { PollPage } from '../requests/request-protocol.js'
 import type { ConsumerScope } from './scope.js'
@@ -11,10 +11,10 @@ import { ShardBits } from './shard-bits.js'
 import { hintCheckIntervalMs } from '../../engine/timing.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 
-/** The shards whose pages of one poll were their last. */
+/** The shards that one poll read to their end. */
 export interface ShardEnds {
   readonly proven: readonly number[]
-  /** Their holder may lack records. */
+  /** Read to the end at a replica that is not in sync, and so may be missing records. */
   readonly unproven: readonly number[]
 }
 
@@ -28,37 +28,39 @@ export function endsOf (pages: readonly PollPage[]): ShardEnds {
 
 export class CaughtUp {
   readonly #done = new ShardBits()
-  readonly #untold = new LazySet<number>()
+  readonly #unreported = new LazySet<number>()
   readonly #unsure = new LazySet<number>()
-  /** As the last batch has said. */
-  #wasWhole = false
-  /** When `takeUnsure` gave them last. */
+  /** The `isCaughtUp` of the last batch. */
+  #wasCaughtUp = false
+  /** When `takeUnsure` last returned the shards. */
   #askedMs = -Infinity
 
   constructor (private readonly scope: Pick<ConsumerScope, 'shardCount' | 'share'>) {}
 
-  get #isWhole (): boolean {
+  get #isCaughtUp (): boolean {
     const { share, shardCount } = this.scope
     return this.#done.size === shardCount && (share === undefined || share.isStable && !share.isDue)
   }
 
-  /** A member is caught up also by losing the shards that were not. */
-  get hasNews (): boolean {
-    return this.#untold.size > 0 || (!this.#wasWhole && this.#done.size > 0 && this.#isWhole)
+  /**
+   * Whether there is progress to report. A member also catches up by losing its unfinished shards.
+   */
+  get hasUnreported (): boolean {
+    return this.#unreported.size > 0 || (!this.#wasCaughtUp && this.#done.size > 0 && this.#isCaughtUp)
   }
 
   get isUnsure (): boolean {
     return this.#unsure.size > 0
   }
 
-  /** @param resets of the same reading: its pages came after them */
+  /** @param resets the resets of the same poll, which apply before its pages */
   note (resets: readonly number[], { proven, unproven }: ShardEnds): void {
     for (const shard of resets) {
       this.#done.delete(shard)
-      this.#untold.delete(shard)
+      this.#unreported.delete(shard)
     }
     for (const shard of proven) {
-      if (!this.#done.has(shard)) this.#untold.add(shard)
+      if (!this.#done.has(shard)) this.#unreported.add(shard)
       this.#done.add(shard)
     }
     for (const shard of unproven) if (!this.#done.has(shard)) this.#unsure.add(shard)
@@ -66,28 +68,29 @@ export class CaughtUp {
 
   /** Another member reads the shard from now on. */
   forget (shard: number): void {
-    for (const shards of [this.#done, this.#untold, this.#unsure]) shards.delete(shard)
+    for (const shards of [this.#done, this.#unreported, this.#unsure]) shards.delete(shard)
   }
 
-  /** For a batch. */
+  /** Returns the fields for a batch, and marks the shards as reported. */
   tell (): { readonly caughtUp: number[], readonly isCaughtUp: boolean } {
-    return { caughtUp: taken(this.#untold), isCaughtUp: this.#wasWhole = this.#isWhole }
+    return { caughtUp: drained(this.#unreported), isCaughtUp: this.#wasCaughtUp = this.#isCaughtUp }
   }
 
   /**
-   * Shards to ask for again: no hint says that their holder is proven by now. Each hint ends the
-   * wait for that. So many shards are given only once for each look, or their polls had no pause.
+   * Returns the shards to poll again, because no hint announces that their replica is now in sync.
+   * The consumer calls this after every hint. A large set is therefore returned only once per check
+   * interval, or it would be polled without pause.
    */
   takeUnsure ({ limits, pace, ports }: ConsumerScope['context']): number[] {
     const nowMs = ports.clock.monotonicMs()
     const isEarly = nowMs - this.#askedMs < hintCheckIntervalMs(pace())
     if (isEarly && this.#unsure.size > limits.maxUnsureAtHint) return []
     this.#askedMs = nowMs
-    return taken(this.#unsure)
+    return drained(this.#unsure)
   }
 }
 
-function taken (shards: LazySet<number>): number[] {
+function drained (shards: LazySet<number>): number[] {
   const all = [...shards]
   shards.clear()
   return all

@@ -1,9 +1,9 @@
 /**
- * The events and figures by which one consumer can be seen. A consumer that gets nothing waits for
- * committed cursors, for shards that no replica can continue, or for requests that fail. Errors it
- * goes on after are kept here instead of being swallowed.
+ * The events and stats of one consumer. They show why it delivers nothing: it may be waiting for
+ * committed cursors, for shards that no replica can continue, or for requests that fail. Errors
+ * that the consumer retries are recorded here instead of being swallowed.
  *
- * Times are told as ages by the clock that never jumps, so they mean the same on every machine.
+ * Times are reported as ages on the monotonic clock, so they mean the same on every machine.
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
@@ -14,7 +14,7 @@ import type { ConsumerEvent, EndReason, ResetReason, ShardList } from '../events
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { LazyMap } from '../../engine/lazy-collections.js'
 
-/** Figures that are counted here; the others are counted where they change. */
+/** The stats that this class counts. The others are read from the parts that own them. */
 export type ReportedStatus = Pick<
   ConsumerStatus,
   | 'cache'
@@ -39,11 +39,11 @@ export class ConsumerReport {
   #phase: ConsumerStatus['phase'] = 'starting'
   #delivered = 0
   #deliveredMs: number | undefined
-  /** How many of the records delivered were committed. */
+  /** How many of the delivered records were committed. */
   #committed = 0
   #committedMs: number | undefined
-  /** Errors by code: when one was last told, and how many came since. */
-  readonly #retries = new LazyMap<string, { toldMs: number, untold: number }>()
+  /** For each error code: when it was last reported, and how often it has occurred since. */
+  readonly #retries = new LazyMap<string, { toldMs: number, unreported: number }>()
   #error: { readonly code: string, readonly message: string, readonly atMs: number } | undefined
 
   constructor ({ router, ports, limits, onEvent }: ConsumerContext, consumerGroup: string) {
@@ -63,14 +63,14 @@ export class ConsumerReport {
     this.#report({ type: 'consumer-started', shards, committedShards })
   }
 
-  /** @returns how many records were delivered in all, for `committed` */
-  handOut (records: number): number {
+  /** @returns the total number of delivered records, to pass to `committed` */
+  countDelivered (records: number): number {
     this.#delivered += records
     this.#deliveredMs = this.#clock.monotonicMs()
     return this.#delivered
   }
 
-  /** @param delivered what handOut returned for the last batch that the commit covers */
+  /** @param delivered the result of `countDelivered` for the last batch that the commit covers */
   committed (delivered: number): void {
     this.#committed = Math.max(this.#committed, delivered)
     this.#committedMs = this.#clock.monotonicMs()
@@ -91,31 +91,33 @@ export class ConsumerReport {
   }
 
   commitFailed (shards: readonly number[], error: unknown): void {
-    this.#keep(error)
+    this.#recordError(error)
     this.#report({ type: 'commit-failed', ...this.#list(shards), error })
   }
 
-  /** Keeps an error that the consumer goes on after, and tells of it now and then. */
-  goesOnAfter (error: unknown, shards: readonly number[]): void {
-    this.#keep(error)
+  /**
+   * Records an error that the consumer retries. Each code is reported at most once per interval.
+   */
+  retrying (error: unknown, shards: readonly number[]): void {
+    this.#recordError(error)
     const code = codeOf(error)
     const nowMs = this.#clock.monotonicMs()
-    const retries = this.#retries.get(code) ?? { toldMs: -Infinity, untold: 0 }
+    const retries = this.#retries.get(code) ?? { toldMs: -Infinity, unreported: 0 }
     this.#retries.set(code, retries)
-    retries.untold++
+    retries.unreported++
     if (nowMs - retries.toldMs < intervals.tallyMs) return
     this.#report({
       type: 'consumer-retrying',
       code,
-      times: retries.untold,
+      times: retries.unreported,
       ...this.#list(shards),
       error
     })
     retries.toldMs = nowMs
-    retries.untold = 0
+    retries.unreported = 0
   }
 
-  #keep (error: unknown): void {
+  #recordError (error: unknown): void {
     this.#error = {
       code: codeOf(error),
       message: messageOf(error),
@@ -137,7 +139,7 @@ export class ConsumerReport {
 
   unheld (groups: readonly number[]): void {
     this.#unheldSinceMs ??= this.#clock.monotonicMs()
-    const [listed, unlistedGroups] = this.#cut(groups)
+    const [listed, unlistedGroups] = this.#truncate(groups)
     this.#report({ type: 'consumer-unheld', groups: listed, unlistedGroups })
   }
 
@@ -152,12 +154,14 @@ export class ConsumerReport {
   }
 
   #list (all: readonly number[]): ShardList {
-    const [shards, unlistedShards] = this.#cut(all)
+    const [shards, unlistedShards] = this.#truncate(all)
     return { shards, unlistedShards }
   }
 
-  /** As many as one event names. A log line is one event, and a cache has up to 65,536 shards. */
-  #cut (all: readonly number[]): [listed: readonly number[], unlisted: number] {
+  /**
+   * Truncates a list for an event. An event is one log line, and a cache has up to 65,536 shards.
+   */
+  #truncate (all: readonly number[]): [listed: readonly number[], unlisted: number] {
     return [all.slice(0, this.#maxItems), Math.max(0, all.length - this.#maxItems)]
   }
 

@@ -1,9 +1,9 @@
-/** The figures of a consumer as they are now (SPEC C13). */
+/** The current status of a consumer (SPEC C13). */
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import type { ConsumerScope } from './scope.js'
 
-/** The figures of a consumer before a node was heard of that runs its cache. */
-const NOTHING_KNOWN = {
+/** The stats of a consumer that has not yet discovered a node that runs its cache. */
+const EMPTY_STATS = {
   shards: 0,
   cursors: 0,
   dirtyShards: 0,
@@ -14,7 +14,7 @@ const NOTHING_KNOWN = {
 
 export function statusOfConsumer (scope: ConsumerScope, uncommitted: () => number): ConsumerStatus {
   const { context: { router }, unheld, behindShards, report } = scope
-  if (router.isUnheard) return { ...report.status(), ...NOTHING_KNOWN }
+  if (router.isUndiscovered) return { ...report.status(), ...EMPTY_STATS }
   const { positions } = scope
   return {
     ...report.status(),

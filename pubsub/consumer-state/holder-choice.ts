@@ -1,18 +1,19 @@
 /**
- * The holder that a consumer uses for each placement group. A consumer stays with its choice as
- * long as that node is a holder, so that cursors, hints and digests fit together. It goes to the
- * next holder when its choice cannot answer, and back to a nearer one that is proven (SPEC R41).
+ * The replica that a consumer reads for each placement group. The choice is sticky as long as that
+ * node is a replica, so that cursors, hints and digests all come from the same node. The consumer
+ * moves to the next replica if its choice cannot answer, and back to a nearer one that is in sync
+ * (SPEC R41).
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { Router } from '../../replication/membership/router.js'
 
-export class HolderChoice {
+export class ReplicaChoice {
   readonly #router: Router
   /** By placement group. */
   readonly #chosen: Array<string | undefined> = []
-  /** By placement group, when a choice last could not answer, on the monotonic clock. */
+  /** By placement group, when the consumer last failed over, on the monotonic clock. */
   readonly #movedOnMs: number[] = []
   readonly #clock: Clock
   #moves = 0
@@ -27,12 +28,12 @@ export class HolderChoice {
     return this.#moves
   }
 
-  /** The holder in use, or undefined while the placement group has no holder. */
+  /** The replica in use, or undefined while the placement group has no replica. */
   of (group: number): string | undefined {
-    const holders = this.#router.holders(group)
+    const replicas = this.#router.replicas(group)
     const current = this.#chosen[group]
-    const [first] = holders
-    if (current !== undefined && holders.includes(current)) {
+    const [first] = replicas
+    if (current !== undefined && replicas.includes(current)) {
       if (first === current || !this.#goesBack(group, first as string, current)) return current
     }
     if (first !== current) this.#moves++
@@ -40,7 +41,7 @@ export class HolderChoice {
   }
 
   #goesBack (group: number, to: string, from: string): boolean {
-    return this.#router.isNearer(to, from) && this.#router.isProvenAt(to, group) &&
+    return this.#router.isNearer(to, from) && this.#router.isInSyncAt(to, group) &&
       this.#clock.monotonicMs() - (this.#movedOnMs[group] ?? -Infinity) >= intervals.nearAgainMs
   }
 
@@ -48,18 +49,18 @@ export class HolderChoice {
     return this.#chosen[group] === node
   }
 
-  /** Whether no holder but these is in use. */
+  /** Whether every replica in use is one of these nodes. */
   areAllAmong (nodes: readonly string[]): boolean {
-    return this.#chosen.every(holder => holder === undefined || nodes.includes(holder))
+    return this.#chosen.every(replica => replica === undefined || nodes.includes(replica))
   }
 
   /**
-   * Chooses the holder after `from`.
-   * @returns whether the choice changed: `from` was in use, and there is another holder
+   * Chooses the replica after `from`.
+   * @returns whether the choice changed: `from` was in use, and there is another replica
    */
   moveOn (group: number, from: string): boolean {
-    const holders = this.#router.holders(group)
-    const next = holders[(holders.indexOf(from) + 1) % Math.max(1, holders.length)]
+    const replicas = this.#router.replicas(group)
+    const next = replicas[(replicas.indexOf(from) + 1) % Math.max(1, replicas.length)]
     if (next === undefined || next === from || this.#chosen[group] !== from) return false
     this.#chosen[group] = next
     this.#movedOnMs[group] = this.#clock.monotonicMs()
@@ -67,8 +68,10 @@ export class HolderChoice {
     return true
   }
 
-  /** The items by the holder in use; items of placement groups without a holder are left out. */
-  byHolder<T> (items: Iterable<T>, groupOf: (item: T) => number): Map<string, T[]> {
+  /**
+   * Groups items by the replica in use. Items of placement groups without a replica are left out.
+   */
+  byReplica<T> (items: Iterable<T>, groupOf: (item: T) => number): Map<string, T[]> {
     const grouped = groupedBy(items, item => this.of(groupOf(item)))
     grouped.delete(undefined)
     return grouped as Map<string, T[]>

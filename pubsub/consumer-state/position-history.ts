@@ -1,18 +1,18 @@
 /**
- * The cursors of a consumer as they were at a batch, for a program that asks later (SPEC C22). A
- * copy for each batch would cost more than a small batch, where there are 30,000 shards. So the
- * moves since the batch are noted, and undone on demand.
+ * Snapshots of a consumer's cursors at each batch, for a program that asks for them later (SPEC
+ * C22). With 30,000 shards, copying the cursors would cost more than a small batch does. So the
+ * moves since the batch are logged, and undone on demand.
  *
- *   invariants   a batch that is kept for ever keeps one copy of the cursors, and no more
+ * A batch that the program keeps forever retains at most one copy of the cursors.
  */
 import { ShardBits } from './shard-bits.js'
 
-/** A copy is made after one move for so many shards. */
+/** The cursors are copied once the undo log has one entry per this many shards. */
 const SHARDS_PER_MOVE = 32
 
-/** The batches between two copies. */
+/** The undo log that all batches between two copies share. */
 interface Span<T> {
-  /** Those of the consumer while the span lasts; then the copy. */
+  /** The consumer's live array while the span is open, and the copy afterwards. */
   cursors: readonly T[]
   readonly before: Array<readonly [shard: number, cursor: T]>
 }
@@ -22,7 +22,7 @@ export class PositionHistory<T> {
   readonly #moved = new ShardBits()
   #span: Span<T> | undefined
 
-  /** @param cursors by shard; their owner goes on changing them */
+  /** @param cursors the cursors by shard. The caller keeps changing this array */
   constructor (cursors: readonly T[]) {
     this.#cursors = cursors
   }
@@ -42,7 +42,7 @@ export class PositionHistory<T> {
     return this.#moved.takeAll()
   }
 
-  /** All cursors as they are now, for later. */
+  /** Takes a snapshot of all cursors, which the returned function materializes. */
   now (): () => T[] {
     const span = this.#span ??= { cursors: this.#cursors, before: [] }
     const { length } = span.before

@@ -20,17 +20,22 @@ import { rootOf } from '../../storage/group-digests.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { PositionHistory } from './position-history.js'
 import type { MemberShare } from './share.js'
-import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
+import { inheritEncodedCursors } from '../../engine/split/inherited-cursors.js'
 
-/** A busy shard moves often between two looks at its digest. A look computes so many at most. */
-const MOST_LACKING_DIGESTS = 256
-/** No start of the first generation is longer: only its shard and its checksum vary in length. */
+/**
+ * Digests are computed lazily, because a busy shard moves many times between two checks. At most
+ * this many are left stale, which bounds the work of one check.
+ */
+const MAX_STALE_DIGESTS = 256
+/**
+ * The maximum size of a start cursor of generation 0. Only its shard and checksum vary in length.
+ */
 const MAX_START_BYTES = encodeCursor(startOf(Number.MAX_SAFE_INTEGER)).length + 5
 const NO_GROUPS: ReadonlySet<number> = new Set()
 const UNREAD = digestOf(new Map())
 const DIGEST_BYTES = UNREAD.length / 2
 
-/** A cursor with a character for each byte. Equal cursors are equal texts. */
+/** A cursor as a string with one character per byte. Equal cursors are equal strings. */
 export type CursorText = string
 
 export type ShardPosition = readonly [shard: number, at: CursorText]
@@ -44,34 +49,34 @@ export function textOfCursor (cursor: Uint8Array): CursorText {
 }
 
 function bytesOfCursor (text: CursorText): Uint8Array {
-  const bytes = new Uint8Array(text.length) // a Buffer would keep Node's pool, where it is stored
+  const bytes = new Uint8Array(text.length) // a stored Buffer would pin Node's buffer pool
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)
   return bytes
 }
 
-/** By shard, the cursor that a consumer came to last. Idle consumers stand at the same ones. */
+/** By shard, the cursor that any consumer reached last. Idle consumers share these strings. */
 const lastTexts = new WeakMap<Topology, Map<number, CursorText | null>>()
 
 export class Positions {
   history: PositionHistory<CursorText | null>
   #topology: Topology
   readonly #limits: Limits
-  /** Both by shard. */
+  /** This and the digests are indexed by shard. */
   #cursors: Array<CursorText | null>
   #digests: Buffer
   /** Shards that have moved since their digest was computed. */
-  readonly #lackingDigests = new LazySet<number>()
-  /** By placement group, until one of its shards moves. */
+  readonly #staleDigests = new LazySet<number>()
+  /** The combined digest of each placement group, cached until one of its shards moves. */
   readonly #roots: Array<string | undefined>
   readonly #dirty = new LazySet<number>()
-  /** Those of them that count as clean. */
+  /** The dirty shards that a poll has asked for. They count as clean. */
   readonly #asked = new LazySet<number>()
-  #marks: Set<number> | undefined
+  #recordedDirty: Set<number> | undefined
   #unknownGroups = NO_GROUPS
   #share: Pick<MemberShare, 'keeps'> | undefined
   #moves = 0
 
-  /** @param isOneOfMany whether it shares equal cursors with the other consumers of its process */
+  /** @param isOneOfMany whether to share equal cursors with the other consumers of this process */
   constructor (topology: Topology, limits: Limits, isOneOfMany = false) {
     if (isOneOfMany && !lastTexts.has(topology)) lastTexts.set(topology, new Map())
     this.#topology = topology
@@ -83,12 +88,15 @@ export class Positions {
     this.#roots = new Array<string | undefined>(groups)
   }
 
-  /** That by which its shards are numbered. */
+  /** The topology by which the shards here are numbered. */
   get topology (): Topology {
     return this.#topology
   }
 
-  /** Each heir stands where its parents stood, and is dirty (SPEC R67). */
+  /**
+   * Follows a split or merge. Each child shard inherits its parents' position, and is dirty (SPEC
+   * R67).
+   */
   follow (topology: Topology): void {
     const before = cursorsAt(this.at([...this.#topology.allShards()]))
     if (lastTexts.has(this.#topology) && !lastTexts.has(topology)) {
@@ -96,14 +104,14 @@ export class Positions {
     }
     const waiting = [...this.#dirty]
     this.#topology = topology
-    // Batches that were given out keep the old ones.
+    // These are new objects, because delivered batches still refer to the old ones.
     this.#cursors = new Array<CursorText | null>(topology.numbers).fill(null)
     this.history = new PositionHistory(this.#cursors)
     this.#digests = Buffer.alloc(topology.numbers * DIGEST_BYTES)
     this.#roots.fill(undefined)
-    for (const shards of [this.#lackingDigests, this.#dirty, this.#asked]) shards.clear()
-    for (const heir of inheritedCursors(before, topology, this.#limits)) this.moveTo(...heir)
-    for (const shard of waiting.flatMap(it => topology.heirsOf(it))) this.markDirty(shard)
+    for (const shards of [this.#staleDigests, this.#dirty, this.#asked]) shards.clear()
+    for (const child of inheritEncodedCursors(before, topology, this.#limits)) this.moveTo(...child)
+    for (const shard of waiting.flatMap(it => topology.childrenOf(it))) this.markDirty(shard)
     for (const shard of topology.allShards()) this.markDirty(shard)
   }
 
@@ -116,7 +124,7 @@ export class Positions {
     return this.#cursors[shard] ?? null
   }
 
-  /** Of those of these shards that have a cursor. */
+  /** The positions of the given shards. Shards without a cursor are left out. */
   at (shards: readonly number[]): ShardPosition[] {
     return shards.map(shard => [shard, this.text(shard)] as const)
       .filter((pair): pair is ShardPosition => pair[1] !== null)
@@ -135,8 +143,9 @@ export class Positions {
   }
 
   /**
-   * Remembers how far a shard was read.
-   * @param cursor null for not at all. It is copied: it may be a part of an answer of megabytes
+   * Records how far a shard was read.
+   * @param cursor null if nothing was read. It is copied, because it may be a view into a reply of
+   *   several megabytes
    */
   moveTo (shard: number, cursor: Uint8Array | null): void {
     if (!this.#topology.includes(shard)) return
@@ -148,10 +157,10 @@ export class Positions {
     this.#cursors[shard] = shared?.get(shard) ?? text
     this.#moves++
     this.#roots[this.#topology.groupOf(shard)] = undefined
-    if (this.#lackingDigests.add(shard).size > MOST_LACKING_DIGESTS) this.#digestOf(shard)
+    if (this.#staleDigests.add(shard).size > MAX_STALE_DIGESTS) this.#digestOf(shard)
   }
 
-  /** The digest of a shard that has nothing new for a reader there. */
+  /** The digest that the shard would have if it held nothing new for this cursor. */
   #digestAt (cursor: Uint8Array, shard: number): string {
     const { seen, retired } = decodeCursor(cursor, shard, this.#limits)
     return digestOf(join(seen, retired))
@@ -167,8 +176,8 @@ export class Positions {
   }
 
   /**
-   * Goes on at a committed cursor.
-   * @returns false for the mark of a forgotten group: the shard begins anew
+   * Resumes at a committed cursor.
+   * @returns false if it is the marker of a forgotten group. The shard then starts over
    */
   resume (shard: number, committed: Uint8Array): boolean {
     const { isForgotten = false, generation } = decodeCursor(committed, shard, this.#limits)
@@ -178,8 +187,8 @@ export class Positions {
   }
 
   /**
-   * Goes to a generation that another consumer of the group began.
-   * @param staysThere whether the position stays. Else the shard is read from its start
+   * Moves to a generation that another consumer of the group began.
+   * @param staysThere whether to keep the position. Otherwise the shard is read from its start
    */
   followStart (shard: number, generation: number, staysThere = false): void {
     const cursor = this.cursor(shard)
@@ -188,24 +197,24 @@ export class Positions {
     this.moveTo(shard, encodeCursor((staysThere ? inGeneration : followStart)(reader, generation)))
   }
 
-  /** That of its cursor; -1 where it has none. */
+  /** The generation of the shard's cursor, or -1 if it has none. */
   generation (shard: number): number {
     const cursor = this.cursor(shard)
     return cursor === null ? -1 : decodeCursor(cursor, shard, this.#limits).generation
   }
 
-  /** Whether the shard is being read again from the start, and nothing came of it yet. */
-  isAnew (shard: number): boolean {
+  /** Whether the shard has started over, and nothing has been read since. */
+  isRestarted (shard: number): boolean {
     const cursor = this.cursor(shard)
     if (cursor === null) return false
     const decoded = decodeCursor(cursor, shard, this.#limits)
     return decoded.generation > 0 && isStart(decoded)
   }
 
-  /** Whether nothing was read of the shard, in its first generation. */
+  /** Whether the shard is in its first generation, and nothing has been read. */
   isUnread (shard: number, text = this.text(shard)): boolean {
     if (text === null) return true
-    // This is asked for each page, and comparing lengths spares nearly all decoding.
+    // This runs for every page, and the length check avoids nearly all decoding.
     if (text.length > MAX_START_BYTES) return false
     const decoded = decodeCursor(bytesOfCursor(text), shard, this.#limits)
     return decoded.generation === 0 && isStart(decoded)
@@ -225,7 +234,7 @@ export class Positions {
     return this.#dirty.size - this.#asked.size
   }
 
-  /** No other shard becomes dirty from now on. */
+  /** From now on, only shards that this share keeps can become dirty. */
   readOnly (share: Pick<MemberShare, 'keeps'>): void {
     this.#share = share
   }
@@ -236,22 +245,25 @@ export class Positions {
     if (!topology.includes(shard) || this.#unknownGroups.has(topology.groupOf(shard))) return
     this.#dirty.add(shard)
     this.#asked.delete(shard)
-    this.#marks?.add(shard)
+    this.#recordedDirty?.add(shard)
   }
 
-  /** Notes the shards that are marked from now on, those that are dirty already included. */
-  noteMarks (): void {
-    this.#marks = new Set()
+  /** Starts recording the shards passed to `markDirty`, including those that are already dirty. */
+  recordDirty (): void {
+    this.#recordedDirty = new Set()
   }
 
-  /** Ends that. */
-  takeMarks (): ReadonlySet<number> | undefined {
-    const marks = this.#marks
-    this.#marks = undefined
-    return marks
+  /** Stops that recording, and returns its shards. */
+  takeRecordedDirty (): ReadonlySet<number> | undefined {
+    const recordedDirty = this.#recordedDirty
+    this.#recordedDirty = undefined
+    return recordedDirty
   }
 
-  /** Placement groups whose committed cursors are looked for. No shard of theirs becomes dirty. */
+  /**
+   * Placement groups whose committed cursors are still being fetched. Their shards cannot become
+   * dirty.
+   */
   get unknownGroups (): ReadonlySet<number> {
     return this.#unknownGroups
   }
@@ -262,23 +274,24 @@ export class Positions {
   }
 
   /**
-   * Only these placement groups stay unknown. The shards of the others that were become dirty.
-   * @param chance any whole number: it says which shard is the first
+   * Marks all placement groups as known, except these. The shards of the newly known groups become
+   * dirty.
+   * @param offset any whole number. It selects the shard that is read first
    */
-  knowAllBut (groups: readonly number[], chance = 0): void {
+  markKnownExcept (groups: readonly number[], offset = 0): void {
     const before = this.#unknownGroups
     this.#unknownGroups = groups.length === 0 ? NO_GROUPS : new Set(groups)
     const known = [...this.#topology.allShards()].filter(it =>
       before.has(this.#topology.groupOf(it))
     )
-    for (const i of known.keys()) this.markDirty(known[(chance + i) % known.length] as number)
+    for (const i of known.keys()) this.markDirty(known[(offset + i) % known.length] as number)
   }
 
   markAsked (shard: number): void {
     if (this.#dirty.has(shard)) this.#asked.add(shard)
   }
 
-  /** It is the last one when it becomes dirty again. */
+  /** If the shard becomes dirty again, it goes to the end of the queue. */
   markClean (shard: number): void {
     this.#dirty.delete(shard)
     this.#asked.delete(shard)
@@ -297,20 +310,23 @@ export class Positions {
     return this.#topology.shardsOf(group)
   }
 
-  /** The digest a replica of the placement group would have, had this consumer read all of it. */
+  /**
+   * The digest that a replica of the placement group would have if this consumer had read all of
+   * it.
+   */
   root (group: number): string {
     return this.#roots[group] ??= rootOf(this.shardsOf(group).map(shard => this.#digestOf(shard)))
   }
 
   hasRoot (group: number, root: string): boolean {
     if (root !== this.root(group)) return false
-    this.#roots[group] = root // all consumers share that text
+    this.#roots[group] = root // all consumers then share one string
     return true
   }
 
   /**
-   * The shards of a placement group that differ from what was read, and do not wait to be read.
-   * @param digests of its shards at a replica, joined
+   * The shards of a placement group that differ from what was read, and are not already dirty.
+   * @param digests the concatenated digests of the group's shards at a replica
    */
   differing (group: number, digests: string): number[] {
     return this.shardsOf(group).filter((shard, i) =>
@@ -320,10 +336,10 @@ export class Positions {
 
   #digestOf (shard: number): string {
     const [text, at] = [this.text(shard), shard * DIGEST_BYTES]
-    if (text !== null && this.#lackingDigests.has(shard)) {
+    if (text !== null && this.#staleDigests.has(shard)) {
       this.#digests.write(this.#digestAt(bytesOfCursor(text), shard), at, 'hex')
     }
-    this.#lackingDigests.delete(shard)
+    this.#staleDigests.delete(shard)
     return text === null ? UNREAD : this.#digests.toString('hex', at, at + DIGEST_BYTES)
   }
 }

@@ -1,7 +1,7 @@
 /**
- * A token bucket: lets a consumer read at most so many records per second, in portions of about a
- * twentieth of a second, so that a fast rate does not turn into a request per record. Up to 20
- * records per second a portion is one record.
+ * A token bucket that limits the records a consumer reads per second. It releases tokens in
+ * portions of about a twentieth of a second, so that a high rate does not cause one request per
+ * record. Up to 20 records per second, a portion is one record.
  */
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
@@ -20,7 +20,7 @@ export class RateLimit {
     this.#filledMs = clock.monotonicMs()
   }
 
-  /** Both rates have to be finite, or both not. */
+  /** The old and the new rate must both be finite, or both be Infinity. */
   changeTo (perSecond: number): void {
     this.#perSecond = perSecond
   }
@@ -46,8 +46,8 @@ export class RateLimit {
   }
 
   /**
-   * How long until something is allowed, in whole milliseconds and at least 1: a wait of a fraction
-   * could be rounded to none, over and over.
+   * The time until a read is allowed. It is rounded up to a whole millisecond, because a timer
+   * could round a fraction down to zero again and again.
    */
   get waitMs (): number {
     return this.allowed > 0

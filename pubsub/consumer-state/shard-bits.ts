@@ -1,4 +1,4 @@
-/** A set of shards that may hold all of them, a bit for each. A Set takes 20 bytes for each. */
+/** A bit set of shards, for sets that may hold all of them. A Set takes 20 bytes per shard. */
 export class ShardBits {
   readonly #words: number[] = []
   #size = 0
@@ -19,7 +19,7 @@ export class ShardBits {
     if (this.has(shard)) this.#flip(shard, -1)
   }
 
-  /** In ascending order. None is left. */
+  /** Empties the set, and returns its shards in ascending order. */
   takeAll (): number[] {
     const shards: number[] = []
     this.#words.forEach((word, i) => {

@@ -1,52 +1,55 @@
 /**
- * The slices that one member of a consumer group reads (SPEC C24). An assignment takes effect
- * between two batches only, so a program can commit its batch before another member goes on.
+ * The slices that one member of a consumer group reads (SPEC C24). An assignment takes effect only
+ * between two batches, so the program can commit its batch before another member continues.
  *
- *   wanted   as the coordinator has said last, without those that a holder has refused since
- *   held     as the beats claim them, and as commits may count
- *   leaving  no longer wanted, and not read. They are held until they are released, which may be
- *            at any time. The consumer forgets them between two batches
- *   lost     given to another member while still held: work on them is late, and is aborted
+ *   wanted   in the coordinator's last assignment, and not refused by a replica since
+ *   held     claimed in the member's heartbeats; only these can be committed
+ *   leaving  no longer wanted, and no longer read. Still held until released, which can happen
+ *            at any time. The consumer drops their state between two batches
+ *   lost     given to another member while still held. Work on them is late, and is aborted
  */
 import type { Topology } from '../../engine/topology/topology.js'
 import type { SliceTerm } from '../groups/member-protocol.js'
 
-/** By slice. A map that was given out never changes. */
+/** The term of each slice. Such a map is never changed once it has been handed out. */
 export type Terms = ReadonlyMap<number, number>
 
 export class MemberShare {
   held: Terms = new Map()
-  /** Whether the coordinator has said that it has no more for this member at present. */
+  /** Whether the coordinator has said that no more slices are on their way to this member. */
   isStable = false
   #wanted = new Map<number, number>()
-  /** By slice, the least term under which it may be read again. */
+  /** By slice, the lowest term under which it may be read again. */
   readonly #fenced = new Map<number, number>()
-  /** The same for a slice that was to be given up: another member may have had it meanwhile. */
+  /** The same for slices that were revoked, because another member may have had them meanwhile. */
   readonly #spent = new Map<number, number>()
   /** By slice, the latest term under which it was lost. */
   readonly #lost = new Map<number, number>()
-  /** By held slice, for the work on it. */
+  /** By held slice, the controller that aborts the work on it. */
   readonly #aborts = new Map<number, AbortController>()
-  /** By slice, whether it was released. */
+  /** For each leaving slice, whether it has been released. */
   readonly #leaving = new Map<number, boolean>()
   #isDue = false
   #shardCount = 0
 
-  /** @param onNews is called when `beginLeaving` or `apply` has something to do */
-  constructor (private topology: Topology, private readonly onNews: () => void) {}
+  /** @param onChange called when `beginLeaving` or `apply` has something to do */
+  constructor (private topology: Topology, private readonly onChange: () => void) {}
 
   /** Whether `beginLeaving` or `apply` has something to do. */
   get isDue (): boolean {
     return this.#isDue
   }
 
-  /** After a split: the slices are the same, and have more shards. */
+  /** Follows a split or merge. The slices stay the same, but their shards change. */
   follow (topology: Topology): void {
     this.topology = topology
     this.#shardCount = this.shardsOf([...this.held.keys()]).length
   }
 
-  /** For the coordinator, which takes back a slice that has a later term. */
+  /**
+   * The lowest usable terms, for the heartbeat. The coordinator takes back a grant with a lower
+   * term.
+   */
   get fenced (): SliceTerm[] {
     return [...new Set([...this.#fenced.keys(), ...this.#spent.keys()])]
       .filter(slice => !this.held.has(slice)).map(slice => [slice, this.#leastTerm(slice)])
@@ -60,25 +63,33 @@ export class MemberShare {
     return this.#shardCount
   }
 
-  /** @param then whether it has the shard under the same term as then. Default: now */
+  /**
+   * Whether the member holds the shard under the same term as in `then`.
+   * @param then the terms at some earlier time. Default: the current ones
+   */
   has (shard: number, then = this.held): boolean {
     const slice = this.topology.sliceOf(shard)
     return then.has(slice) && then.get(slice) === this.held.get(slice)
   }
 
-  /** Whether a commit of the shard may count, which was read under these terms. */
+  /** Whether a position that was read under the terms `then` may still be committed. */
   mayCommit (shard: number, then = this.held): boolean {
     const slice = this.topology.sliceOf(shard)
     return this.has(shard, then) && (this.#fenced.get(slice) ?? 0) <= (then.get(slice) as number)
   }
 
-  /** Whether the member has the shard under the same term as then, and is not to lose it. */
+  /**
+   * Whether the member holds the shard under the same term as in `then`, and it is not being
+   * revoked.
+   */
   keeps (shard: number, then = this.held): boolean {
     const slice = this.topology.sliceOf(shard)
     return this.has(shard, then) && this.#wanted.get(slice) === then.get(slice)
   }
 
-  /** Work is left undone, so nothing of the slice is committed or read under that term any more. */
+  /**
+   * Gives up the shard's slice with work undone. Nothing more is read or committed under that term.
+   */
   abandon (shard: number, then = this.held): void {
     const slice = this.topology.sliceOf(shard)
     const later = (then.get(slice) ?? 0) + 1
@@ -92,7 +103,7 @@ export class MemberShare {
     return (this.#lost.get(slice) ?? -1) >= (then.get(slice) ?? Infinity)
   }
 
-  /** For work on a shard that is held now. It is aborted if the shard is lost. */
+  /** A signal for work on a shard that is held now. It is aborted if the shard is lost. */
   signalOf (shard: number): AbortSignal {
     return this.#aborts.getOrInsertComputed(
       this.topology.sliceOf(shard),
@@ -118,14 +129,14 @@ export class MemberShare {
     return [...this.#leaving.keys()]
   }
 
-  /** @returns the slices that are no longer wanted, each once */
+  /** @returns the slices that are no longer wanted. Each is returned only once */
   beginLeaving (): number[] {
-    const slices = beyond(this.held, this.#wanted).filter(slice => !this.#leaving.has(slice))
+    const slices = slicesNotIn(this.held, this.#wanted).filter(slice => !this.#leaving.has(slice))
     for (const slice of slices) this.#leaving.set(slice, false)
     return slices
   }
 
-  /** Gives these leaving slices up. The next `apply` names them as lost. */
+  /** Gives up these leaving slices. The next `apply` returns them as lost. */
   release (slices: readonly number[]): void {
     for (const slice of slices) this.#leaving.set(slice, true)
     this.held = new Map([...this.held].filter(([slice]) => this.#leaving.get(slice) !== true))
@@ -140,13 +151,16 @@ export class MemberShare {
     return slices.flatMap(slice => this.topology.shardsOfSlice(slice))
   }
 
-  /** For a request about these shards. The term of a slice that is not held is 0. */
+  /** The terms to send with a request about these shards. A slice that is not held has term 0. */
   termsOf (shards: readonly number[]): SliceTerm[] {
     const slices = new Set(shards.map(shard => this.topology.sliceOf(shard)))
     return [...slices].map(slice => [slice, this.held.get(slice) ?? 0])
   }
 
-  /** @returns whether all were taken */
+  /**
+   * Takes the coordinator's assignment.
+   * @returns false if some slices were ignored because their term is too old
+   */
   assigned (slices: readonly SliceTerm[]): boolean {
     const given = slices.filter(([slice]) => this.topology.includesSlice(slice))
     const usable = given.filter(([slice, term]) => term >= this.#leastTerm(slice))
@@ -154,7 +168,9 @@ export class MemberShare {
     return usable.length === given.length
   }
 
-  /** A holder has seen a later term. The refusal may be of a request under an earlier one. */
+  /**
+   * Notes that a replica has seen a later term. The refused request may predate the term held now.
+   */
   refused (shard: number, later: number): void {
     const slice = this.topology.sliceOf(shard)
     this.lose(slice, later)
@@ -175,11 +191,15 @@ export class MemberShare {
     }
     this.#isDue = [...this.#leaving.values()].includes(true) ||
       [...wanted.keys()].some(slice => !this.held.has(slice)) ||
-      beyond(this.held, wanted).some(slice => !this.#leaving.has(slice))
-    if (this.#isDue) this.onNews()
+      slicesNotIn(this.held, wanted).some(slice => !this.#leaving.has(slice))
+    if (this.#isDue) this.onChange()
   }
 
-  /** @returns slices. One under a new term is in both: another member may have had it meanwhile */
+  /**
+   * Applies the pending assignment.
+   * @returns the slices lost and gained. A slice with a new term is in both lists, because another
+   *   member may have had it meanwhile
+   */
   apply (): { readonly lost: number[], readonly gained: number[] } {
     const [before, lost] = [this.held, this.leaving.filter(slice => !this.held.has(slice))]
     for (const slice of lost) {
@@ -189,11 +209,14 @@ export class MemberShare {
     this.held = new Map([...this.#wanted, ...before])
     this.#isDue = false
     this.#shardCount = this.shardsOf([...this.held.keys()]).length
-    return { lost, gained: beyond(this.held, before) }
+    return { lost, gained: slicesNotIn(this.held, before) }
   }
 }
 
-/** For good. It has the whole placement group, whose digest tells that no hint was lost. */
+/**
+ * A fixed share for watching one key. It covers the key's whole placement group, because lost hints
+ * are detected by the digest of that group.
+ */
 export function shareOfKey (topology: Topology, key: string): MemberShare {
   const share = new MemberShare(topology, () => {})
   const group = topology.groupOf(topology.shardOf(key))
@@ -202,6 +225,6 @@ export function shareOfKey (topology: Topology, key: string): MemberShare {
   return share
 }
 
-function beyond (terms: Terms, others: Terms): number[] {
+function slicesNotIn (terms: Terms, others: Terms): number[] {
   return [...terms.keys()].filter(slice => others.get(slice) !== terms.get(slice))
 }

@@ -1,21 +1,24 @@
-/** A consumer group's committed cursors: read when a consumer starts, joined when it commits. */
-import { allOf, besides } from '../../engine/calls/all-of.js'
+/**
+ * Reads and writes the committed cursors of a consumer group. A consumer reads them when it starts.
+ * A replica joins each commit with the cursor that it has stored.
+ */
+import { allOf, asPartialFailure } from '../../engine/calls/all-of.js'
 import type { Call, CallOptions } from '../../engine/calls/call.js'
 import { MillpondError } from '../../engine/errors.js'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { piecesOf } from '../../engine/base/pieces.js'
-import { noHolder } from '../../replication/membership/router.js'
-import { mayGoOn, questionsOf } from '../../replication/messages/shard-lists.js'
-import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
-import type { Asked, ReadReply } from '../requests/request-protocol.js'
+import { chunksOf } from '../../engine/base/pieces.js'
+import { noReplica } from '../../replication/membership/router.js'
+import { mayHaveMore, splitIntoRequests } from '../../replication/messages/shard-lists.js'
+import { WITH_FALLBACK, isRetryable } from '../requests/ask/request-client.js'
+import type { RequestBody, ReadReply } from '../requests/request-protocol.js'
 import type { ConsumerContext } from '../context.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 
-const OTHERS = 'cursors of other shards may have been committed'
+const PARTLY_COMMITTED = 'cursors of other shards may have been committed'
 
-/** A shard whose cursor did not count, as the reply to a commit names it. */
-export type Standing = Readonly<ReadReply<'commit'>[number]>
+/** A shard in which a commit had no effect, with the term or generation and the reason. */
+export type RejectedCommit = Readonly<ReadReply<'commit'>[number]>
 
 export class Commits {
   readonly #scope: ConsumerScope
@@ -26,68 +29,72 @@ export class Commits {
 
   /**
    * Reads the committed cursors of these placement groups.
-   * @param call a silent holder leaves some of its time. Default: one for each question
-   * @returns the cursors found, and the placement groups that could not be asked about right now
+   * @param call one deadline for all requests, of which a silent replica gets only a part. Default:
+   *   a timeout for each request
+   * @returns the cursors found, and the placement groups for which no replica could answer
    */
   async read (
     groups: readonly number[],
     call?: Call,
-    demand: Pick<Asked<'cursors'>, 'mayBeOld' | 'isStart'> = {}
+    demand: Pick<RequestBody<'cursors'>, 'mayBeOld' | 'isStart'> = {}
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
-    const { context: { router, requests, limits }, holders, report, ending } = this.#scope
+    const { context: { router, requests, limits }, replicas, report, ending } = this.#scope
     const cursors: ShardCursor[] = []
     if (this.#scope.isWatch) return { cursors, left: [] }
     const { topology } = router
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
-    // Each page of an answer has its holder go through all shards of the question.
+    // Requests are kept small, because the replica scans all their shards for each page of its
+    // reply.
     const mostGroups = router.topology.groupsFor(limits.maxCursorsPerCommit)
-    const left = groups.filter(group => holders.of(group) === undefined)
-    if (left.length > 0) report.goesOnAfter(noHolder(router, left), shardsOf(left))
-    for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {
-      // A holder refuses a whole question for one placement group in which it is not proven.
-      const alike = groupedBy(ofHolder, group => router.isProvenAt(holder, group)).values()
-      for (const asked of [...alike].flatMap(some => piecesOf(some, mostGroups))) {
+    const left = groups.filter(group => replicas.of(group) === undefined)
+    if (left.length > 0) report.retrying(noReplica(router, left), shardsOf(left))
+    for (const [replica, ofReplica] of replicas.byReplica(groups, group => group)) {
+      // A replica refuses the whole request if it is not in sync for one of its placement groups.
+      const alike = groupedBy(ofReplica, group => router.isInSyncAt(replica, group)).values()
+      for (const asked of [...alike].flatMap(some => chunksOf(some, mostGroups))) {
         try {
           const found = await this.#allPages(
             asked,
-            question =>
+            request =>
               requests.ask(
-                holder,
+                replica,
                 'cursors',
-                { ...question, ...demand },
+                { ...request, ...demand },
                 call ?? requests.begin({ signal: ending }),
-                call === undefined ? undefined : BEFORE_OTHERS
+                call === undefined ? undefined : WITH_FALLBACK
               )
           )
           for (const cursor of found) cursors.push(cursor)
         } catch (error) {
-          if (ending.aborted || !mayBeAnswered(error)) throw error
-          report.goesOnAfter(error, shardsOf(asked))
+          if (ending.aborted || !isRetryable(error)) throw error
+          report.retrying(error, shardsOf(asked))
           left.push(...asked)
-          for (const group of asked) holders.moveOn(group, holder)
+          for (const group of asked) replicas.moveOn(group, replica)
         }
       }
     }
-    // The heirs of their shards would pass for shards without a cursor.
+    // After a split or merge the result is dropped, or the child shards would seem to have no
+    // cursor.
     return router.topology === topology ? { cursors, left } : { cursors: [], left: [...groups] }
   }
 
   /**
-   * Reads the committed cursors of one placement group at a proven holder, and waits for one.
-   * @throws as RequestClient.askHolder
+   * Reads the committed cursors of one placement group, and waits for an in-sync replica if
+   * necessary.
+   * @throws the errors of RequestClient.askReplica
    */
-  readProven (group: number, call: Call): Promise<ShardCursor[]> {
+  readInSync (group: number, call: Call): Promise<ShardCursor[]> {
     const { router, requests } = this.#scope.context
     return this.#allPages(
       [group],
-      question => requests.askHolder(router, group, 'cursors', question, call)
+      request => requests.askReplica(router, group, 'cursors', request, call)
     )
   }
 
   async #allPages (
     groups: number[],
-    ask: (question: Asked<'cursors'>) => Promise<ReadReply<'cursors'>>
+    ask: (request: RequestBody<'cursors'>) => Promise<ReadReply<'cursors'>>
   ): Promise<ShardCursor[]> {
     const { context: { router: { cache, topology: { shape } }, limits }, consumerGroup } =
       this.#scope
@@ -95,26 +102,26 @@ export class Commits {
     for (;;) {
       const page = await ask({ cache, shape, consumerGroup, groups, from: found.length })
       for (const cursor of page) found.push(cursor)
-      if (!mayGoOn(page, limits)) return found
+      if (!mayHaveMore(page, limits)) return found
     }
   }
 
   /**
-   * Commits cursors at a holder of each shard, with as few messages as their bounds allow.
-   * @returns the shards that another consumer of the group has started over: the commit did not
-   *   count there
-   * @throws UnavailableError, TimeoutError when a shard has none that answers in time, and
-   *   AbortedError. Each says that nothing changed only if no cursor may have been committed
+   * Commits cursors at a replica of each shard, in as few messages as the limits allow.
+   * @returns the shards in which the commit had no effect, because another consumer of the group
+   *   has started them over
+   * @throws UnavailableError or TimeoutError if no replica of a shard answers in time;
+   *   AbortedError. An error says that nothing changed only if no cursor can have been committed
    */
-  async write (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
+  async write (cursors: readonly ShardCursor[], call: Call): Promise<RejectedCommit[]> {
     if (this.#scope.isWatch) return []
-    const answers: Standing[][] = []
-    // All at once, the last ones would wait at their holder until they are given up.
-    for (const some of piecesOf(cursors, this.#scope.context.limits.maxCursorsInFlight)) {
+    const answers: RejectedCommit[][] = []
+    // If all were sent at once, the last ones would time out in the replica's queue.
+    for (const some of chunksOf(cursors, this.#scope.context.limits.maxCursorsInFlight)) {
       answers.push(
         await this.#writeAtOnce(some, call).catch((error: unknown) => {
           throw answers.length > 0 && error instanceof MillpondError
-            ? besides(error, OTHERS)
+            ? asPartialFailure(error, PARTLY_COMMITTED)
             : error
         })
       )
@@ -122,7 +129,7 @@ export class Commits {
     return this.#withoutFenced(answers.flat())
   }
 
-  #withoutFenced (others: Standing[]): Standing[] {
+  #withoutFenced (others: RejectedCommit[]): RejectedCommit[] {
     const { share, report } = this.#scope
     const fenced = others.filter(([, , why]) => why === 'fenced')
     for (const [shard, term] of fenced) share?.refused(shard, term)
@@ -130,66 +137,65 @@ export class Commits {
     return others.filter(([, , why]) => why !== 'fenced')
   }
 
-  async #writeAtOnce (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
-    const { context: { router: { topology }, limits }, holders } = this.#scope
-    const byHolder = holders.byHolder(cursors, ([shard]) => topology.groupOf(shard))
-    const withoutHolder = cursors.filter(([shard]) =>
-      holders.of(topology.groupOf(shard)) === undefined
+  async #writeAtOnce (cursors: readonly ShardCursor[], call: Call): Promise<RejectedCommit[]> {
+    const { context: { router: { topology }, limits }, replicas } = this.#scope
+    const byReplica = replicas.byReplica(cursors, ([shard]) => topology.groupOf(shard))
+    const withoutReplica = cursors.filter(([shard]) =>
+      replicas.of(topology.groupOf(shard)) === undefined
     )
     const answers = await allOf([
-      ...[...byHolder].flatMap(([holder, ofHolder]) =>
-        questionsOf(ofHolder, limits, limits.maxCursorsPerCommit).map(some =>
-          this.#writeAt(holder, some, call)
+      ...[...byReplica].flatMap(([replica, ofReplica]) =>
+        splitIntoRequests(ofReplica, limits, limits.maxCursorsPerCommit).map(some =>
+          this.#writeAt(replica, some, call)
         )
       ),
-      this.#writeAnywhere(withoutHolder, call)
-    ], OTHERS)
+      this.#writeAnywhere(withoutReplica, call)
+    ], PARTLY_COMMITTED)
     return answers.flat()
   }
 
   async #writeAt (
-    holder: string,
+    replica: string,
     some: readonly ShardCursor[],
     call: Call
-  ): Promise<Standing[]> {
+  ): Promise<RejectedCommit[]> {
     try {
       return await this.#scope.context.requests.ask(
-        holder,
+        replica,
         'commit',
         this.#commitOf(some),
         call,
-        BEFORE_OTHERS
+        WITH_FALLBACK
       )
     } catch (error) {
-      if (!mayBeAnswered(error)) throw error
-      // Committing twice joins to the same, so it does no harm that the holder may have some.
+      if (!isRetryable(error)) throw error
+      // Commits are idempotent, so it does no harm if that replica has applied some of them.
       return await this.#writeAnywhere(some, call).catch((next: unknown) => {
         throw next instanceof MillpondError && error.changed !== 'no'
-          ? besides(next, `node ${holder} may have applied the commit`)
+          ? asPartialFailure(next, `node ${replica} may have applied the commit`)
           : next
       })
     }
   }
 
   /**
-   * Commits the cursors of each placement group at whichever of its holders answers, and waits for
-   * one a while.
+   * Commits the cursors of each placement group at any replica that answers before the deadline.
    */
-  async #writeAnywhere (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
+  async #writeAnywhere (cursors: readonly ShardCursor[], call: Call): Promise<RejectedCommit[]> {
     const { context: { router, requests, limits } } = this.#scope
     const byGroup = groupedBy(cursors, ([shard]) => router.topology.groupOf(shard))
     const answers = await allOf(
       [...byGroup].flatMap(([group, ofGroup]) =>
-        questionsOf(ofGroup, limits, limits.maxCursorsPerCommit).map(some =>
-          requests.askHolder(router, group, 'commit', this.#commitOf(some), call)
+        splitIntoRequests(ofGroup, limits, limits.maxCursorsPerCommit).map(some =>
+          requests.askReplica(router, group, 'commit', this.#commitOf(some), call)
         )
       ),
-      OTHERS
+      PARTLY_COMMITTED
     )
     return answers.flat()
   }
 
-  #commitOf (cursors: readonly ShardCursor[]): Asked<'commit'> {
+  #commitOf (cursors: readonly ShardCursor[]): RequestBody<'commit'> {
     const { context: { router: { cache, topology } }, consumerGroup, share } = this.#scope
     return {
       cache,
@@ -201,13 +207,13 @@ export class Commits {
   }
 }
 
-/** The commits of a call that is about a consumer group. */
+/** Access to a group's cursors for a call that is not itself a consumer. */
 export function commitsOf (
   context: ConsumerContext,
   consumerGroup: string,
   options: CallOptions
 ): Commits {
-  // It is no consumer, whose troubles would be told as they come: the call says what failed.
+  // No consumer events are emitted, because the call itself reports what failed.
   const silent = { ...context, onEvent: () => {} }
   const signal = options.signal ?? new AbortController().signal
   return new Commits(new ConsumerScope(silent, consumerGroup, signal))

@@ -1,26 +1,23 @@
-/**
- * Consuming as a loop over batches. The consumer behind the loop is listed as long as it runs, and
- * says when and why it ends.
- */
-import { endable } from '../../engine/calls/endable.js'
-import { turnsOf } from '../../engine/turns.js'
+/** The loop over batches. Its consumer is registered while it runs, and reports why it ends. */
+import { interruptible } from '../../engine/calls/endable.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
-import { withGoneKeys } from '../cursors/gone-keys.js'
+import { withMissedDeletes } from '../cursors/gone-keys.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
 import { traceReceipt } from './delivery-spans.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 
 /**
- * The consumer begins with the first step of the loop.
- * @param closing aborted when the node or client closes: the iteration ends
+ * The consumer starts at the first step of the iteration.
+ * @param closing aborted when the node or client closes, which ends the iteration
  */
 export function consumeChecked (
   context: ConsumerContext,
   options: CheckedOptions,
   closing: AbortSignal
 ): AsyncGenerator<ConsumedBatch, void, undefined> {
-  return endable(returned => batchesOf(context, options, closing, returned))
+  return interruptible(returned => batchesOf(context, options, closing, returned))
 }
 
 async function* batchesOf (
@@ -44,7 +41,7 @@ async function* batchesOf (
       }
       if (options.knownKeys !== undefined && next.resets.length > 0) {
         const { ending } = consumer
-        const changes = await withGoneKeys(context, next, options.knownKeys, ending)
+        const changes = await withMissedDeletes(context, next, options.knownKeys, ending)
           .catch((error: unknown) => {
             if (!ending.aborted) throw error
           })
@@ -53,7 +50,7 @@ async function* batchesOf (
       }
       traceReceipt(context, options.group, next.changes)
       yield next
-      next = null // an idle consumer would keep its last batch
+      next = null // otherwise an idle consumer would retain its last batch
     }
   } catch (error) {
     why = 'error'
@@ -62,6 +59,6 @@ async function* batchesOf (
   } finally {
     context.consumers.remove(consumer)
     await consumer.close(why, problem)
-    await turnsOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
+    await timeSlicerOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
   }
 }

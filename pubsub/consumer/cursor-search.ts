@@ -1,14 +1,14 @@
 /**
- * Looks for the cursors that a consumer's group has committed, when the consumer starts (SPEC C8),
- * and when a member gains shards.
+ * Fetches the committed cursors of the group when a consumer starts (SPEC C8), and when a member
+ * gains shards.
  *
- *   a placement group:   unknown --a proven holder tells its cursors--> read from there
+ *   a placement group:   unknown --an in-sync replica returns its cursors--> read from there
  *
- * A holder that is not proven may have old cursors and old records, and would take the consumer
- * group back. The wait for a proven one can last minutes, where a store is away. So the search goes
- * on beside the reading of the other placement groups.
+ * A replica that is not in sync may have old cursors and old records, and would move the consumer
+ * group back. If a store is offline, waiting for an in-sync replica can take minutes. So the search
+ * runs in the background while the other placement groups are read.
  */
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { StartCursors } from './start-cursors.js'
 import type { Commits } from './commits.js'
@@ -16,21 +16,21 @@ import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
-import { passToHeirs } from '../../engine/topology/heirs.js'
+import { passToChildren } from '../../engine/topology/heirs.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
 export interface CursorSearchParts {
   readonly commits: Pick<Commits, 'read'>
   readonly beginning: Pick<StartCursors, 'settle'>
   readonly reader: Pick<ShardReader, 'resume'>
-  /** Is called when more placement groups can be read, and when the search has failed. */
-  readonly onNews: () => void
+  /** Called when more placement groups can be read, and when the search has failed. */
+  readonly onChange: () => void
 }
 
 export class CursorSearch {
   readonly #scope: ConsumerScope
   readonly #parts: CursorSearchParts
-  /** Of a member: the shards whose cursors it waits for. */
+  /** The shards that a member has gained, and whose cursors it is waiting for. */
   readonly #gained = new LazySet<number>()
   #isSearching = false
   #committedShards = 0
@@ -55,20 +55,20 @@ export class CursorSearch {
     const stop = onAbort(this.#scope.ending, () => pauses.end())
     this.#search(pauses).finally(stop).catch((error: unknown) => {
       this.#failure = { error }
-      this.#parts.onNews()
+      this.#parts.onChange()
     })
   }
 
   follow (topology: Topology): void {
-    passToHeirs(topology, this.#gained)
+    passToChildren(topology, this.#gained)
   }
 
   forget (shard: number): void {
     this.#gained.delete(shard)
   }
 
-  /** @throws the error that ended the search: trying again does not mend it */
-  assertGoing (): void {
+  /** @throws the non-retryable error that ended the search */
+  assertNotFailed (): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
@@ -88,27 +88,27 @@ export class CursorSearch {
   async #askOnce (): Promise<void> {
     const { context: { ports, router: { topology } }, positions, unheld, share, ending } =
       this.#scope
-    const { commits, beginning, reader, onNews } = this.#parts
-    const turns = turnsOf(ports)
-    // Cursors of other shards than those of the positions are looked for again.
+    const { commits, beginning, reader, onChange } = this.#parts
+    const turns = timeSlicerOf(ports)
+    // If the shards were split or merged meanwhile, the cursors are fetched again.
     const isOutdated = (): boolean => this.#scope.isBeforeSplit || positions.topology !== topology
     unheld.look()
     const [asked, then] = [[...positions.unknownGroups], share?.held]
-    // A shard that a member has lost and gained meanwhile may have a later cursor.
+    // A shard that the member lost and regained meanwhile may have a later cursor.
     const isAwaited = (shard: number): boolean =>
       share === undefined || (this.#gained.has(shard) && share.has(shard, then))
     const found = await commits.read(asked, undefined, { isStart: true })
-    if (isOutdated()) return onNews()
+    if (isOutdated()) return onChange()
     const unasked = new Set(found.left)
     const answered = asked.filter(group => !unasked.has(group))
     const begun = await beginning.settle(answered, found.cursors, isAwaited)
     const committed = new Map(found.cursors)
     for (const [shard, cursor] of begun.cursors) {
-      if (turns.isOverAtLast()) await turns.next()
+      if (turns.isOverSampled()) await turns.next()
       if (!isAwaited(shard) || isOutdated()) continue
       if (reader.resume(shard, cursor) && committed.get(shard) === cursor) this.#committedShards++
     }
-    if (isOutdated()) return onNews()
+    if (isOutdated()) return onChange()
     const left = new Set([...found.left, ...begun.left])
     if (left.size === asked.length || ending.aborted) return
     const known = new Set(asked.filter(group => !left.has(group)))
@@ -116,9 +116,10 @@ export class CursorSearch {
       if (known.has(topology.groupOf(shard)) && isAwaited(shard)) this.#gained.delete(shard)
     }
     for (const shard of this.#gained) known.delete(topology.groupOf(shard))
-    // Jobs that end after one batch would else read nothing but the first busy shard.
+    // Start at a random shard, or jobs that end after one batch would only ever read the first busy
+    // one.
     const chance = committed.size === 0 ? 0 : ports.random.uint32()
-    positions.knowAllBut([...positions.unknownGroups].filter(group => !known.has(group)), chance)
-    onNews()
+    positions.markKnownExcept([...positions.unknownGroups].filter(group => !known.has(group)), chance)
+    onChange()
   }
 }

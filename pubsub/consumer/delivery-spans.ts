@@ -1,11 +1,13 @@
-/** The spans of a consumer: one for each batch, and one for each call of a handler (SPEC O3). */
+/**
+ * Tracing: a consumer has one span for each batch, and one for each call of a handler (SPEC O3).
+ */
 import type { Change } from '../../engine/changes.js'
-import { spanned } from '../../replication/tracing/tracing.js'
+import { withSpan } from '../../replication/tracing/tracing.js'
 import type { ConsumerContext } from '../context.js'
 
 /**
- * Marks the moment at which a batch is given out. A batch without contexts has no span: it would
- * lead nowhere.
+ * Records the delivery of a batch. A batch without trace contexts gets no span, because that would
+ * link to nothing.
  */
 export function traceReceipt (
   { tracing, router: { cache } }: ConsumerContext,
@@ -19,8 +21,8 @@ export function traceReceipt (
 }
 
 /**
- * The handler with a span around each call; the handler itself where tracing is off. The span is a
- * child of the last write, so that one trace leads from the put to its effect.
+ * Wraps each call of the handler in a span, if tracing is on. The span is a child of the last
+ * write, so that one trace leads from the put to its effect.
  */
 export function tracedHandler<Terms extends { readonly attempt: number }> (
   { tracing, router: { cache } }: ConsumerContext,
@@ -32,6 +34,6 @@ export function tracedHandler<Terms extends { readonly attempt: number }> (
     const { shard, traceparents: links } = change
     const of = { cache, consumerGroup, shard, attempt: terms.attempt }
     const span = tracing.begin({ step: 'process', ...of, parent: links?.at(-1), links })
-    return spanned(span, () => span.within(() => handler(change, terms)))
+    return withSpan(span, () => span.within(() => handler(change, terms)))
   }
 }

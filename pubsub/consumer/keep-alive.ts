@@ -1,20 +1,20 @@
 /**
- * Tells the nodes that a consumer runs, so that its group does not expire (SPEC C18). Commits would
- * not do: a consumer of a quiet cache has nothing to commit, and nothing to poll.
- * All holders are told, as often as their heartbeats ask for it: twice an hour, as a rule.
+ * Notifies the nodes that a consumer is running, so that its group does not expire (SPEC C18).
+ * Commits are not enough, because a consumer of a quiet cache has nothing to poll or commit. All
+ * replicas are notified, as often as their heartbeats request, which is normally twice an hour.
  */
 import { intervals } from '../../engine/timing.js'
 import { Wake } from './wake.js'
 import type { Ports } from '../../engine/ports.js'
 import type { Router } from '../../replication/membership/router.js'
-import type { AskingSlots } from '../consumer-state/asking-slots.js'
+import type { RequestSlots } from '../consumer-state/asking-slots.js'
 import type { RequestClient } from '../requests/ask/request-client.js'
 
 export interface KeepAliveOptions {
   readonly router: Router
   readonly requests: RequestClient
   readonly ports: Ports
-  readonly slots: AskingSlots
+  readonly slots: RequestSlots
 }
 
 /** One loop for all consumers of a group in this process. */
@@ -26,7 +26,7 @@ export class KeepAlive {
     this.#options = options
   }
 
-  /** @returns to be called once, when the consumer ends */
+  /** @returns a function to call once, when the consumer ends */
   begin (consumerGroup: string): () => void {
     const group = this.#groups.get(consumerGroup) ?? { consumers: 0, ending: new AbortController() }
     this.#groups.set(consumerGroup, group)
@@ -39,7 +39,7 @@ export class KeepAlive {
   }
 }
 
-/** It never rejects: the polls tell of nodes that are away. */
+/** Never rejects, because the polls already report unreachable nodes. */
 async function keepAlive (
   { router, requests, ports, slots }: KeepAliveOptions,
   consumerGroup: string,
@@ -48,24 +48,24 @@ async function keepAlive (
   const pauses = new Wake(ports.timers)
   ending.addEventListener('abort', () => pauses.end(), { once: true })
   const request = { cache: router.cache, consumerGroup }
-  // Its question for the cursors of its group says the same.
-  let toldMs = ports.clock.monotonicMs()
-  const lookMs = (): number => Math.min(router.aliveMs, intervals.aliveLookMs)
+  // The consumer's request for its group's cursors counts as the first notification.
+  let notifiedMs = ports.clock.monotonicMs()
+  const checkMs = (): number => Math.min(router.aliveMs, intervals.aliveLookMs)
   for (;;) {
-    await pauses.sleep(lookMs())
+    await pauses.sleep(checkMs())
     if (ending.aborted) return
     const nowMs = ports.clock.monotonicMs()
-    if (nowMs + lookMs() <= toldMs + router.aliveMs) continue
-    const holders = [...router.topology.allGroups()].map(group => router.holders(group))
+    if (nowMs + checkMs() <= notifiedMs + router.aliveMs) continue
+    const replicas = [...router.topology.allGroups()].map(group => router.replicas(group))
     const outcomes = await Promise.allSettled(
-      [...new Set(holders.flat())].map(async node =>
+      [...new Set(replicas.flat())].map(async node =>
         await slots.run(
           ending,
           () => requests.ask(node, 'alive', request, requests.begin({ signal: ending }))
         )
       )
     )
-    const isHeard = outcomes.every(({ status }) => status === 'fulfilled')
-    if (isHeard && holders.every(({ length }) => length > 0)) toldMs = nowMs
+    const allAnswered = outcomes.every(({ status }) => status === 'fulfilled')
+    if (allAnswered && replicas.every(({ length }) => length > 0)) notifiedMs = nowMs
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The consumers of one node or client that run now, so that its status can show them. Consumers of
- * other nodes and clients never enter the list (SPEC C7), so its length is up to this program.
+ * The running consumers of one node or client, for its status. Consumers of other processes are
+ * never listed (SPEC C7), so only this program determines the length of the list.
  */
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 
@@ -23,7 +23,7 @@ export class LiveConsumers {
     this.#running.delete(consumer)
   }
 
-  /** In the order in which they began. @param most length of the list at most */
+  /** Lists at most `most` consumers, in the order in which they started. */
   status (most = Infinity): ConsumerStatus[] {
     const listed: ConsumerStatus[] = []
     for (const consumer of this.#running) {

@@ -1,4 +1,4 @@
-/** The options of a consumer and the batches it gives out: the public side of consuming. */
+/** The public types of consuming: the options of a consumer, their checks, and its batches. */
 import type { Change } from '../../engine/changes.js'
 import { ConfigError } from '../../engine/errors.js'
 import { assertSignal, type CallOptions } from '../../engine/calls/call.js'
@@ -177,29 +177,34 @@ export interface Numbering {
   readonly shardOf: (key: string) => number
 }
 
-/** Most records in a batch, where the program does not say. */
-export const USUAL_BATCH_SIZE = 500
+/** The default of `batchSize`. */
+export const DEFAULT_BATCH_SIZE = 500
 
-/** Options that were checked, with every default in its place. */
+/** Options that were checked, with all defaults filled in. */
 export type CheckedOptions =
   & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member' | 'filter' | 'knownKeys'>>
   & Pick<ConsumeOptions, 'signal' | 'knownKeys'>
   & {
     readonly from: CheckedFrom,
-    /** A watch has none. */
+    /** Undefined for a watch. */
     readonly member: CheckedMember | undefined,
-    /** Whether `from` has the cursors themselves, and not a function that gives them. */
+    /** Whether `from` holds the cursors themselves, not a function that returns them. */
     readonly hasFixedCursors: boolean,
     readonly filter: Filter | undefined,
-    /** For the watch of a key: no other placement group is read. */
+    /** For the watch of one key. Only that key's placement group is read. */
     readonly onlyKey?: string,
-    /** For a handling, which has work of several batches at a time. */
+    /** For `handle`, which works on several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
-    /** A handling with open work is not idle: its member would leave in the middle of that. */
+    /**
+     * Keeps `handle` from counting as idle while it has open work, which would make its member
+     * leave.
+     */
     readonly isBusy?: () => boolean,
-    /** For the Source of a DatabaseSink: a bound beside `batchSize` that changes as it runs. */
+    /**
+     * For the Source of a DatabaseSink: a second limit beside `batchSize` that changes at run time.
+     */
     readonly maxRecords?: () => number,
-    /** For a Source, which must not end as if it had read all. */
+    /** For a Source, which must not end as if it had read everything. */
     readonly onStalled?: () => void
   }
 
@@ -209,8 +214,8 @@ export const CONSUME_OPTIONS = ['group', 'from', 'member', 'filter', 'groupRateP
 const KNOWN: ReadonlySet<string> = new Set(CONSUME_OPTIONS)
 
 /**
- * @throws TypeError on options there are not, and on values of another type; ConfigError on values
- *   that cannot work; LimitError, ValueError on a group that cannot be stored;
+ * @throws TypeError for unknown options and values of the wrong type; ConfigError for values that
+ *   cannot work; LimitError or ValueError for a group name that cannot be stored;
  *   FutureVersionError
  */
 export function checkOptions (
@@ -224,7 +229,7 @@ export function checkOptions (
     ratePerSecond = Infinity,
     groupRatePerSecond = Infinity,
     batchBytes = Infinity,
-    batchSize = USUAL_BATCH_SIZE,
+    batchSize = DEFAULT_BATCH_SIZE,
     stopWhenIdleMs = Infinity,
     tellsCaughtUp = false,
     prefetch = true,
@@ -278,7 +283,7 @@ export function checkOptions (
   }
 }
 
-/** @throws ConfigError, LimitError, ValueError when it cannot be the name of a consumer group */
+/** @throws ConfigError, LimitError or ValueError if it is not a valid name for a consumer group */
 export function checkGroup (group: unknown, limits: Limits): asserts group is string {
   if (typeof group !== 'string' || group === '') {
     throw new ConfigError(
@@ -286,13 +291,15 @@ export function checkGroup (group: unknown, limits: Limits): asserts group is st
     )
   }
   checkText(group, 'group', limits.maxConsumerGroupBytes)
-  // SQLite's own functions and tools end a text there.
+  // SQLite's own functions and tools cut a string off at a NUL.
   if (group.includes('\0')) {
     throw new ConfigError(`group ${describe(group)} contains the character U+0000. Remove it`)
   }
 }
 
-/** @throws TypeError: a text would be compared like a number, and then added to like a text */
+/**
+ * @throws TypeError, because a string would pass the comparisons and then be concatenated in sums
+ */
 function assertNumber (option: string, value: unknown): void {
   if (typeof value !== 'number') {
     throw new TypeError(`${option} must be a number, got ${describe(value)}`)

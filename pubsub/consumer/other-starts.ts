@@ -1,40 +1,42 @@
 /**
- * The starts of other consumers of the group, from the answer to a commit until the next reading
- * acts on them (SPEC C11, C15). At the commit itself, a poll on its way would undo that.
+ * Shards that other consumers of the group have started over (SPEC C11, C15). The reply to a commit
+ * reveals them, and the next read acts on them. Acting at the commit would be undone by a poll that
+ * is in flight.
  */
 import { LazyMap } from '../../engine/lazy-collections.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { Standing } from './commits.js'
+import type { RejectedCommit } from './commits.js'
 
-export class OtherStarts {
+export class PeerResets {
   readonly #scope: ConsumerScope
   /** Shards that another consumer of the group has started over, with the generation it began. */
   readonly #started = new LazyMap<number, number>()
-  /** Shards of which the group may lack deletes, with the generation that does. */
+  /** Shards in which the group may have missed deletes, with the affected generation. */
   readonly #lacking = new LazyMap<number, number>()
 
   constructor (scope: ConsumerScope) {
     this.#scope = scope
   }
 
-  /** @param others the shards where a commit did not count */
-  note (others: readonly Standing[]): void {
+  /** @param others the shards in which a commit had no effect */
+  note (others: readonly RejectedCommit[]): void {
     const { positions, report, hasOwnCursors } = this.#scope
-    const news: number[] = []
+    const restarted: number[] = []
     for (const [shard, generation, why] of others) {
       const mayLack = why === 'lacks-deletes'
-      // The copy of such a program is as its own cursors say, whatever the group lacks.
+      // If the program stores its own cursors, its copy matches them, whatever the group has
+      // missed.
       if (hasOwnCursors) this.#started.set(shard, generation + Number(mayLack))
       else if (mayLack) this.#lacking.set(shard, generation)
       const known = this.#started.get(shard) ?? positions.generation(shard)
       const isNew = !hasOwnCursors && generation > known
       if (isNew) {
         this.#started.set(shard, generation)
-        news.push(shard)
+        restarted.push(shard)
       }
       if (hasOwnCursors || mayLack || isNew) positions.markDirty(shard)
     }
-    report.reset(news, 'group')
+    report.reset(restarted, 'group')
   }
 
   has (shard: number): boolean {
@@ -57,7 +59,10 @@ export class OtherStarts {
     return shards
   }
 
-  /** The shards in which the group is in a later generation than this consumer, with that one. */
+  /**
+   * The shards in which the group is in a later generation than this consumer, with that
+   * generation.
+   */
   takeStarted (): Array<[shard: number, generation: number]> {
     const { positions } = this.#scope
     const later = [...this.#started].filter(([shard, generation]) =>

@@ -1,20 +1,23 @@
 /**
  * The dead letters that a member was asked to replay (SPEC W8). Their records are read between two
- * polls and come as ordinary batches, so they have their place in the order of their keys. An
- * ordinary change that has the whole record counts as the replay too.
+ * polls and delivered as ordinary batches, which preserves the order per key. An ordinary change
+ * that carries the whole record also counts as the replay.
  */
 import type { Change } from '../../engine/changes.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ReplayedLetter } from '../groups/member-protocol.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import { decodeChanges } from '../requests/change-bytes.js'
 import type { Filter } from '../requests/filter.js'
 
 /** For each batch that has replays: the letters, by key. */
 export const replaysOfBatch = new WeakMap<object, ReadonlyMap<string, ReplayedLetter>>()
 
-/** A delete does not settle the letter of a record, because that letter now has the only copy. */
+/**
+ * A delete does not settle the dead letter of a record, because the letter then holds the only
+ * copy.
+ */
 export function settles ({ deleted }: Change, { isDelete }: ReplayedLetter): boolean {
   return !deleted || isDelete
 }
@@ -49,8 +52,9 @@ export class Replays {
   }
 
   /**
-   * Reads the record of one replay that is due. It never rejects: a replay must not end a consumer.
-   * @returns none if it has to be tried again, or was given up
+   * Reads the record of one replay that is due. Never rejects, because a replay must not end a
+   * consumer.
+   * @returns an empty list if the replay has to be retried, or was given up
    */
   async read (): Promise<Change[]> {
     const { clock } = this.scope.context.ports
@@ -60,14 +64,17 @@ export class Replays {
     const changes = nowMs > replay.untilMs
       ? []
       : await this.#request(key, replay.letter).catch((error: unknown) =>
-        mayBeAnswered(error) ? null : []
+        isRetryable(error) ? null : []
       )
     if (changes?.length === 0) this.#waiting.delete(key)
     replay.dueMs = clock.monotonicMs() + intervals.replayRetryMs
     return changes ?? []
   }
 
-  /** @returns null if the record cannot be given yet, and none if it is gone or filtered out */
+  /**
+   * @returns null if the record cannot be delivered yet; an empty list if it is gone or filtered
+   *   out
+   */
   async #request (key: string, { isDelete }: ReplayedLetter): Promise<Change[] | null> {
     const { context: { router, requests, limits }, positions, consumerGroup, share, ending } =
       this.scope
@@ -86,7 +93,7 @@ export class Replays {
       filter
     }
     const call = requests.begin({ signal: ending })
-    const reply = await requests.askHolder(
+    const reply = await requests.askReplica(
       router,
       topology.groupOf(shard),
       'redeliver',
@@ -96,7 +103,7 @@ export class Replays {
     return reply === null || !share.keeps(shard) ? null : decodeChanges(reply, shard, limits)
   }
 
-  /** Takes the replays that these changes fulfil. @returns their letters, by key */
+  /** Removes the replays that these changes fulfil, and returns their letters by key. */
   takeFulfilled (changes: readonly Change[]): Map<string, ReplayedLetter> | undefined {
     if (this.#waiting.size === 0) return undefined
     const fulfilled = new Map<string, ReplayedLetter>()

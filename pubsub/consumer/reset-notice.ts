@@ -1,23 +1,18 @@
-/**
- * The resets of a batch or a mark, and whether its program has looked at them (SPEC C36).
- *
- * A program that never reads `resets` cannot remove the rows whose deletes were missed. So it must
- * neither commit such a batch nor go on behind it. Watching the read needs no option that a program
- * could forget to set, or set without acting on it.
- */
 import { DeletesMissedError } from '../../engine/errors.js'
 
 export class ResetNotice {
   #isRead = false
 
-  /** @param missed those that may lack deletes, and have no `knownKeys` to replace them */
+  /** @param missed the shards that may have missed deletes which no `knownKeys` makes up for */
   constructor (
     readonly consumerGroup: string,
     readonly shards: readonly number[],
     readonly missed: readonly number[]
   ) {}
 
-  /** The shards, for the program. Millpond's own code uses `shards`, which counts as no look. */
+  /**
+   * Returns the shards to the program. Internal code uses `shards`, which does not count as a read.
+   */
   read (): readonly number[] {
     this.#isRead = true
     return this.shards
@@ -33,5 +28,5 @@ export class ResetNotice {
   }
 }
 
-/** By batch or mark. One without resets has none. */
+/** By batch or mark. Those without resets have no entry. */
 export const resetNoticeOf = new WeakMap<object, ResetNotice>()

@@ -1,6 +1,6 @@
 /**
- * Reads dirty shards: polls one holder for those that wait longest, moves their positions on, and
- * goes to another holder where one cannot answer.
+ * Reads dirty shards: polls one replica for those that wait longest, moves their positions on, and
+ * goes to another replica where one cannot answer.
  *
  * A shard is started over in three cases. A replica has dropped tombstones that the cursor had not
  * come to: then at once. A commit shows that the group has begun twice, and may have missed such
@@ -16,40 +16,42 @@
  */
 import type { Change } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor, followStart, isStart } from '../../engine/cursor.js'
-import { noHolder } from '../../replication/membership/router.js'
+import { noReplica } from '../../replication/membership/router.js'
 import { decodeChanges } from '../requests/change-bytes.js'
-import { GivenTraces } from '../requests/change-traces.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { DeliveredTraces } from '../requests/change-traces.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
-import type { Commits, Standing } from './commits.js'
-import { OtherStarts } from './other-starts.js'
+import type { Commits, RejectedCommit } from './commits.js'
+import { PeerResets } from './other-starts.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
-import { Polls, type PollWishes } from './polls.js'
+import { Polls, type PollOptions } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, textOfCursor, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { LazyMap, LazySet } from '../../engine/lazy-collections.js'
-import { passToHeirs } from '../../engine/topology/heirs.js'
+import { passToChildren } from '../../engine/topology/heirs.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
-export interface Reading {
+export interface ReadResult {
   readonly changes: readonly Change[]
-  /** Shards that are being read again from the start, each named once. */
+  /** Shards that are being read again from the start. Each is listed once. */
   readonly resets: readonly number[]
   readonly ends: ShardEnds
-  /** For a member: the positions before this reading, of the shards that have changes in it. */
+  /** For a member: the previous positions of the shards that have changes in this result. */
   readonly before?: readonly ShardPosition[]
-  /** Whether a filter has left out changes. */
-  readonly hasPassed: boolean
-  /** Nothing new came, and something is left that no replica could answer: try again in a while. */
+  /** Whether a filter has skipped changes. */
+  readonly hasSkipped: boolean
+  /**
+   * Nothing new arrived, and no replica could answer for some shard. The caller should retry later.
+   */
   readonly isStalled: boolean
 }
 
-export const NOTHING_READ: Reading = {
+export const NOTHING_READ: ReadResult = {
   changes: [],
   resets: [],
   ends: endsOf([]),
-  hasPassed: false,
+  hasSkipped: false,
   isStalled: true
 }
 
@@ -57,98 +59,104 @@ export class ShardReader {
   readonly #scope: ConsumerScope
   readonly #polls: Polls
   /**
-   * By placement group: the shards that the holder in use has answered for since one of them was
-   * behind there.
+   * By placement group: the shards that the replica in use has answered for, since it first
+   * reported being behind in one of them.
    */
   readonly #answered = new LazyMap<number, Set<number>>()
   /** Shards whose cursor moved since it was last committed. */
   readonly #uncommitted = new LazySet<number>()
-  /** Their cursors, and all that followed. It is only added to, and lacks nothing up to `moves`. */
-  #trail: { readonly cursors: ShardPosition[], moves: number } | undefined
+  /** An append-only log of the uncommitted cursors, which is complete up to the count `moves`. */
+  #uncommittedLog: { readonly cursors: ShardPosition[], moves: number } | undefined
   readonly #commits: Pick<Commits, 'write'>
   /** Shards that were started over, and whose start is not committed yet. */
   readonly #unsavedResets = new LazySet<number>()
-  /** Shards that were started over and that no reading has named yet: their first page does. */
+  /**
+   * Shards that were started over and not reported yet. The reset is reported with their first
+   * page.
+   */
   readonly #unreportedResets = new LazySet<number>()
-  /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
+  /** Shards in which the group was forgotten, and from which nothing has been read since. */
   readonly #forgotten = new LazySet<number>()
-  /** Shards whose latest start was asked for, and so is no sign of missed deletes. */
+  /** Shards that were started over on request, which is no sign of missed deletes. */
   readonly #replays = new LazySet<number>()
-  readonly #others: OtherStarts
-  readonly #traces: GivenTraces | undefined
+  readonly #others: PeerResets
+  readonly #traces: DeliveredTraces | undefined
 
-  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, wishes?: PollWishes) {
+  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, options?: PollOptions) {
     this.#scope = scope
-    this.#polls = new Polls(scope, wishes)
-    this.#others = new OtherStarts(scope)
+    this.#polls = new Polls(scope, options)
+    this.#others = new PeerResets(scope)
     this.#commits = commits
-    this.#traces = scope.context.tracing && new GivenTraces(scope.context.limits)
+    this.#traces = scope.context.tracing && new DeliveredTraces(scope.context.limits)
   }
 
   /**
-   * Polls the longest waiting dirty shards that share a holder.
-   * @param isEager whether the next page may be fetched ahead
-   * @throws errors that are not mended by trying again
+   * Polls the longest waiting dirty shards that share a replica.
+   * @param isEager whether the next page may be prefetched
+   * @throws only errors that are not retryable
    */
-  async read (limit: number, isEager = false): Promise<Reading> {
+  async read (limit: number, isEager = false): Promise<ReadResult> {
     const { context: { router, requests, limits }, positions, behindShards, report, ending } =
       this.#scope
-    this.#followOthers()
-    const [holder, shards] = this.#polls.due()
-    if (holder === undefined) {
+    this.#followPeerResets()
+    const [replica, shards] = this.#polls.due()
+    if (replica === undefined) {
       const dirty = [...positions.dirty()]
       const groups = new Set(dirty.map(shard => router.topology.groupOf(shard)))
-      report.goesOnAfter(noHolder(router, [...groups]), dirty)
+      report.retrying(noReplica(router, [...groups]), dirty)
       return NOTHING_READ
     }
-    this.#startOver(behindShards.takeOutOfPatience(shards))
+    this.#startOver(behindShards.takeTimedOut(shards))
     if (!await this.#saveResets()) return NOTHING_READ
     let pages: PollPage[]
     let changes: Change[]
     let first: ShardCursor[]
     try {
-      pages = await this.#polls.ask(holder, shards, limit)
+      pages = await this.#polls.ask(replica, shards, limit)
       const all = pages.map(page => page.decoded ?? decodeChanges(page.changes, page.shard, limits))
-      changes = ([] as Change[]).concat(...all) // flat() goes item by item
+      changes = ([] as Change[]).concat(...all) // faster than flat(), which goes item by item
       first = this.#registrationsOf(pages)
       if (first.length > 0) await this.#commits.write(first, requests.begin({ signal: ending }))
     } catch (error) {
-      if (ending.aborted || !mayBeAnswered(error)) throw error
-      report.goesOnAfter(error, shards)
-      for (const shard of shards) positions.markClean(shard) // those of other holders go first
-      for (const shard of shards) this.#avoid(holder, shard)
-      // A reply may have nothing but the first shard, which may be what fails.
+      if (ending.aborted || !isRetryable(error)) throw error
+      report.retrying(error, shards)
+      for (const shard of shards) positions.markClean(shard) // lets other replicas go first
+      for (const shard of shards) this.#avoid(replica, shard)
+      // Move the first shard to the end. A reply may hold only that shard, and it may be the cause
+      // of the failure.
       positions.markClean(shards[0] as number)
       positions.markDirty(shards[0] as number)
       return NOTHING_READ
     }
     const before = this.#scope.share && this.#positionsBefore(changes, first)
-    this.#take(pages, shards, holder)
+    this.#take(pages, shards, replica)
     changes = this.#traces?.attach(changes, pages) ?? changes
-    // Named without a page, a reset would be all that short-lived consumers ever get.
+    // A reset is reported only with a page, or short-lived consumers would never get anything but
+    // resets.
     const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
       .filter(shard => this.#unreportedResets.delete(shard))
     await this.#saveResets()
-    const hasPassed = pages.some(({ passed = 0 }) => passed > 0)
+    const hasSkipped = pages.some(({ passed = 0 }) => passed > 0)
     if (isEager && changes.length >= limit) this.#polls.prefetch(limit)
-    // Two holders that both lack something of one shard would have us go from one to the other, and
-    // read its whole group there each time, for as long as patience lasts. So an answer
-    // in which some are behind, and nothing has changed, is no progress.
+    // If two replicas are both behind in one shard, the consumer would alternate between them until
+    // the timeout, and read the whole placement group each time. So a reply without changes in
+    // which some shard is behind counts as a stall.
     return {
       changes,
       resets,
       ends: endsOf(pages),
       ...before && { before },
-      hasPassed,
-      isStalled: changes.length === 0 && !hasPassed &&
+      hasSkipped,
+      isStalled: changes.length === 0 && !hasSkipped &&
         (pages.length === 0 || pages.some(page => page.behind))
     }
   }
 
   /**
-   * For each first page of a shard, a cursor that covers no record, but has the state that the page
-   * was read from. Later tombstones wait for it, and it is reset if one is dropped all the same. A
-   * later generation needs none: its start is committed, and is told as a reset again.
+   * Builds the cursors that register the group in shards that it reads for the first time. Such a
+   * cursor covers no record, but carries the state that the page was read from. Later tombstones
+   * wait for it, and it is reset if one is purged anyway. A later generation needs no registration,
+   * because its start is committed and is reported as a reset again.
    */
   #registrationsOf (pages: readonly PollPage[]): ShardCursor[] {
     const { context: { limits }, positions, isWatch } = this.#scope
@@ -173,18 +181,19 @@ export class ShardReader {
     return [...new Map([...this.#scope.positions.at([...shards]), ...first])]
   }
 
-  /** Whether a reset of the shard was asked for, so that no program has to handle it. */
+  /** Whether the shard's reset was requested, in which case the program need not handle it. */
   isReplay (shard: number): boolean {
     return this.#replays.has(shard)
   }
 
-  /** Moves positions on as the pages say. Shards asked for that have no page stay dirty. */
-  #take (pages: readonly PollPage[], asked: readonly number[], holder: string): void {
+  /** Advances the positions by the pages. Requested shards without a page stay dirty. */
+  #take (pages: readonly PollPage[], asked: readonly number[], replica: string): void {
     const { positions, behindShards, report } = this.#scope
     const answered = new Set(pages.map(({ shard }) => shard))
     for (const shard of asked) {
-      const isLeft = !answered.has(shard) || positions.isDirty(shard) // by a hint meanwhile
-      // One that was left out keeps its place, unless all were: other holders have their turn then.
+      const isLeft = !answered.has(shard) || positions.isDirty(shard) // a hint arrived meanwhile
+      // A shard that the reply left out keeps its place in the queue. If the reply is empty, other
+      // replicas go first.
       if (answered.has(shard) || pages.length === 0) positions.markClean(shard)
       if (isLeft) positions.markDirty(shard)
     }
@@ -192,7 +201,7 @@ export class ShardReader {
     for (const page of pages) {
       this.#noteAnswer(page)
       if (page.behind) {
-        behindShards.add(page.shard, holder, page.unproven === true)
+        behindShards.add(page.shard, replica, page.unproven === true)
         positions.markDirty(page.shard)
         continue
       }
@@ -206,13 +215,13 @@ export class ShardReader {
       positions.moveTo(page.shard, page.cursor)
       if (positions.text(page.shard) !== before) this.#moved(page.shard)
       if (page.more) positions.markDirty(page.shard)
-      // Its program may have a copy from before, and lack deletes. Of an empty shard it has none.
-      if (this.#forgotten.has(page.shard) && !positions.isAnew(page.shard)) {
+      // The program may have an old copy that has missed deletes. It has no copy of an empty shard.
+      if (this.#forgotten.has(page.shard) && !positions.isRestarted(page.shard)) {
         this.#forgotten.delete(page.shard)
         this.#unreportedResets.add(page.shard)
       }
     }
-    for (const page of pages) if (page.behind) this.#avoidInTurn(holder, page.shard)
+    for (const page of pages) if (page.behind) this.#avoidOnceAnswered(replica, page.shard)
     if (behindShards.size === 0) this.#answered.clear()
     behindShards.tell()
     this.#startOver(reset)
@@ -227,8 +236,11 @@ export class ShardReader {
     }
   }
 
-  /** Goes back to the starts of others: before that, no commit of this consumer counts there. */
-  #followOthers (): void {
+  /**
+   * Adopts the generations that other consumers began. Until then, commits in those shards have no
+   * effect.
+   */
+  #followPeerResets (): void {
     const { positions, report, hasOwnCursors } = this.#scope
     const lacking = this.#others.takeLacking()
     this.#startOver(lacking)
@@ -237,26 +249,29 @@ export class ShardReader {
       if (this.#unsavedResets.has(shard)) continue
       positions.followStart(shard, generation, hasOwnCursors)
       if (hasOwnCursors) this.#uncommitted.add(shard)
-      else this.#uncommitted.delete(shard) // nothing was read from there yet
+      else this.#uncommitted.delete(shard) // nothing was read in this generation yet
     }
   }
 
-  /** Commits the starts of shards that start over. @returns whether none is left */
+  /**
+   * Commits the start cursors of the shards that start over.
+   * @returns whether all of them are committed now
+   */
   async #saveResets (): Promise<boolean> {
     const { context: { requests }, positions, report, ending } = this.#scope
     const shards = [...this.#unsavedResets]
     if (shards.length === 0) return true
-    let others: readonly Standing[]
+    let others: readonly RejectedCommit[]
     try {
       const call = requests.begin({ signal: ending })
       others = await this.#commits.write(cursorsAt(positions.at(shards)), call)
     } catch (error) {
-      if (ending.aborted || !mayBeAnswered(error)) throw error
-      report.goesOnAfter(error, shards)
+      if (ending.aborted || !isRetryable(error)) throw error
+      report.retrying(error, shards)
       return false
     }
-    // Another consumer of the group has started over too. This start has to count, or a consumer
-    // that follows would go on from where the other one was.
+    // Another consumer of the group has started over too. This start must win, or the next consumer
+    // would continue from the other one's position.
     for (const [shard, generation] of others) positions.startOver(shard, generation + 1)
     this.#unsavedResets.clear()
     for (const [shard] of others) this.#unsavedResets.add(shard)
@@ -267,44 +282,46 @@ export class ShardReader {
   }
 
   /**
-   * Goes on where the consumer group had come to when it ended.
-   * @returns whether it had come anywhere: it may have been forgotten since
+   * Resumes at the group's committed cursor.
+   * @returns false if the group was forgotten in this shard
    */
   resume (shard: number, cursor: Uint8Array): boolean {
     const { positions, hasOwnCursors } = this.#scope
     const isKnown = positions.resume(shard, cursor)
-    // A program whose own cursor is at the start has no copy of the shard, or has handled that.
-    if (hasOwnCursors ? positions.isAnew(shard) : positions.isReplay(shard)) {
+    // If the program's own cursor is at the start, it has no copy of the shard or has handled the
+    // reset.
+    if (hasOwnCursors ? positions.isRestarted(shard) : positions.isReplay(shard)) {
       this.#replays.add(shard)
     }
     if (!isKnown) {
       this.#forgotten.add(shard)
       return false
     }
-    // The consumer before this one may have ended before its program was told.
-    if (positions.isAnew(shard)) this.#unreportedResets.add(shard)
+    // The previous consumer may have ended before it reported the reset to the program.
+    if (positions.isRestarted(shard)) this.#unreportedResets.add(shard)
     return true
   }
 
   /**
-   * The starts of other consumers are told again with the next commit.
-   * @param anew merged shards that have to start over
+   * Follows a split or merge. The next commit reveals the generations of other consumers again.
+   * @param toRestart merged shards that have to start over
    */
-  follow (topology: Topology, parents: readonly number[], anew: ReadonlySet<number>): void {
+  follow (topology: Topology, parents: readonly number[], toRestart: ReadonlySet<number>): void {
     const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
-    passToHeirs(topology, this.#uncommitted, this.#replays, ...resets)
+    passToChildren(topology, this.#uncommitted, this.#replays, ...resets)
     for (const parent of parents) {
       if (this.#others.has(parent)) {
-        for (const it of topology.heirsOf(parent)) this.#uncommitted.add(it)
+        for (const it of topology.childrenOf(parent)) this.#uncommitted.add(it)
       }
       this.forget(parent)
     }
-    // One sibling at its start takes the other one there, whose program has to be told.
+    // If one of two merged siblings is at its start, the merged shard starts over, and the program
+    // must get a reset.
     const merged = parents.filter(it => topology.generations.isMergedSince(it))
     this.#startOver(
-      [...new Set(merged.flatMap(it => topology.heirsOf(it)))]
+      [...new Set(merged.flatMap(it => topology.childrenOf(it)))]
         .filter(it =>
-          anew.has(it) || (this.#scope.positions.isAnew(it) && !this.#forgotten.has(it))
+          toRestart.has(it) || (this.#scope.positions.isRestarted(it) && !this.#forgotten.has(it))
         )
     )
     this.#answered.clear()
@@ -316,7 +333,7 @@ export class ShardReader {
     positions.moveTo(shard, null)
     positions.markClean(shard)
     this.#others.forget(shard)
-    this.#trail = undefined
+    this.#uncommittedLog = undefined
     const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
     for (const shards of [behindShards, this.#uncommitted, this.#replays, ...resets]) {
       shards.delete(shard)
@@ -331,27 +348,27 @@ export class ShardReader {
   }
 
   /**
-   * Goes on to the next holder once this one was asked for all that waits in the placement group. A
-   * poll has a bound: two holders that are both behind would each be asked for one half of the
-   * shards for ever, and no shard would have been asked of both.
+   * Moves to the next replica only once this one has answered for all dirty shards of the placement
+   * group. A poll is limited in size, so two replicas that are both behind could otherwise each be
+   * asked for the same half of the shards forever, and no shard would be tried on both.
    */
-  #avoidInTurn (holder: string, shard: number): void {
+  #avoidOnceAnswered (replica: string, shard: number): void {
     const { context: { router: { topology } }, positions } = this.#scope
     const group = topology.groupOf(shard)
     const answered = this.#answered.get(group)
     const waits = positions.shardsOf(group).some(sibling =>
       positions.isDirty(sibling) && answered?.has(sibling) === false
     )
-    if (!waits) this.#avoid(holder, shard)
+    if (!waits) this.#avoid(replica, shard)
   }
 
-  /** Moves a shard's placement group on to the next holder, and keeps the shard dirty. */
-  #avoid (holder: string, shard: number): void {
-    const { context: { router: { topology } }, positions, holders } = this.#scope
+  /** Moves a shard's placement group on to the next replica, and keeps the shard dirty. */
+  #avoid (replica: string, shard: number): void {
+    const { context: { router: { topology } }, positions, replicas } = this.#scope
     const group = topology.groupOf(shard)
-    if (holders.moveOn(group, holder)) {
+    if (replicas.moveOn(group, replica)) {
       this.#answered.delete(group)
-      // the hints of the new holder were not listened to
+      // Hints from the new replica were ignored until now.
       for (const sibling of positions.shardsOf(group)) positions.markDirty(sibling)
     }
     positions.markDirty(shard)
@@ -362,33 +379,35 @@ export class ShardReader {
     return this.#scope.positions.at([...this.#uncommitted])
   }
 
-  /** As they are now, for later: a copy for each batch is quadratic where commits are rare. */
+  /**
+   * A lazy snapshot of `uncommitted`. A copy for each batch would be quadratic if commits are rare.
+   */
   uncommittedNow (): () => ShardPosition[] {
     const { moves } = this.#scope.positions
-    if (this.#trail?.moves !== moves) this.#trail = { cursors: this.uncommitted(), moves }
-    const { cursors, cursors: { length } } = this.#trail
+    if (this.#uncommittedLog?.moves !== moves) this.#uncommittedLog = { cursors: this.uncommitted(), moves }
+    const { cursors, cursors: { length } } = this.#uncommittedLog
     return () => [...new Map(cursors.slice(0, length))]
   }
 
   #moved (shard: number): void {
     const { size } = this.#uncommitted.add(shard)
-    const trail = this.#trail
-    if (trail === undefined || trail.cursors.length > size * 2) return
-    trail.cursors.push(...this.#scope.positions.at([shard]))
-    trail.moves++
+    const uncommittedLog = this.#uncommittedLog
+    if (uncommittedLog === undefined || uncommittedLog.cursors.length > size * 2) return
+    uncommittedLog.cursors.push(...this.#scope.positions.at([shard]))
+    uncommittedLog.moves++
   }
 
   /**
-   * Notes that these cursors were committed. Some shards may have moved on meanwhile.
-   * @param others shards where the commit did not count
+   * Notes that these cursors were committed. Some shards may have advanced meanwhile.
+   * @param others the shards in which the commit had no effect
    */
-  committed (cursors: readonly ShardPosition[], others: readonly Standing[]): void {
+  committed (cursors: readonly ShardPosition[], others: readonly RejectedCommit[]): void {
     const { positions } = this.#scope
-    this.#trail = undefined
-    const ofHeirs = others.flatMap(([shard, ...facts]) =>
-      positions.topology.heirsOf(shard).map((heir): Standing => [heir, ...facts])
+    this.#uncommittedLog = undefined
+    const ofChildren = others.flatMap(([shard, ...facts]) =>
+      positions.topology.childrenOf(shard).map((child): RejectedCommit => [child, ...facts])
     )
-    this.#others.note(ofHeirs)
+    this.#others.note(ofChildren)
     for (const [shard, cursor] of cursors) {
       if (positions.text(shard) === cursor) this.#uncommitted.delete(shard)
     }

@@ -13,17 +13,17 @@ import { pause } from '../../engine/base/pause.js'
 import { unlessAborted } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, inGeneration, startOf,
   type Cursor } from '../../engine/cursor.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
-import { inPlaceOf } from '../cursors/in-place.js'
+import { replacingCursor } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
-import { sharedBeginning } from '../member/shared-beginning.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { agreeOnStartTime } from '../member/shared-beginning.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import type { Commits } from './commits.js'
 
-/** To decode and encode cursors takes as long as to visit so many entries. */
+/** Decoding and encoding a shard's cursors takes as long as visiting this many entries. */
 const ITEMS_PER_SHARD = 8
 
 type ByShard = ReadonlyMap<number, Uint8Array>
@@ -32,7 +32,7 @@ export class StartCursors {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'read' | 'write'>
   readonly #from: CheckedFrom
-  /** Of a member: the earliest version-time among the members of its group. */
+  /** For a member: the earliest start time among the members of its group, as a version. */
   #shared = Infinity
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'read' | 'write'>, from: CheckedFrom) {
@@ -55,12 +55,13 @@ export class StartCursors {
   }
 
   /**
-   * Else a shard would begin at the `latest` of whichever member reads it first. A placement group
-   * without a proven holder does so: the others are not kept waiting for it.
+   * Commits the start position for all shards at once. Otherwise each shard would start at the
+   * `latest` of whichever member reads it first. That still happens in a placement group without an
+   * in-sync replica, so that it does not block the others.
    */
   async #beginAll (version: number): Promise<void> {
     const { context, context: { router, slots, pace, ports }, consumerGroup, ending } = this.#scope
-    this.#shared = await sharedBeginning(context, consumerGroup, version, { signal: ending })
+    this.#shared = await agreeOnStartTime(context, consumerGroup, version, { signal: ending })
     const untilMs = ports.clock.monotonicMs() + pace().failureTimeoutMs
     for (let groups = [...router.topology.allGroups()];;) {
       const { cursors, left } = await this.#commits.read(groups, undefined, { isStart: true })
@@ -72,8 +73,8 @@ export class StartCursors {
   }
 
   /**
-   * Own cursors become positions at once: the cursor of a batch has to have them all, also those of
-   * placement groups that cannot be read yet.
+   * Turns the program's cursors into positions at once. The cursor of a batch must cover all
+   * shards, including those of placement groups that cannot be read yet.
    */
   async #takeOwn (): Promise<void> {
     const { positions } = this.#scope
@@ -84,24 +85,25 @@ export class StartCursors {
   async #load (shards: readonly number[]): Promise<ByShard> {
     const [{ context, home, ending }, from] = [this.#scope, this.#from]
     if (from.kind !== 'own' || shards.length === 0) return new Map()
-    // The program may have its cursors under the numbers of parents.
+    // The program may have stored its cursors under the numbers of parent shards.
     const parents = new Set(shards.flatMap(shard => home.topology.ancestorsOf(shard)))
     const texts = await unlessAborted(from.textsOf([...parents, ...shards]), ending, 'no')
-    return await inTurns(joinTexts(texts, home, context.limits), context) ?? new Map()
+    return await runInSlices(joinTexts(texts, home, context.limits), context) ?? new Map()
   }
 
   /**
-   * @param committed the group's cursors in these placement groups
-   * @param isAwaited which of their shards are about to be read
-   * @returns the cursors to go on at, and the placement groups to try again
-   * @throws as `prepare`
+   * Decides and commits the start position in these placement groups.
+   * @param committed the consumer group's cursors in them
+   * @param isAwaited selects the shards that are about to be read
+   * @returns the cursors to resume at, and the placement groups to retry
+   * @throws the errors of `prepare`
    */
   async settle (
     groups: readonly number[],
     committed: readonly ShardCursor[],
     isAwaited: (shard: number) => boolean
   ): Promise<{ readonly cursors: readonly ShardCursor[], readonly left: readonly number[] }> {
-    const { context: { requests, router: { topology }, limits }, holders, report, ending } =
+    const { context: { requests, router: { topology }, limits }, replicas, report, ending } =
       this.#scope
     const from = this.#from
     if (from.kind === 'earliest') return { cursors: committed, left: [] }
@@ -109,21 +111,21 @@ export class StartCursors {
     const shardsOf = (some: readonly number[]): number[] =>
       some.flatMap(group => topology.shardsOf(group)).filter(isAwaited)
     const loaded = this.#scope.hasFixedCursors ? undefined : await this.#load(shardsOf(groups))
-    const left = groups.filter(group => holders.of(group) === undefined)
-    for (const [holder, some] of holders.byHolder(groups, group => group)) {
+    const left = groups.filter(group => replicas.of(group) === undefined)
+    for (const [replica, some] of replicas.byReplica(groups, group => group)) {
       const shards = shardsOf(some)
       try {
-        const news = from.kind === 'time'
-          ? await this.#atTime(holder, shards, cursors, from.since())
-          : await this.#ofProgram(shards, cursors, loaded)
-        const pieces = news.length / limits.maxCursorsInFlight
-        await this.#commits.write(news, requests.begin({ signal: ending }, pieces))
-        for (const [shard, cursor] of news) cursors.set(shard, cursor)
+        const toCommit = from.kind === 'time'
+          ? await this.#atTime(replica, shards, cursors, from.since())
+          : await this.#fromOwnCursors(shards, cursors, loaded)
+        const chunks = toCommit.length / limits.maxCursorsInFlight
+        await this.#commits.write(toCommit, requests.begin({ signal: ending }, chunks))
+        for (const [shard, cursor] of toCommit) cursors.set(shard, cursor)
       } catch (error) {
-        if (ending.aborted || !mayBeAnswered(error)) throw error
-        report.goesOnAfter(error, shards)
+        if (ending.aborted || !isRetryable(error)) throw error
+        report.retrying(error, shards)
         left.push(...some)
-        for (const group of some) holders.moveOn(group, holder)
+        for (const group of some) replicas.moveOn(group, replica)
       }
     }
     const isLeft = new Set(left)
@@ -131,19 +133,19 @@ export class StartCursors {
   }
 
   async #atTime (
-    holder: string,
+    replica: string,
     shards: readonly number[],
     committed: ByShard,
     version: number
   ): Promise<ShardCursor[]> {
     const generations = new Map<number, number>()
     await this.#each(shards, shard => {
-      const standing = this.#decoded(shard, committed.get(shard))
-      // An expired group has missed changes, and its program is told so by a reset.
+      const stored = this.#decoded(shard, committed.get(shard))
+      // An expired group has missed changes, so it keeps its marker and its program gets a reset.
       if (
-        standing === undefined || (standing.isForgotten === true && standing.isExpired !== true)
+        stored === undefined || (stored.isForgotten === true && stored.isExpired !== true)
       ) {
-        generations.set(shard, standing?.generation ?? 0)
+        generations.set(shard, stored?.generation ?? 0)
       }
     })
     const { context, context: { requests }, ending } = this.#scope
@@ -151,33 +153,33 @@ export class StartCursors {
       context,
       [...generations.keys()],
       Math.min(version, this.#shared),
-      request => requests.ask(holder, 'seek', request, requests.begin({ signal: ending }))
+      request => requests.ask(replica, 'seek', request, requests.begin({ signal: ending }))
     )
-    const news: ShardCursor[] = []
+    const toCommit: ShardCursor[] = []
     await this.#each(found, ([shard, bytes]) => {
       const cursor = this.#decoded(shard, bytes) as Cursor
-      news.push([shard, encodeCursor(inGeneration(cursor, generations.get(shard) ?? 0))])
+      toCommit.push([shard, encodeCursor(inGeneration(cursor, generations.get(shard) ?? 0))])
     })
-    return news
+    return toCommit
   }
 
-  async #ofProgram (
+  async #fromOwnCursors (
     shards: readonly number[],
     committed: ByShard,
     loaded?: ByShard
   ): Promise<ShardCursor[]> {
-    const news: ShardCursor[] = []
+    const toCommit: ShardCursor[] = []
     await this.#each(shards, shard => {
       const given = loaded ? loaded.get(shard) : this.#scope.positions.cursor(shard)
       const own = this.#decoded(shard, given ?? undefined)
-      const standing = this.#decoded(shard, committed.get(shard))
-      // The mark of a forgotten group is a start already.
-      if (own === undefined && (standing === undefined || standing.isForgotten === true)) return
-      const bytes = encodeCursor(inPlaceOf(own ?? startOf(shard), standing))
+      const stored = this.#decoded(shard, committed.get(shard))
+      // The marker of a forgotten group already is a start cursor.
+      if (own === undefined && (stored === undefined || stored.isForgotten === true)) return
+      const bytes = encodeCursor(replacingCursor(own ?? startOf(shard), stored))
       const before = committed.get(shard)
-      if (before === undefined || Buffer.compare(before, bytes) !== 0) news.push([shard, bytes])
+      if (before === undefined || Buffer.compare(before, bytes) !== 0) toCommit.push([shard, bytes])
     })
-    return news
+    return toCommit
   }
 
   #decoded (shard: number, bytes: Uint8Array | undefined): Cursor | undefined {
@@ -186,6 +188,6 @@ export class StartCursors {
 
   async #each<T> (items: Iterable<T>, visit: (item: T) => unknown): Promise<void> {
     const { context } = this.#scope
-    await inTurns(eachInSteps(items, context.limits, visit, () => ITEMS_PER_SHARD), context)
+    await runInSlices(eachInSteps(items, context.limits, visit, () => ITEMS_PER_SHARD), context)
   }
 }

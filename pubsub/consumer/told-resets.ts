@@ -1,13 +1,14 @@
 /**
- * Shards that a program was told to forget, until its next commit (SPEC C16).
+ * Resets that were delivered to the program, until its next commit (SPEC C16).
  *
- * Two consumers of a group may both be told, and keep one copy. The slower program then forgets
- * what the other one has written and committed. So that commit must count no longer:
+ * Two consumers of a group may get the same reset while they write to one copy. The slower program
+ * then drops records that the other has already written and committed, so that commit must be
+ * invalidated:
  *
- *   told --commit--> the group's cursor is still this start: nothing more to do
- *                --> it is another one: a later start takes its place, and all read from there
+ *   delivered --commit--> the group's cursor is still this start: nothing more to do
+ *                     --> it has moved: commit a later start, and all consumers read from there
  *
- *   invariants   no running consumer is told of that later start, so none answers it with another
+ * No running consumer gets that later start as a reset, so none responds with yet another one.
  */
 import type { Call } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, followStart, startOf } from '../../engine/cursor.js'
@@ -19,15 +20,18 @@ import { LazyMap } from '../../engine/lazy-collections.js'
 /** By shard, the generation of a start. */
 export type Starts = ReadonlyMap<number, number>
 
-export class ToldResets {
+export class DeliveredResets {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'write'>
   readonly #onStarted: (starts: Starts) => void
-  readonly #told = new LazyMap<number, number>()
-  /** Later starts that were sent: a repeated commit must not take them for those of another. */
+  readonly #delivered = new LazyMap<number, number>()
+  /**
+   * Later starts that this consumer has sent. A repeated commit must not mistake them for another
+   * consumer's.
+   */
   readonly #sent = new LazyMap<number, number>()
 
-  /** @param onStarted hears of later starts, from which this consumer has to read too */
+  /** @param onStarted called with the later starts, from which this consumer has to read too */
   constructor (
     scope: ConsumerScope,
     commits: Pick<Commits, 'write'>,
@@ -38,30 +42,36 @@ export class ToldResets {
     this.#onStarted = onStarted
   }
 
-  /** Notes the resets of a batch. @returns all that its program has forgotten when it commits */
+  /**
+   * Records the resets of a batch.
+   * @returns all resets that the program will have applied when it commits that batch
+   */
   tell (shards: readonly number[]): Starts {
     for (const shard of shards) {
-      this.#told.set(shard, this.#scope.positions.generation(shard))
+      this.#delivered.set(shard, this.#scope.positions.generation(shard))
       this.#sent.delete(shard)
     }
-    return new Map(this.#told)
-  }
-
-  /** For a program that has done this forgetting, and may commit nothing. */
-  settlerOf (told: Starts): () => Promise<unknown> {
-    return async () => await this.settle(told, [], this.#scope.context.requests.begin({}))
+    return new Map(this.#delivered)
   }
 
   /**
-   * Call it before the cursors of that batch are committed.
-   * @returns the cursors to commit. In a later start they cover no record, since another program
-   *   may have forgotten these. They only say that this one has done its forgetting
-   * @throws as Commits.write
+   * Returns a function that settles these resets, for a program that has applied them and may never
+   * commit.
    */
-  async settle (told: Starts, cursors: readonly ShardCursor[], call: Call): Promise<ShardCursor[]> {
+  settlerOf (delivered: Starts): () => Promise<unknown> {
+    return async () => await this.settle(delivered, [], this.#scope.context.requests.begin({}))
+  }
+
+  /**
+   * Call it before the cursors of the batch are committed.
+   * @returns the cursors to commit. After a later start they cover no record, because another
+   *   program may have dropped those records. They only say that this program has applied its reset
+   * @throws the errors of Commits.write
+   */
+  async settle (delivered: Starts, cursors: readonly ShardCursor[], call: Call): Promise<ShardCursor[]> {
     const isOpen = ([shard, generation]: [number, number]): boolean =>
-      this.#told.get(shard) === generation
-    const open = new Map([...told].filter(isOpen))
+      this.#delivered.get(shard) === generation
+    const open = new Map([...delivered].filter(isOpen))
     const later = new Map([...this.#sent].filter(([shard]) => open.has(shard)))
     for (let starts = [...new Map([...open, ...later])]; starts.length > 0;) {
       const others = await this.#commits.write(
@@ -71,11 +81,11 @@ export class ToldResets {
       starts = others.map(([shard, generation]) => [shard, generation + 1])
       for (const [shard, generation] of starts) {
         later.set(shard, generation)
-        if (this.#told.get(shard) === told.get(shard)) this.#sent.set(shard, generation)
+        if (this.#delivered.get(shard) === delivered.get(shard)) this.#sent.set(shard, generation)
       }
     }
-    for (const [shard] of [...told].filter(isOpen)) {
-      this.#told.delete(shard)
+    for (const [shard] of [...delivered].filter(isOpen)) {
+      this.#delivered.delete(shard)
       this.#sent.delete(shard)
     }
     if (later.size > 0) this.#onStarted(later)

@@ -1,4 +1,4 @@
-/** Waiting that an event, or the end of the consumer, can cut short. */
+/** A wait that an event, or the end of the consumer, can cut short. */
 import type { Timers } from '../../engine/ports.js'
 
 export class Wake {
@@ -7,13 +7,13 @@ export class Wake {
   #ended = false
   #resolve: (() => void) | undefined
   /** Ends a sleep that is under way. */
-  #rouse: (() => void) | undefined
+  #endSleep: (() => void) | undefined
 
   constructor (timers: Timers) {
     this.#timers = timers
   }
 
-  /** Ends a wait at once, or the next one where none is under way. */
+  /** Ends the current wait at once, or the next one if none is under way. */
   now (): void {
     if (this.#resolve === undefined) this.#pending = true
     else this.#resolve()
@@ -22,7 +22,7 @@ export class Wake {
   /** Ends every wait and sleep at once, now and from now on. */
   end (): void {
     this.#ended = true
-    this.#rouse?.()
+    this.#endSleep?.()
     this.now()
   }
 
@@ -46,9 +46,9 @@ export class Wake {
   async sleep (forMs: number): Promise<void> {
     if (this.#ended) return
     await new Promise<void>(resolve => {
-      const timer = this.#timers.after(forMs, () => this.#rouse?.())
-      this.#rouse = () => {
-        this.#rouse = undefined
+      const timer = this.#timers.after(forMs, () => this.#endSleep?.())
+      this.#endSleep = () => {
+        this.#endSleep = undefined
         timer.cancel()
         resolve()
       }

@@ -1,4 +1,6 @@
-/** The cursors that a batch gives to its program. Most programs never ask, so texts come late. */
+/**
+ * The cursors that a batch exposes. Most programs never read them, so the strings are built lazily.
+ */
 import { cursorsAt, type Positions, type ShardPosition } from '../consumer-state/positions.js'
 import { textOfCursors, type CursorHome } from './cursor-text.js'
 
@@ -9,7 +11,7 @@ export class BatchCursors {
   #whole: string | undefined
   #byShard: ReadonlyMap<number, string> | undefined
 
-  /** One for each batch, in the turn in which that is made. */
+  /** Create one for each batch, synchronously with the batch. */
   constructor (positions: Positions, home: CursorHome) {
     this.#home = home
     this.#all = positions.history.now()

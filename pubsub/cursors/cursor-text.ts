@@ -1,15 +1,16 @@
 /**
- * Cursors as programs keep them: texts that fit into JSON and into a column (SPEC C22). One text
- * has the cursors of any number of shards, so a program may store one text or a row for each shard.
+ * Cursors as programs store them: strings that fit into JSON and into a column (SPEC C22). One
+ * string holds the cursors of any number of shards, so a program can store one string or a row per
+ * shard.
  *
  *   text    "mp1." base64url(body, checksum of the body)
  *   body    hash of the cache's name, its number of shards, list of (shard, cursor), history?
  *
- * A text from before a split or a merge is valid for the heirs of its shards (SPEC R64). The number
- * of shards is the first one. The history is left out where there is none.
+ * A string from before a split or merge is valid for the child shards (SPEC R64). The number of
+ * shards is the one that the cache was created with. An empty history is left out.
  *
- * The cluster is not named. Another cluster has not seen what the cursors have, so its shards are
- * read anew (SPEC C12). That is right for a cache that was moved there.
+ * The string does not name the cluster. Another cluster has not seen what the cursors cover, so its
+ * shards are read again (SPEC C12). That is correct for a cache that was moved there.
  */
 import { checksum32, hash32 } from '../../engine/base/hash.js'
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
@@ -21,12 +22,12 @@ import type { Limits } from '../../engine/limits.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import { firstShards, Topology } from '../../engine/topology/topology.js'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { passedOn } from '../../engine/split/inherited-cursors.js'
+import { inheritCursors } from '../../engine/split/inherited-cursors.js'
 import { doublingsOf } from '../../engine/topology/generations.js'
 
 const PREFIX = 'mp1.'
 const OF_ANY_RELEASE = /^mp\d+\./
-/** To decode a cursor takes as long as to visit so many entries. */
+/** Decoding a cursor takes as long as visiting this many entries. */
 const ITEMS_PER_CURSOR = 4
 
 export type ShardCursor = readonly [shard: number, cursor: Uint8Array]
@@ -52,16 +53,17 @@ export function textOfCursors (home: CursorHome, cursors: readonly ShardCursor[]
   return PREFIX + Buffer.concat([body, checksum]).toString('base64url')
 }
 
-/** Whether it is meant as a cursor. It may be damaged. */
+/** Whether the string is meant as a cursor. It may still be damaged. */
 export function looksLikeCursor (text: string): boolean {
   return OF_ANY_RELEASE.test(text.trimStart())
 }
 
 /**
- * By shard or parent, the cursor that is furthest on among all texts.
- * @param only the shards that are wanted, with their parents: others are not decoded. Default: all
- * @throws CursorError where a text is damaged, of a newer release, or of another cache;
- *   UnavailableError where it is from after a split that this process has not heard of yet
+ * Joins the cursors of all strings, separately for each shard number. Parents keep their own
+ * numbers.
+ * @param only the wanted shards. Only their cursors and their parents' are decoded. Default: all
+ * @throws CursorError if a string is damaged, or from a newer release or another cache;
+ *   UnavailableError if it is from after a split that this process does not know of yet
  */
 export function* joinByNumber (
   texts: readonly string[],
@@ -75,7 +77,7 @@ export function* joinByNumber (
   }
   const { topology } = home
   const isWanted = (shard: number): boolean =>
-    only === undefined || topology.heirsOf(shard).some(heir => only.has(heir))
+    only === undefined || topology.childrenOf(shard).some(child => only.has(child))
   yield* eachInSteps(all(), limits, ([shard, bytes]) => {
     if (shard >= topology.numbers) {
       throw new UnavailableError(
@@ -95,8 +97,9 @@ export function* joinByNumber (
 }
 
 /**
- * The same by shard alone, for the texts of one reader: it has come further in an heir than in the
- * parents of that. @throws as joinByNumber
+ * Like joinByNumber, but resolves parents into the current shards. The strings must come from one
+ * reader, whose cursor in a child shard is always ahead of its cursors in the parents.
+ * @throws the errors of joinByNumber
  */
 export function* joinTexts (
   texts: readonly string[],
@@ -108,8 +111,8 @@ export function* joinTexts (
   const families = isToInherit ? groupedBy([...joined], ([shard]) => topology.firstOf(shard)) : []
   yield* eachInSteps(families, limits, ([, family]) => {
     for (const [shard] of family) joined.delete(shard)
-    const heirs = passedOn(family.map(([it, bytes]) => decodeCursor(bytes, it, limits)), topology)
-    for (const it of heirs) joined.set(it.shard, encodeCursor(it))
+    const children = inheritCursors(family.map(([it, bytes]) => decodeCursor(bytes, it, limits)), topology)
+    for (const it of children) joined.set(it.shard, encodeCursor(it))
   }, ([, family]) => family.length * ITEMS_PER_CURSOR)
   return joined
 }
@@ -140,7 +143,10 @@ function* cursorsIn (text: string, { cache, topology }: CursorHome): Generator<S
   for (let left = reader.count(); left > 0; left--) yield [reader.count(), reader.bytes()]
 }
 
-/** The parents of a shard, the youngest first. @param text an intact cursor of its cache */
+/**
+ * The ancestors of a shard according to a cursor's history, the most recent first.
+ * @param text an intact cursor of the shard's cache
+ */
 export function ancestorsBy (text: string, shard: number): number[] {
   const bytes = Buffer.from(text.slice(PREFIX.length), 'base64url')
   const reader = new ByteReader(bytes.subarray(0, -4))

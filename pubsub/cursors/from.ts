@@ -1,9 +1,9 @@
-/** The option `from` of a consumer: where it begins (SPEC C22, C23). */
+/** The option `from`, which says where a consumer starts (SPEC C22, C23). */
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { looksLikeCursor } from './cursor-text.js'
 
-/** Any text, without swallowing the words beside it in an editor's list. */
+/** Any string. Unlike `string`, this keeps the literals of a union visible to autocompletion. */
 type AnyText = string & Record<never, never>
 
 type Stored = AnyText | readonly string[]
@@ -21,15 +21,18 @@ export type CheckedFrom =
   | { readonly kind: 'time', readonly since: () => number }
   | { readonly kind: 'own', readonly textsOf: (shards: readonly number[]) => Promise<string[]> }
 
-/** The version of a time. Default: now, as HybridClock.present. @throws FutureVersionError */
+/**
+ * Converts a time to a version. The default is now, as in HybridClock.present.
+ * @throws FutureVersionError
+ */
 export type VersionAt = (atMs?: number) => () => number
 
 const EARLIEST: CheckedFrom = { kind: 'earliest' }
-const WHAT =
+const EXPECTED_FROM =
   "'earliest', 'latest', a Date, milliseconds since 1970, the cursor of a batch, a list of " +
   'such cursors, or a function that returns them'
-/** Less is before 1973, and more probably a number of seconds. */
-const LEAST_MS = 1e11
+/** A smaller time is before 1973, and is more likely a number of seconds. */
+const MIN_TIME_MS = 1e11
 
 /** @throws TypeError, ConfigError, FutureVersionError */
 export function checkFrom (from: unknown, versionAt: VersionAt, name = 'from'): CheckedFrom {
@@ -44,7 +47,7 @@ export function checkFrom (from: unknown, versionAt: VersionAt, name = 'from'): 
       checkTexts(await load([...shards]), `the result of ${name}`, 'a cursor or a list of cursors')
     return { kind: 'own', textsOf }
   }
-  const texts = checkTexts(from, name, WHAT)
+  const texts = checkTexts(from, name, EXPECTED_FROM)
   return { kind: 'own', textsOf: async () => texts }
 }
 
@@ -69,7 +72,7 @@ function refusal (given: unknown, message: string): Error {
 
 function timeOf (from: Date | number, name: string): number {
   const ms = Number(from)
-  if (ms === 0 || (ms >= LEAST_MS && ms < Infinity)) return ms
+  if (ms === 0 || (ms >= MIN_TIME_MS && ms < Infinity)) return ms
   throw new ConfigError(
     `${name} must be a time after 1973, in milliseconds (not seconds), got ${describe(from)}`
   )

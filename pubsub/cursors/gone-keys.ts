@@ -1,15 +1,16 @@
 /**
- * The deletes that a shard which is read anew would never show (SPEC C35): their tombstones are
- * gone. The program's keys are looked up as the reset is told. To wait for the end of the shard
- * would lose them with a consumer that ends before, and a slow one never gets there.
+ * Reading a shard again cannot show deletes whose tombstones were purged, so they are reconstructed
+ * from the option `knownKeys` (SPEC C35). The program's keys are looked up when the reset is
+ * delivered. Waiting for the end of the shard would lose the deletes if the consumer ends earlier,
+ * and a slow consumer never gets there.
  */
 import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/plain.js'
 import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { tokensOfBatch, type TokenOf } from './tokens.js'
 import type { ConsumerContext } from '../context.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import { getAfter } from './read-after.js'
 
 type Keys = Iterable<string> | AsyncIterable<string>
@@ -24,17 +25,17 @@ interface ResetBatch {
 }
 
 /**
- * @returns the changes of the batch, behind a delete for each known key that does not exist
- * @throws TypeError, as getAfter, and what `knownKeys` throws
+ * @returns a delete for each known key that no longer exists, followed by the changes of the batch
+ * @throws TypeError, and the errors of getAfter and `knownKeys`
  */
-export async function withGoneKeys (
+export async function withMissedDeletes (
   context: ConsumerContext,
   batch: ResetBatch,
   knownKeys: KnownKeys,
   signal: AbortSignal
 ): Promise<readonly Change[]> {
   const { router: { topology }, limits, ports } = context
-  const [shards, turns] = [new Set(batch.resets), turnsOf(ports)]
+  const [shards, turns] = [new Set(batch.resets), timeSlicerOf(ports)]
   const met = new Set(batch.changes.map(({ key }) => key))
   const tokenOf = tokensOfBatch.get(batch) as TokenOf
   const gone: Change[] = []
@@ -48,10 +49,10 @@ export async function withGoneKeys (
     }
     unsure.clear()
   }
-  // A program may have filed its keys under a parent, and the batch may be from before a split.
+  // The program may have stored its keys under a parent shard, and the batch may predate a split.
   const parents = new Set(batch.resets.flatMap(shard => topology.ancestorsOf(shard)))
-  for (const shard of batch.resets) for (const heir of topology.heirsOf(shard)) shards.add(heir)
-  for await (const key of checked(await knownKeys([...new Set([...parents, ...batch.resets])]))) {
+  for (const shard of batch.resets) for (const child of topology.childrenOf(shard)) shards.add(child)
+  for await (const key of checkKeyList(await knownKeys([...new Set([...parents, ...batch.resets])]))) {
     if (typeof key !== 'string') {
       throw new TypeError(`knownKeys must return keys as strings, got ${describe(key)}`)
     }
@@ -63,7 +64,7 @@ export async function withGoneKeys (
   return [...gone, ...batch.changes]
 }
 
-function checked (keys: unknown): Iterable<unknown> | AsyncIterable<unknown> {
+function checkKeyList (keys: unknown): Iterable<unknown> | AsyncIterable<unknown> {
   const isList = typeof keys === 'object' && keys !== null &&
     (Symbol.iterator in keys || Symbol.asyncIterator in keys)
   if (isList) return keys as Keys
@@ -71,8 +72,9 @@ function checked (keys: unknown): Iterable<unknown> | AsyncIterable<unknown> {
 }
 
 /**
- * A holder that has seen less than the cursor may lack a delete, so only one that has answers. No
- * other shard is read meanwhile. So it gives up soon: the next consumer is told the reset again.
+ * Returns the keys that do not exist. Only a replica that has caught up with the cursor answers,
+ * because others may lack a delete. No other shard is read meanwhile, so this gives up soon. The
+ * next consumer then gets the reset again.
  */
 async function absentOf (
   context: ConsumerContext,
@@ -85,7 +87,7 @@ async function absentOf (
       const found = await getAfter(context, [cursor], keys, { signal })
       return keys.filter((_, i) => found[i] === undefined)
     } catch (error) {
-      if (attempt >= context.limits.maxGoneKeyAttempts || !mayBeAnswered(error)) throw error
+      if (attempt >= context.limits.maxGoneKeyAttempts || !isRetryable(error)) throw error
       await pauseUnlessAborted(context.ports.timers, context.slots.retryMs, signal)
     }
   }

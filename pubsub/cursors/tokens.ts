@@ -8,10 +8,16 @@
 /** The token of a shard's changes in one batch. */
 export type TokenOf = (shard: number) => string
 
-/** For each batch that has resets: the deletes of `knownKeys` are made after the batch. */
+/**
+ * The tokens of each batch that has resets. The deletes for `knownKeys` are created later, and need
+ * them.
+ */
 export const tokensOfBatch = new WeakMap<object, TokenOf>()
 
-/** @param member a 32-bit number, for two members that were given one term in a partition */
+/**
+ * @param member a 32-bit number that distinguishes two members that got the same term in a
+ *   partition
+ */
 export function deliveryToken (term: number, member: number, batch: number): string {
   return `${padded(term, 16)}-${padded(member, 10)}-${padded(batch, 12)}`
 }

@@ -1,73 +1,73 @@
 /**
- * Shares the slices of a cache out among members (SPEC C24). Whole placement groups are shared out,
- * unless there are more members than those.
+ * Assigns the slices of a cache to members (SPEC C24). The unit is a whole placement group, unless
+ * there are more members than placement groups.
  *
- *   even     the shares differ by one bundle at most
+ *   even     the shares differ by at most one bundle
  *   sticky   a member loses only what it has above its share
- *   away     a member that is away neither gets nor loses any
- *   near     of the bundles that move, a member gets those with a replica near it first
+ *   away     a member that is away neither gains nor loses anything
+ *   near     of the bundles that move, a member first gets those with a replica near it
  */
 import type { Topology } from '../../engine/topology/topology.js'
 
-export interface Taker {
+export interface Candidate {
   readonly name: string
-  /** Placement groups. */
+  /** The placement groups that have a replica near the member. */
   readonly near: ReadonlySet<number>
   readonly isAway?: boolean
 }
 
-/** Slices that go together. */
+/** Slices that are assigned together. */
 interface Bundle {
   readonly group: number
   readonly slices: readonly number[]
-  owner: Sharer | undefined
+  owner: Assignee | undefined
 }
 
-interface Sharer extends Taker {
-  /** How many more bundles it is to get; below 0, to lose. */
-  room: number
+interface Assignee extends Candidate {
+  /** How many more bundles the member should get. If negative, how many it should lose. */
+  capacity: number
 }
 
 /**
- * @param before by slice, the name of its member
- * @returns the same from now on
+ * @param before the name of the member that has each slice
+ * @returns the new assignment, in the same form
  */
 export function balance (
   topology: Topology,
-  takers: readonly Taker[],
+  candidates: readonly Candidate[],
   before: ReadonlyMap<number, string>
 ): Map<number, string> {
-  const away = new Set(takers.filter(({ isAway }) => isAway === true).map(({ name }) => name))
+  const away = new Set(candidates.filter(({ isAway }) => isAway === true).map(({ name }) => name))
   const waiting = new Map([...before].filter(([, name]) => away.has(name)))
-  const sharers = new Map(
-    takers.filter(({ name }) => !away.has(name)).map(taker => [taker.name, { ...taker, room: 0 }])
+  const assignees = new Map(
+    candidates.filter(({ name }) => !away.has(name)).map(candidate => [candidate.name, { ...candidate, capacity: 0 }])
   )
   const bundles = [...topology.allGroups()].flatMap(group => {
     const all = topology.slicesOf(group).filter(slice => !waiting.has(slice))
     if (all.length === 0) return []
-    const pieces = takers.length > topology.shape.groups ? all.map(slice => [slice]) : [all]
-    return pieces.map((slices): Bundle => ({
+    const chunks = candidates.length > topology.shape.groups ? all.map(slice => [slice]) : [all]
+    return chunks.map((slices): Bundle => ({
       group,
       slices,
-      owner: slices.map(slice => sharers.get(before.get(slice) ?? '')).find(Boolean)
+      owner: slices.map(slice => assignees.get(before.get(slice) ?? '')).find(Boolean)
     }))
   })
-  for (const { owner } of bundles) if (owner !== undefined) owner.room--
-  // Those that have most get the larger shares.
-  const all = [...sharers.values()].sort((a, b) => a.room - b.room || (a.name < b.name ? -1 : 1))
-  for (const [i, sharer] of all.entries()) {
-    sharer.room += Math.floor(bundles.length / all.length) + Number(i < bundles.length % all.length)
+  for (const { owner } of bundles) if (owner !== undefined) owner.capacity--
+  // The members that have the most get the larger shares.
+  const all = [...assignees.values()].sort((a, b) => a.capacity - b.capacity || (a.name < b.name ? -1 : 1))
+  for (const [i, assignee] of all.entries()) {
+    assignee.capacity += Math.floor(bundles.length / all.length) + Number(i < bundles.length % all.length)
   }
-  const move = (fits: (taker: Sharer, bundle: Bundle) => boolean): void => {
+  const move = (fits: (candidate: Assignee, bundle: Bundle) => boolean): void => {
     for (const bundle of bundles) {
       const { owner } = bundle
-      if (owner !== undefined && owner.room >= 0) continue
-      let taker: Sharer | undefined
-      for (const each of all) if (each.room > (taker?.room ?? 0) && fits(each, bundle)) taker = each
-      if (taker === undefined) continue
-      if (owner !== undefined) owner.room++
-      taker.room--
-      bundle.owner = taker
+      if (owner !== undefined && owner.capacity >= 0) continue
+      let candidate: Assignee | undefined
+      for (const each of all) if (each.capacity > (candidate?.capacity ?? 0) && fits(each, bundle)) candidate = each
+      if (candidate === undefined) continue
+      if (owner !== undefined) owner.capacity++
+      candidate.capacity--
+      bundle.owner = candidate
     }
   }
   move(({ near }, { group, owner }) => near.has(group) && owner?.near.has(group) !== true)

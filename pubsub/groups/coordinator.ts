@@ -18,31 +18,34 @@ import { LimitError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import { coordinatorPatienceMs, heardLatelyMs } from '../../engine/timing.js'
+import { coordinatorTimeoutMs, recentlySeenMs } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { balance } from './balance.js'
-import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
+import type { Assignment, MemberHeartbeat, SeatedMember, SliceTerm } from './member-protocol.js'
 
 type Answer = Omit<Assignment, 'now' | 'slices'> & { readonly slices: SliceTerm[] }
 
-/** The last digits of a term are those of its node, so two coordinators give different ones. */
+/**
+ * The last digits of a term come from the node's id, so that two coordinators issue different
+ * terms.
+ */
 const TERM_STEP = 1000
 
 export interface CoordinatingNode {
-  /** Drawn for its process. */
+  /** Random for each process. */
   readonly id: number
-  /** Since when members would choose this node, as RankHistory tells it. */
+  /** Since when members would choose this node as their coordinator, according to RankHistory. */
   readonly firstSinceMs: () => number
 }
 
-interface Seat {
+interface MemberState {
   readonly name: string
-  beat: MemberBeat
-  /** When that beat was sent. */
-  heardMs: number
-  /** When this life got its seat. */
-  readonly seatedMs: number
-  /** At the last balance. */
+  beat: MemberHeartbeat
+  /** When that heartbeat was sent. */
+  lastHeartbeatMs: number
+  /** When this incarnation joined. */
+  readonly joinedMs: number
+  /** Whether the member was away at the last rebalance. */
   wasAway?: boolean
 }
 
@@ -50,31 +53,39 @@ interface Grant {
   readonly life: string
   readonly term: number
   revokedMs?: number | undefined
-  /** Since when holders refuse it. */
+  /** Since when replicas have refused this term. */
   fencedMs?: number
 }
 
 interface Gathering {
   readonly sinceMs: number
-  /** By then a member that this node does not know of has found it. */
+  /** By this time, any member that this node does not know yet will have found it. */
   readonly quietMs: number
-  /** The most members that any of them has counted, and the names of those that have counted. */
+  /**
+   * The highest member count that a heartbeat has reported, and below the members that reported
+   * one.
+   */
   expected: number
   readonly heard: Set<string>
 }
 
 export class Coordinator {
-  readonly #seats = new Map<string, Seat>()
-  /** Lives that have left or were replaced, the latest last. Their beats may still come. */
+  readonly #members = new Map<string, MemberState>()
+  /**
+   * Incarnations that have left or were replaced, the latest last. Their heartbeats may still
+   * arrive.
+   */
   readonly #ended = new Set<string>()
-  /** Those of them that were replaced and may still be at work on a slice. */
-  readonly #replaced = new Map<string, Seat>()
-  /** By slice: the name of the member that is to have it, and the life that has it. */
+  /** The replaced incarnations that may still be working on a slice. */
+  readonly #replaced = new Map<string, MemberState>()
+  /**
+   * By slice: the name of the member that should have it, and below the incarnation that has it.
+   */
   #targets = new Map<number, string>()
   readonly #grants = new Map<number, Grant>()
   #isBalanced = false
   #term = 0
-  #heardMs = -Infinity
+  #lastHeartbeatMs = -Infinity
   #gathering: Gathering | undefined
 
   constructor (
@@ -84,62 +95,63 @@ export class Coordinator {
     private readonly node: CoordinatingNode
   ) {}
 
-  /** Whether it waits for no member any more. */
-  get isDeserted (): boolean {
+  /** Whether all members are gone, and no shards are reserved for one that is away. */
+  get isEmpty (): boolean {
     const nowMs = this.clock.monotonicMs()
-    return [...this.#seats.values()].every(seat => isGone(seat, nowMs))
+    return [...this.#members.values()].every(member => isGone(member, nowMs))
   }
 
-  /** By name. */
+  /** Sorted by name. */
   get members (): SeatedMember[] {
     const nowMs = this.clock.monotonicMs()
     const shards = new Map<string, number>()
     for (const [slice, name] of this.#targets) {
       shards.set(name, (shards.get(name) ?? 0) + this.topology.shardsOfSlice(slice).length)
     }
-    return [...this.#seats].filter(([, seat]) => !isGone(seat, nowMs))
-      .map(([name, seat]) => ({
+    return [...this.#members].filter(([, member]) => !isGone(member, nowMs))
+      .map(([name, member]) => ({
         name,
         shards: shards.get(name) ?? 0,
-        isAway: !isThere(seat, nowMs)
+        isAway: !isPresent(member, nowMs)
       }))
       .sort((a, b) => a.name < b.name ? -1 : 1)
   }
 
-  lastBeatOf (name: string): MemberBeat | undefined {
-    return this.#seats.get(name)?.beat
+  lastHeartbeatOf (name: string): MemberHeartbeat | undefined {
+    return this.#members.get(name)?.beat
   }
 
-  /** @throws LimitError where the group has as many members as it may */
-  answer (beat: MemberBeat, sentMs: number): Answer {
+  /** @throws LimitError if the group already has the maximum number of members */
+  answer (heartbeat: MemberHeartbeat, sentMs: number): Answer {
     const nowMs = this.clock.monotonicMs()
-    if (isReplaced(beat, this.#seats.get(beat.name), sentMs)) this.#end(beat.life)
-    if (this.#ended.has(beat.life)) return this.#answerReplaced(beat, sentMs)
-    if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) this.#gather(beat, nowMs)
-    this.#heardMs = nowMs
-    const { name, life, sequence } = beat
-    const known = this.#seats.get(name)?.beat
-    if (known?.life !== life || known.sequence < sequence) this.#hear(beat, sentMs)
-    const isGathering = this.#isGathering(beat, nowMs)
+    if (isReplaced(heartbeat, this.#members.get(heartbeat.name), sentMs)) this.#end(heartbeat.life)
+    if (this.#ended.has(heartbeat.life)) return this.#answerReplaced(heartbeat, sentMs)
+    if (nowMs - this.#lastHeartbeatMs > coordinatorTimeoutMs(heartbeat)) this.#gather(heartbeat, nowMs)
+    this.#lastHeartbeatMs = nowMs
+    const { name, life, sequence } = heartbeat
+    const known = this.#members.get(name)?.beat
+    if (known?.life !== life || known.sequence < sequence) this.#recordHeartbeat(heartbeat, sentMs)
+    const isGathering = this.#isGathering(heartbeat, nowMs)
     if (!isGathering) this.#assign(nowMs)
     const slices = [...this.#grants]
       .filter(([, grant]) => grant.life === life && grant.revokedMs === undefined)
       .map(([slice, { term }]): SliceTerm => [slice, term])
     if (isGathering) {
-      const held = new Map(beat.holds) // other grants are from an earlier turn of this node
+      const held = new Map(heartbeat.holds) // other grants predate a change of coordinator
       const kept = slices.filter(([slice, term]) => held.get(slice) === term)
-      return { slices: kept, members: beat.members, state: 'moving' }
+      return { slices: kept, members: heartbeat.members, state: 'moving' }
     }
     const share = [...this.#targets.values()].filter(target => target === name).length
-    const present = [...this.#seats.values()].filter(seat => isThere(seat, nowMs))
-    // A job that ends when it is idle must first know that the others are alive.
-    const { seatedMs = -Infinity } = this.#seats.get(name) ?? {}
-    const isUnsure = share === 0 && present.some(seat => seat.heardMs < seatedMs)
+    const present = [...this.#members.values()].filter(member => isPresent(member, nowMs))
+    // A member without slices is stable only once it knows that the others are alive. Otherwise a
+    // job that stops when idle could end too early.
+    const { joinedMs = -Infinity } = this.#members.get(name) ?? {}
+    const isUnsure = share === 0 && present.some(member => member.lastHeartbeatMs < joinedMs)
     const state = slices.length < share || isUnsure ? 'moving' : 'stable'
-    return { slices, members: present.length, state, ...this.#takenFrom(beat) }
+    return { slices, members: present.length, state, ...this.#takenFrom(heartbeat) }
   }
 
-  #takenFrom ({ holds }: MemberBeat): Pick<Assignment, 'taken'> {
+  #takenFrom ({ holds }: MemberHeartbeat): Pick<Assignment, 'taken'> {
     const taken = holds.flatMap(([slice, term]): SliceTerm[] => {
       const later = this.#grants.get(slice)?.term ?? 0
       return later > term ? [[slice, later]] : []
@@ -147,33 +159,36 @@ export class Coordinator {
     return taken.length > 0 ? { taken } : {}
   }
 
-  /** A life whose name a later one has taken keeps its slices until its work has ended. */
-  #answerReplaced (beat: MemberBeat, sentMs: number): Answer {
-    const seat = this.#replaced.get(beat.life)
-    if (seat !== undefined) seat.heardMs = Math.max(seat.heardMs, sentMs)
-    if (beat.isLast) this.#free(beat.life)
-    return { slices: [], members: 0, state: 'replaced', ...this.#takenFrom(beat) }
+  /** An incarnation whose name a later one has taken keeps its slices until its work has ended. */
+  #answerReplaced (heartbeat: MemberHeartbeat, sentMs: number): Answer {
+    const member = this.#replaced.get(heartbeat.life)
+    if (member !== undefined) member.lastHeartbeatMs = Math.max(member.lastHeartbeatMs, sentMs)
+    if (heartbeat.isLast) this.#free(heartbeat.life)
+    return { slices: [], members: 0, state: 'replaced', ...this.#takenFrom(heartbeat) }
   }
 
-  /** No beat has come for a while, so another node may have had the task. */
-  #gather (beat: MemberBeat, nowMs: number): void {
+  /**
+   * Starts gathering. No heartbeat has arrived for a while, so another node may have been the
+   * coordinator.
+   */
+  #gather (heartbeat: MemberHeartbeat, nowMs: number): void {
     const firstSinceMs = this.node.firstSinceMs()
-    const hasLostMembers = [...this.#seats.values()].some(seat => !seat.beat.isLast)
-    // Members leave a silent coordinator after their patience, and an absent one at once.
-    const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorPatienceMs(beat))
-    const quietMs = Math.max(arriveMs, hasLostMembers ? nowMs : -Infinity) + beat.heartbeatMs
+    const hasLostMembers = [...this.#members.values()].some(member => !member.beat.isLast)
+    // Members leave a silent coordinator after their timeout, and one that is out of view at once.
+    const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorTimeoutMs(heartbeat))
+    const quietMs = Math.max(arriveMs, hasLostMembers ? nowMs : -Infinity) + heartbeat.heartbeatMs
     this.#gathering = { sinceMs: nowMs, quietMs, expected: 0, heard: new Set() }
-    if (firstSinceMs >= this.#heardMs) {
+    if (firstSinceMs >= this.#lastHeartbeatMs) {
       this.#term = Math.max(this.#term, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
     }
   }
 
-  #hear (beat: MemberBeat, sentMs: number): void {
+  #recordHeartbeat (beat: MemberHeartbeat, sentMs: number): void {
     const { name, life, isLast, awayMs } = beat
-    const before = this.#seats.get(name)
-    if (before === undefined && this.#seats.size >= this.limits.maxGroupMembers) {
+    const before = this.#members.get(name)
+    if (before === undefined && this.#members.size >= this.limits.maxGroupMembers) {
       throw new LimitError(
-        `the consumer group already has the maximum of ${this.#seats.size} members. Run ` +
+        `the consumer group already has the maximum of ${this.#members.size} members. Run ` +
           'fewer consumers'
       )
     }
@@ -183,17 +198,17 @@ export class Coordinator {
       this.#replaced.set(before.beat.life, before)
       this.#isBalanced &&= before.beat.isExclusive === beat.isExclusive
     }
-    const seatedMs = before?.beat.life === life ? before.seatedMs : sentMs
-    this.#seats.set(name, { ...before, name, beat, heardMs: sentMs, seatedMs })
+    const joinedMs = before?.beat.life === life ? before.joinedMs : sentMs
+    this.#members.set(name, { ...before, name, beat, lastHeartbeatMs: sentMs, joinedMs })
     if (isLast) {
       this.#end(life)
       this.#free(life)
     } else this.#noteClaims(beat, sentMs)
-    if (isLast && awayMs === 0) this.#unseat(name)
+    if (isLast && awayMs === 0) this.#removeMember(name)
   }
 
-  #noteClaims (beat: MemberBeat, sentMs: number): void {
-    const { name, life, holds, fenced } = beat
+  #noteClaims (heartbeat: MemberHeartbeat, sentMs: number): void {
+    const { name, life, holds, fenced } = heartbeat
     const isGathering = this.#gathering !== undefined
     for (const [slice, term] of holds) {
       const isLatest = term > (this.#grants.get(slice)?.term ?? 0)
@@ -209,49 +224,50 @@ export class Coordinator {
       const later = refused.get(slice) ?? 0
       this.#term = Math.max(this.#term, later)
       const isGivenUp = grant.revokedMs !== undefined && !held.has(slice)
-      // Two coordinators that answered each other at once would let neither member finish a batch.
+      // A fenced grant is taken back only after a delay. If two coordinators reacted to each other
+      // at once, neither member could finish a batch.
       const isFenced = later > grant.term &&
-        sentMs - (grant.fencedMs ??= sentMs) >= heardLatelyMs(beat)
+        sentMs - (grant.fencedMs ??= sentMs) >= recentlySeenMs(heartbeat)
       if (isGivenUp || isFenced) this.#grants.delete(slice)
     }
   }
 
-  #isGathering (beat: MemberBeat, nowMs: number): boolean {
+  #isGathering (heartbeat: MemberHeartbeat, nowMs: number): boolean {
     const gathering = this.#gathering
     if (gathering === undefined) return false
-    const expected = gathering.expected = Math.max(gathering.expected, beat.members)
-    if (beat.members > 0) gathering.heard.add(beat.name)
-    const heard = [...gathering.heard].filter(name => this.#seats.has(name)).length
-    const patientMs = expected === 0 ? -Infinity : gathering.sinceMs + coordinatorPatienceMs(beat)
+    const expected = gathering.expected = Math.max(gathering.expected, heartbeat.members)
+    if (heartbeat.members > 0) gathering.heard.add(heartbeat.name)
+    const heard = [...gathering.heard].filter(name => this.#members.has(name)).length
+    const timeoutAtMs = expected === 0 ? -Infinity : gathering.sinceMs + coordinatorTimeoutMs(heartbeat)
     const isComplete = expected > 0 && heard >= expected
-    if (!isComplete && nowMs < Math.max(gathering.quietMs, patientMs)) return true
+    if (!isComplete && nowMs < Math.max(gathering.quietMs, timeoutAtMs)) return true
     this.#gathering = undefined
     return false
   }
 
   #assign (nowMs: number): void {
-    for (const seat of this.#seats.values()) if (isGone(seat, nowMs)) this.#unseat(seat.name)
-    for (const [life, seat] of this.#replaced) if (!isThere(seat, nowMs)) this.#free(life)
-    const seats = [...this.#seats.values()]
-    // The last balance may have passed over a member that is back now.
-    if (!this.#isBalanced || seats.some(seat => seat.wasAway === true && isThere(seat, nowMs))) {
-      for (const seat of seats) seat.wasAway = !isThere(seat, nowMs)
-      const takers = takersAmong(seats).map(({ name, beat, wasAway = false }) => (
+    for (const member of this.#members.values()) if (isGone(member, nowMs)) this.#removeMember(member.name)
+    for (const [incarnation, member] of this.#replaced) if (!isPresent(member, nowMs)) this.#free(incarnation)
+    const members = [...this.#members.values()]
+    // The last rebalance may have skipped a member that is back now.
+    if (!this.#isBalanced || members.some(member => member.wasAway === true && isPresent(member, nowMs))) {
+      for (const member of members) member.wasAway = !isPresent(member, nowMs)
+      const candidates = candidatesAmong(members).map(({ name, beat, wasAway = false }) => (
         { name, near: new Set(beat.near), isAway: wasAway }
       ))
-      this.#targets = balance(this.topology, takers, this.#targets)
+      this.#targets = balance(this.topology, candidates, this.#targets)
       this.#isBalanced = true
     }
     const term = (Math.floor(this.#term / TERM_STEP) + 1) * TERM_STEP + this.node.id % TERM_STEP
     const handOverMs = new Map(
-      [...seats, ...this.#replaced.values()].filter(seat => isThere(seat, nowMs)).map((
+      [...members, ...this.#replaced.values()].filter(member => isPresent(member, nowMs)).map((
         { beat }
       ) => [beat.life, beat.handOverMs])
     )
     const isOverdue = (grant: Grant): boolean =>
       nowMs - (grant.revokedMs ??= nowMs) >= (handOverMs.get(grant.life) ?? 0)
     for (const [slice, name] of this.#targets) {
-      const [{ life, isLast }, grant] = [(this.#seats.get(name) as Seat).beat,
+      const [{ life, isLast }, grant] = [(this.#members.get(name) as MemberState).beat,
         this.#grants.get(slice)]
       if (grant?.life === life) grant.revokedMs = undefined
       else if (grant === undefined || isOverdue(grant)) {
@@ -260,48 +276,48 @@ export class Coordinator {
     }
   }
 
-  #unseat (name: string): void {
-    this.#free((this.#seats.get(name) as Seat).beat.life)
-    this.#seats.delete(name)
+  #removeMember (name: string): void {
+    this.#free((this.#members.get(name) as MemberState).beat.life)
+    this.#members.delete(name)
     this.#isBalanced = false
   }
 
-  #end (life: string): void {
-    const [oldest = ''] = this.#ended.add(life)
+  #end (incarnation: string): void {
+    const [oldest = ''] = this.#ended.add(incarnation)
     if (this.#ended.size > this.limits.maxGroupMembers) this.#ended.delete(oldest)
   }
 
-  #free (life: string): void {
-    this.#replaced.delete(life)
-    for (const [slice, grant] of this.#grants) if (grant.life === life) this.#grants.delete(slice)
+  #free (incarnation: string): void {
+    this.#replaced.delete(incarnation)
+    for (const [slice, grant] of this.#grants) if (grant.life === incarnation) this.#grants.delete(slice)
   }
 }
 
 /**
- * An exclusive member takes all slices. Of several the latest does: it has read its cursors last,
- * and may have fenced the others in its database.
+ * The members that can get slices. An exclusive member takes all of them. If there are several, the
+ * latest one does, because it read its cursors last and may have fenced the others in its database.
  */
-function takersAmong (seats: readonly Seat[]): readonly Seat[] {
-  const exclusive = seats.filter(({ beat }) => beat.isExclusive)
+function candidatesAmong (members: readonly MemberState[]): readonly MemberState[] {
+  const exclusive = members.filter(({ beat }) => beat.isExclusive)
   return exclusive.length === 0
-    ? seats
+    ? members
     : exclusive.sort((a, b) => startedMsOf(b) - startedMsOf(a)).slice(0, 1)
 }
 
-function startedMsOf ({ beat, heardMs }: Seat): number {
-  return heardMs - beat.ageMs
+function startedMsOf ({ beat, lastHeartbeatMs }: MemberState): number {
+  return lastHeartbeatMs - beat.ageMs
 }
 
-function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
-  return !beat.isLast && nowMs - heardMs < beat.failureTimeoutMs
+function isPresent ({ beat, lastHeartbeatMs }: MemberState, nowMs: number): boolean {
+  return !beat.isLast && nowMs - lastHeartbeatMs < beat.failureTimeoutMs
 }
 
-/** Whether a later life has the name of this beat. */
-function isReplaced ({ life, ageMs }: MemberBeat, seat: Seat | undefined, sentMs: number): boolean {
-  if (seat === undefined || seat.beat.life === life || !isThere(seat, sentMs)) return false
-  return startedMsOf(seat) > sentMs - ageMs
+/** Whether a later incarnation is running under the name in this heartbeat. */
+function isReplaced ({ life, ageMs }: MemberHeartbeat, member: MemberState | undefined, sentMs: number): boolean {
+  if (member === undefined || member.beat.life === life || !isPresent(member, sentMs)) return false
+  return startedMsOf(member) > sentMs - ageMs
 }
 
-function isGone (seat: Seat, nowMs: number): boolean {
-  return !isThere(seat, nowMs) && nowMs - seat.heardMs >= seat.beat.awayMs
+function isGone (member: MemberState, nowMs: number): boolean {
+  return !isPresent(member, nowMs) && nowMs - member.lastHeartbeatMs >= member.beat.awayMs
 }

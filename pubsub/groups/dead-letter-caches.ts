@@ -1,24 +1,20 @@
-/**
- * The caches in which the consumer groups of one cache keep their dead letters (SPEC W8).
- *
- * Each member names its cache in its heartbeats, and the nodes tell each other
- * (node/life/dead-letter-sharing.ts). Every node keeps the names in its store, so that the letters
- * can be found while no consumer runs.
- */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 
 /** The name of the setting in the store. */
 export const DEAD_LETTER_CACHES = 'dead-letters'
 
-/** A group has more than one only if its program has changed to another. */
+/** A group has more than one only if its program has switched to another cache. */
 const MAX_CACHES_PER_GROUP = 4
 
 const DeadLetterCache = v.object({
   consumerGroup: v.string(),
   deadLetters: v.string(),
-  /** When a member first named it, by the wall clock. Beyond the limits, the oldest ones go. */
+  /**
+   * When a member first named it, by the wall clock. Beyond the limits, the oldest names are
+   * dropped.
+   */
   namedMs: v.number()
 })
 export type DeadLetterCache = v.InferOutput<typeof DeadLetterCache>
@@ -26,7 +22,7 @@ export type DeadLetterCache = v.InferOutput<typeof DeadLetterCache>
 export class DeadLetterCaches {
   #all: readonly DeadLetterCache[] = []
 
-  constructor (private readonly kept: KeptText, private readonly limits: Limits) {
+  constructor (private readonly kept: StoredSetting, private readonly limits: Limits) {
     try {
       this.#all = v.parse(v.array(DeadLetterCache), JSON.parse(kept.read() ?? '[]'))
     } catch {

@@ -1,12 +1,12 @@
 /**
- * The replays of dead letters of one cache that pass through a node (SPEC W8).
+ * The replays of dead letters that pass through this node, for one cache (SPEC W8).
  *
  * A replay waits at the coordinator for the next heartbeat of the member that has its key, and is
- * handed over once. It may get lost on the way. That loses nothing, because the letter is deleted
+ * handed over once. It may get lost on the way. That loses no data, because the letter is deleted
  * only after the handler has succeeded.
  *
- * The member then asks a replica for the record. If the replica has nothing to give, it keeps the
- * reason for the person who waits.
+ * The member then asks a replica for the record. If the replica has nothing to deliver, it keeps
+ * the reason for the operator who requested the replay.
  */
 import { BusyError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -14,7 +14,7 @@ import type { Clock } from '../../engine/ports.js'
 import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { DeadLetterCaches } from './dead-letter-caches.js'
-import type { Assignment, MemberBeat, ReplayedLetter, SliceTerm } from './member-protocol.js'
+import type { Assignment, MemberHeartbeat, ReplayedLetter, SliceTerm } from './member-protocol.js'
 
 interface KeyOfGroup {
   readonly consumerGroup: string
@@ -31,7 +31,7 @@ export interface ReplayRequest extends KeyOfGroup {
 export type SkipReason = 'gone' | 'filtered'
 
 export class ReplayQueue {
-  /** By cache of dead letters and group, until when a member that uses it counts as running. */
+  /** By dead-letter cache and group: until when a member that uses the cache counts as running. */
   readonly #runningUntil = new Map<string, number>()
   #replays: Array<ReplayRequest & { readonly untilMs: number }> = []
   /** The latest first. */
@@ -45,7 +45,7 @@ export class ReplayQueue {
   ) {}
 
   /**
-   * @returns false if no member runs that could take it
+   * @returns false if no running member could take the replay
    * @throws BusyError
    */
   add ({ consumerGroup, deadLetters, key, letter }: ReplayRequest): boolean {
@@ -65,11 +65,11 @@ export class ReplayQueue {
   }
 
   /** @returns the replays for the member that has sent this heartbeat */
-  onBeat (consumerGroup: string, beat: MemberBeat, granted: SliceTerm[]): Assignment['replays'] {
-    const { deadLetters } = beat
-    if (deadLetters === undefined || beat.isLast) return []
+  onHeartbeat (consumerGroup: string, heartbeat: MemberHeartbeat, granted: SliceTerm[]): Assignment['replays'] {
+    const { deadLetters } = heartbeat
+    if (deadLetters === undefined || heartbeat.isLast) return []
     const nowMs = this.clock.monotonicMs()
-    this.#noteMember(consumerGroup, deadLetters, nowMs + boundedPace(beat).failureTimeoutMs)
+    this.#noteMember(consumerGroup, deadLetters, nowMs + boundedPace(heartbeat).failureTimeoutMs)
     if (this.#replays.length === 0) return []
     const slices = new Set(granted.map(([slice]) => slice))
     const own = this.#replays.filter(it =>

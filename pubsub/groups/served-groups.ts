@@ -1,6 +1,6 @@
 /**
- * All that a node keeps in memory of the consumer groups of one cache that it coordinates
- * (SPEC C24). None of it is stored: the heartbeats of the members tell it again.
+ * The in-memory state of all consumer groups of one cache that a node coordinates (SPEC C24). None
+ * of it is stored, because the members' heartbeats rebuild it.
  */
 import { checkText } from '../../engine/base/values.js'
 import { LimitError } from '../../engine/errors.js'
@@ -10,16 +10,16 @@ import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { RankHistory } from '../../replication/membership/rank-history.js'
 import { Coordinator } from './coordinator.js'
-import { greatestTerm, type Assignment, type MemberBeat, type NodeTime, type SeatedMember,
-  type SentBeat, type SliceTerm } from './member-protocol.js'
+import { greatestTerm, type Assignment, type MemberHeartbeat, type NodeTime, type SeatedMember,
+  type SentHeartbeat, type SliceTerm } from './member-protocol.js'
 import type { ReplayQueue } from './replay-queue.js'
 
-export class ServedGroups {
-  /** By the wall clock. It tells the lives of a node apart. */
+export class CoordinatedGroups {
+  /** By the wall clock. It distinguishes the incarnations of a node. */
   readonly beganMs: number
   readonly #coordinators = new Map<string, Coordinator>()
-  /** By consumer group: the earliest time from which a member has lately asked to begin. */
-  readonly #beginnings = new Map<string, { readonly since: number, readonly toldMs: number }>()
+  /** By consumer group: the earliest start time that a member has recently requested. */
+  readonly #startTimes = new Map<string, { readonly since: number, readonly toldMs: number }>()
 
   constructor (
     private readonly topology: Topology,
@@ -31,44 +31,44 @@ export class ServedGroups {
   }
 
   /** @throws LimitError */
-  answer (consumerGroup: string, said: SentBeat, queue?: ReplayQueue): Assignment {
+  answer (consumerGroup: string, sent: SentHeartbeat, queue?: ReplayQueue): Assignment {
     this.#checkName(consumerGroup)
-    const beat = this.#withClaims(consumerGroup, said)
+    const heartbeat = this.#withClaims(consumerGroup, sent)
     const nowMs = this.clock.monotonicMs()
     const now: NodeTime = [this.beganMs, nowMs]
-    const sentMs = beat?.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
-    if (beat === undefined || nowMs - sentMs >= beat.failureTimeoutMs) {
+    const sentMs = heartbeat?.sentAt?.[0] === this.beganMs ? Math.min(heartbeat.sentAt[1], nowMs) : -Infinity
+    if (heartbeat === undefined || nowMs - sentMs >= heartbeat.failureTimeoutMs) {
       return { members: 0, state: 'undated', now }
     }
-    const coordinator = this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)
-    const { slices, ...answer } = coordinator.answer(beat, sentMs)
-    const held = new Map(beat.holds)
+    const coordinator = this.#coordinators.get(consumerGroup) ?? this.#addCoordinator(consumerGroup)
+    const { slices, ...answer } = coordinator.answer(heartbeat, sentMs)
+    const held = new Map(heartbeat.holds)
     const isAsHeld = slices.length === held.size &&
       slices.every(([slice, term]) => held.get(slice) === term)
-    const replays = queue?.onBeat(consumerGroup, beat, slices) ?? []
+    const replays = queue?.onHeartbeat(consumerGroup, heartbeat, slices) ?? []
     return { ...answer, ...!isAsHeld && { slices }, ...replays.length > 0 && { replays }, now }
   }
 
-  /** @returns undefined if the beat refers to claims that are not here */
-  #withClaims (consumerGroup: string, { claims, ...said }: SentBeat): MemberBeat | undefined {
-    const beat = { ...said, ...boundedPace(said) }
+  /** @returns undefined if the heartbeat refers to claims that this node does not have */
+  #withClaims (consumerGroup: string, { claims, ...sent }: SentHeartbeat): MemberHeartbeat | undefined {
+    const heartbeat = { ...sent, ...boundedPace(sent) }
     if (claims !== undefined) {
-      const [holds, fenced] = [this.#believed(claims.holds), this.#believed(claims.fenced)]
-      return { ...beat, near: claims.near, holds, fenced }
+      const [holds, fenced] = [this.#plausibleTerms(claims.holds), this.#plausibleTerms(claims.fenced)]
+      return { ...heartbeat, near: claims.near, holds, fenced }
     }
-    const last = this.#coordinators.get(consumerGroup)?.lastBeatOf(said.name)
-    return last?.life === said.life && last.claimsVersion === said.claimsVersion
-      ? { ...last, ...beat }
+    const last = this.#coordinators.get(consumerGroup)?.lastHeartbeatOf(sent.name)
+    return last?.life === sent.life && last.claimsVersion === sent.claimsVersion
+      ? { ...last, ...heartbeat }
       : undefined
   }
 
   /**
-   * @param since null where the group is being forgotten
-   * @returns the version-time from which the members of a new group begin (SPEC C23)
+   * @param since the start time that a member requests, or null if the group is being forgotten
+   * @returns the time, as a version, from which the members of a new group start (SPEC C23)
    */
   beginning (consumerGroup: string, since: number | null): number {
     this.#checkName(consumerGroup)
-    const [all, nowMs] = [this.#beginnings, this.clock.monotonicMs()]
+    const [all, nowMs] = [this.#startTimes, this.clock.monotonicMs()]
     for (const [name, { toldMs }] of all) {
       const isOld = nowMs - toldMs > intervals.sharedBeginningMs
       if (!isOld && all.size < this.limits.maxConsumerGroups) break
@@ -84,22 +84,26 @@ export class ServedGroups {
     return this.#coordinators.get(consumerGroup)?.members ?? []
   }
 
-  /** @throws LimitError, ValueError: names are kept, and any client may send one */
+  /**
+   * The name is kept in memory and any client can send one, so it has to be checked.
+   * @throws LimitError, ValueError
+   */
   #checkName (consumerGroup: string): void {
     checkText(consumerGroup, 'consumer group', this.limits.maxConsumerGroupBytes)
   }
 
-  #believed (terms: readonly SliceTerm[]): SliceTerm[] {
+  #plausibleTerms (terms: readonly SliceTerm[]): SliceTerm[] {
     const greatest = greatestTerm(this.clock)
     return terms.filter(([, term]) => term <= greatest)
   }
 
-  #begin (consumerGroup: string): Coordinator {
+  #addCoordinator (consumerGroup: string): Coordinator {
     const [coordinators, { clock, limits }] = [this.#coordinators, this]
-    // A deserted one stays while there is room, so that its next member goes on from its terms.
+    // A coordinator without members is kept while there is capacity, so that the next member
+    // continues from its terms.
     for (const [name, coordinator] of coordinators) {
       if (coordinators.size < limits.maxConsumerGroups) break
-      if (coordinator.isDeserted) coordinators.delete(name)
+      if (coordinator.isEmpty) coordinators.delete(name)
     }
     if (coordinators.size >= limits.maxConsumerGroups) {
       throw new LimitError(

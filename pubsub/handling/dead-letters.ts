@@ -1,4 +1,7 @@
-/** Stores a key whose attempts are used up, so that a commit may pass it (SPEC C29). */
+/**
+ * Dead letters: a key whose attempts are used up is stored, so that a commit can pass it (SPEC
+ * C29).
+ */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageWithCauses } from '../../engine/base/thrown.js'
 import type { Change } from '../../engine/changes.js'
@@ -7,10 +10,10 @@ import { MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { DeadLetters } from './handle-options.js'
 
-/** Codes of a write that can never be taken as it is. */
-const UNFIT: ReadonlySet<string> = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED'])
+/** The error codes of a write that can never succeed unchanged. */
+const PERMANENT_CODES: ReadonlySet<string> = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED'])
 
-/** @throws as the `replace` of a cache */
+/** @throws the errors of a cache's `replace` */
 export async function storeDeadLetter (
   letters: DeadLetters,
   { key, deleted, fields }: Change,
@@ -28,19 +31,25 @@ export async function storeDeadLetter (
   try {
     await letters.replace(key, { ...letter, record: fields })
   } catch (refusal) {
-    if (!(refusal instanceof MillpondError && UNFIT.has(refusal.code))) throw refusal
-    // A record may be larger or deeper than one field. It would stop its group for good.
+    if (!(refusal instanceof MillpondError && PERMANENT_CODES.has(refusal.code))) throw refusal
+    // The record may be too large or too deep for one field. Failing here would block the group
+    // forever.
     await letters.replace(key, letter)
   }
 }
 
-/** The name under which members announce their letters; undefined unless these are in a cache. */
+/**
+ * The cache name that members announce, or undefined if the letters do not go to a Millpond cache.
+ */
 export function cacheNameOf (letters: DeadLetters | undefined): string | undefined {
   const isCache = typeof letters?.name === 'string' && typeof letters.delete === 'function'
   return isCache && isToken(letters.name) ? letters.name : undefined
 }
 
-/** Deletes one version of a letter. That of a later failure stays. @throws as a delete */
+/**
+ * Deletes one version of a letter. The letter of a later failure stays.
+ * @throws the errors of a cache's `delete`
+ */
 export async function deleteDeadLetter (
   letters: DeadLetters,
   key: string,

@@ -1,4 +1,4 @@
-/** The options of `handle`, and what it returns: the public side of handling changes. */
+/** The public types of `handle`: its options, and what it returns. */
 import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/plain.js'
@@ -89,7 +89,10 @@ export type CheckedHandling =
   & { readonly onReset: HandleOptions['onReset'] }
   & { readonly attempts: number | undefined, readonly deadLetters: DeadLetters | undefined }
 
-/** @returns its own options, and those of its consumer. @throws TypeError, ConfigError */
+/**
+ * @returns the options of the handling itself, and those of its consumer
+ * @throws TypeError, ConfigError
+ */
 export function checkHandling (
   options: HandleOptions,
   handler: Handler,

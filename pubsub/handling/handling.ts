@@ -10,21 +10,21 @@ import { retryableOf } from '../../engine/base/thrown.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import type { Change } from '../../engine/changes.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
 import { replaysOfBatch, settles } from '../consumer/replays.js'
 import { resetNoticeOf, type ResetNotice } from '../consumer/reset-notice.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
-import { withGoneKeys } from '../cursors/gone-keys.js'
+import { withMissedDeletes } from '../cursors/gone-keys.js'
 import type { GroupMember } from '../member/group-member.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import { cacheNameOf, deleteDeadLetter, storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
-import { Outages } from './outages.js'
+import { OutageDetector } from './outages.js'
 
 export interface HandlingParts extends CheckedHandling {
   readonly context: ConsumerContext
@@ -38,12 +38,12 @@ export class HandlerLoop implements Handling {
   readonly #parts: HandlingParts
   readonly #work: KeyedWork<OpenBatch>
   readonly #batches: OpenBatches
-  readonly #outages = new Outages()
+  readonly #outages = new OutageDetector()
   readonly #stopping = new AbortController()
-  /** The loop, and the hand-overs of its member. */
+  /** The conditions that the read loop and the member's hand-overs are waiting for. */
   readonly #waits = new Map<() => void, () => boolean>()
   #member: GroupMember | undefined
-  /** The signal for calls, by the signal of their slice. */
+  /** The signal that handler calls get, by the signal of their slice. */
   readonly #signals = new WeakMap<AbortSignal, AbortSignal>()
   #batchCount = 0
   #isDraining = false
@@ -53,7 +53,7 @@ export class HandlerLoop implements Handling {
     this.#parts = parts
     this.#batches = new OpenBatches(
       parts.context.ports.timers,
-      failure => failure ? this.#stop(failure) : this.#look()
+      failure => failure ? this.#stop(failure) : this.#checkWaits()
     )
     this.#work = new KeyedWork({
       concurrency: parts.concurrency,
@@ -61,14 +61,14 @@ export class HandlerLoop implements Handling {
       maxTraces: parts.context.limits.maxTracesPerRecord,
       run: (job, attempt) => this.#attempt(job, attempt),
       onDone: batch => this.#batches.done(batch),
-      onProgress: () => this.#look()
+      onProgress: () => this.#checkWaits()
     })
     this.ended = this.#run()
   }
 
   pause (): void {
     if (!this.#isDraining) this.#work.become('paused')
-    this.#look()
+    this.#checkWaits()
   }
 
   resume (): void {
@@ -78,7 +78,7 @@ export class HandlerLoop implements Handling {
   drain (): Promise<void> {
     this.#isDraining = true
     this.resume()
-    this.#look()
+    this.#checkWaits()
     return this.ended
   }
 
@@ -90,10 +90,10 @@ export class HandlerLoop implements Handling {
     if (!this.#isStopped) this.#failure = failure
     this.#work.become('stopped')
     this.#stopping.abort()
-    this.#look()
+    this.#checkWaits()
   }
 
-  #look (): void {
+  #checkWaits (): void {
     for (const [end, holds] of this.#waits) if (holds() && this.#waits.delete(end)) end()
   }
 
@@ -109,7 +109,7 @@ export class HandlerLoop implements Handling {
     const isBusy = (): boolean => this.#work.size > 0
     const onMember = (member: GroupMember): void => {
       this.#member = member
-      member.beats.onFailure = error => this.#stop({ error })
+      member.heartbeats.onFailure = error => this.#stop({ error })
       member.isAtWork = () => this.#work.running > 0
       member.finishing = () => this.#finished(this.#batchCount)
     }
@@ -118,7 +118,8 @@ export class HandlerLoop implements Handling {
       ...consuming,
       member: consuming.member && { ...consuming.member, deadLetters }
     }
-    // A member leaves only behind its last commit, so the consumer gets no signal.
+    // The consumer does not get the caller's signal, because the member must leave only after its
+    // last commit.
     const batches = consumeChecked(context, { ...options, onMember, isBusy }, closing)
     await this.#read(batches).catch((error: unknown) => this.#stop({ error }))
     await this.#until(() => this.#isStopped ? this.#work.running === 0 : this.#work.size === 0)
@@ -127,11 +128,14 @@ export class HandlerLoop implements Handling {
     })
     for (const remove of listeners) remove()
     await batches.return()
-    await this.#member?.leave() // a program that ends next would cut a redelivery short
+    await this.#member?.leave() // otherwise an exit right after could cut a redelivery short
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
-  /** A key that rests is not waited for: its shard would be read by nobody meanwhile. */
+  /**
+   * Waits for the work and commits of all batches up to `last`. Keys in backoff are not awaited,
+   * because no member would read their shard meanwhile.
+   */
   #finished (last: number): Promise<void> {
     return this.#until(() =>
       !this.#work.isAtWork(({ number }) => number <= last) && !this.#batches.isCommitting(last)
@@ -147,7 +151,7 @@ export class HandlerLoop implements Handling {
       const next = batches.next()
       next.catch(() => {}).finally(() => {
         asked.isAnswered = true
-        this.#look()
+        this.#checkWaits()
       })
       await this.#until(() => asked.isAnswered || isOver())
       const { value: batch } = isOver() ? { value: undefined } : await next
@@ -155,33 +159,37 @@ export class HandlerLoop implements Handling {
       const notice = resetNoticeOf.get(batch)
       if (notice === undefined) this.#take(batch, batch.changes)
       else await this.#takeReset(batch, notice)
-      // Changes that wait in the cache stay current. So as few as can be wait here.
+      // Read ahead as little as possible: changes stay current while they wait in the cache, but
+      // not here.
       await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
     }
   }
 
-  /** The program has all earlier changes first. Deletes of gone keys are its forgetting too. */
+  /**
+   * Handles a reset after all earlier changes are done. The deletes for `knownKeys` are part of
+   * applying it.
+   */
   async #takeReset (batch: ConsumedBatch, notice: ResetNotice): Promise<void> {
     const { context, consuming: { knownKeys }, onReset } = this.#parts
-    const isAtRest = (): boolean => (this.#isStopped ? this.#work.running : this.#work.size) === 0
-    await this.#until(isAtRest)
+    const isIdle = (): boolean => (this.#isStopped ? this.#work.running : this.#work.size) === 0
+    await this.#until(isIdle)
     if (this.#isStopped) return
     if (onReset === undefined && knownKeys === undefined) notice.assertHandled()
     const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
     try {
       if (resets.length > 0) await onReset?.(resets)
       if (knownKeys !== undefined) {
-        this.#take(batch, await withGoneKeys(context, batch, knownKeys, this.#stopping.signal))
-        await this.#until(isAtRest)
+        this.#take(batch, await withMissedDeletes(context, batch, knownKeys, this.#stopping.signal))
+        await this.#until(isIdle)
       }
     } finally {
-      if (resets.length > 0) await this.#member?.hasForgotten()
+      if (resets.length > 0) await this.#member?.resetsApplied()
     }
     if (knownKeys === undefined) this.#take(batch, batch.changes)
   }
 
   #take (batch: ConsumedBatch, changes: readonly Change[]): void {
-    const commit = batch.commit.bind(undefined) // the batch itself would keep its changes
+    const commit = batch.commit.bind(undefined) // a reference to the batch would retain its changes
     const ticket = { commit, number: ++this.#batchCount, left: changes.length + 1 }
     const terms = this.#member?.share.held
     this.#batches.add(ticket)
@@ -192,7 +200,10 @@ export class HandlerLoop implements Handling {
     this.#batches.done(ticket)
   }
 
-  /** The next member of a shard may have handled a later state by now. */
+  /**
+   * Abandons a shard that is being revoked, because its next member may already have handled a
+   * later state.
+   */
   #keepsOrAbandons (shard: number, then?: Terms): boolean {
     const share = this.#member?.share
     if (share === undefined || share.keeps(shard, then)) return true
@@ -211,14 +222,14 @@ export class HandlerLoop implements Handling {
     const { change, terms } = job
     const letter = job.letter && settles(change, job.letter) ? job.letter : undefined
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     if (turns.isOver()) await turns.next()
-    if (!this.#work.isGoing) return 'put-off'
+    if (!this.#work.isRunning) return 'put-off'
     if (!this.#keepsOrAbandons(change.shard, terms)) {
       this.#outages.forget(change.key)
       return 'done'
     }
-    // A replayed record has failed before. That it fails again says nothing about the target.
+    // A replayed record has failed before, so another failure says nothing about the target.
     const isToBlame = letter !== undefined || this.#outages.isToBlame(change.key)
     const call = this.#outages.begin()
     try {
@@ -233,7 +244,7 @@ export class HandlerLoop implements Handling {
       if (this.#isStopped) return 'put-off'
       if (this.#member?.share.hasLost(change.shard, terms) === true) {
         this.#outages.forget(change.key)
-        return 'done' // it was aborted, and the next member is given the key
+        return 'done' // the call was aborted, and the next member gets the key
       }
       if (letter === undefined) this.#outages.failed(change.key)
       const outcome = await this.#afterFailure(change, attempt, error, isToBlame)
@@ -270,7 +281,7 @@ export class HandlerLoop implements Handling {
       await storeDeadLetter(deadLetters, change, facts, limits)
       return 'dead-letter'
     } catch (last) {
-      const mayPass = deadLetters !== undefined && givesUp && mayBeAnswered(last)
+      const mayPass = deadLetters !== undefined && givesUp && isRetryable(last)
       const hasTime = !this.#isDraining || attempt < attempts + limits.maxDeadLetterRetries
       if (mayPass && hasTime) return 'retry'
       this.#stop({ error: last })

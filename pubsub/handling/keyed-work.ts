@@ -1,11 +1,11 @@
 /**
- * Runs the changes of many keys side by side, and those of one key in their order (SPEC C29).
+ * Runs the changes of many keys concurrently, and those of one key in order (SPEC C29).
  *
- *   a key   ready --> running --done--> gone, or ready with its later change
- *             ^          '--failed--> resting --'
+ *   a key   ready --> running --done--> removed, or ready with its next change
+ *             ^          '--failed--> backoff --'
  *
- *   invariants   a key has one change that waits: a later one takes its place, as in the cache
- *                a change that was replaced is done when the later one is
+ * - A key has at most one waiting change. A later change replaces it, as in the cache.
+ * - A replaced change is done when its replacement is.
  */
 import type { Change } from '../../engine/changes.js'
 import type { Timer, Timers } from '../../engine/ports.js'
@@ -14,11 +14,11 @@ import type { ReplayedLetter } from '../groups/member-protocol.js'
 
 export interface KeyedJob<Ticket> {
   readonly change: Change
-  /** Of a member, as they were when the change was read. */
+  /** The member's terms at the time when the change was read. */
   readonly terms: Terms | undefined
-  /** That of the earliest change that it stands for. */
+  /** The ticket of the earliest change that this job stands for. */
   readonly ticket: Ticket
-  /** For a replay: the dead letter that goes if the job succeeds. */
+  /** For a replay: the dead letter to delete if the job succeeds. */
   readonly letter?: ReplayedLetter | undefined
 }
 
@@ -28,18 +28,20 @@ interface KeyState<Ticket> {
   rest: Timer | undefined
 }
 
-/** A number is the pause before the next attempt. One that is `put-off` does not count. */
+/**
+ * A number is the backoff before the next attempt. A `put-off` run does not count as an attempt.
+ */
 export type JobOutcome = 'done' | 'put-off' | number
 
 export interface KeyedWorkOptions<Ticket> {
   readonly concurrency: number
   readonly timers: Timers
   readonly maxTraces: number
-  /** It never rejects. It puts a job off only while the work is not going. */
+  /** Must never reject, and may put a job off only while the work is paused or stopped. */
   readonly run: (job: KeyedJob<Ticket>, attempt: number) => Promise<JobOutcome>
-  /** Is called once for each job that was added, unless the work stops. */
+  /** Called once for each job that was added, unless the work stops. */
   readonly onDone: (ticket: Ticket) => void
-  /** Is called when a run has ended. */
+  /** Called when a run has ended. */
   readonly onProgress: () => void
 }
 
@@ -55,7 +57,7 @@ export class KeyedWork<Ticket> {
     this.#options = options
   }
 
-  /** Keys that are not done. */
+  /** The number of keys that are not done. */
   get size (): number {
     return this.#keys.size
   }
@@ -64,22 +66,25 @@ export class KeyedWork<Ticket> {
     return this.#running.size
   }
 
-  /** Whether a job of such a ticket runs, or is about to. One that rests or is paused is not. */
+  /**
+   * Whether a job with a matching ticket is running or about to run. Jobs in backoff or paused do
+   * not count.
+   */
   isAtWork (isWanted: (ticket: Ticket) => boolean): boolean {
     for (const { ticket } of this.#running) if (isWanted(ticket)) return true
-    for (const key of this.isGoing ? this.#ready : []) {
+    for (const key of this.isRunning ? this.#ready : []) {
       const job = this.#keys.get(key)?.waiting
       if (job !== undefined && isWanted(job.ticket)) return true
     }
     return false
   }
 
-  /** Keys that wait for nothing but their turn. */
+  /** The number of keys that are only waiting for a free slot. */
   get ready (): number {
     return this.#ready.size
   }
 
-  get isGoing (): boolean {
+  get isRunning (): boolean {
     return this.#state === 'going'
   }
 
@@ -96,12 +101,12 @@ export class KeyedWork<Ticket> {
   }
 
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
-    this.#options.onDone(later.ticket) // no commit passes the earlier one
+    this.#options.onDone(later.ticket) // safe, because no commit can pass the earlier ticket
     const change = joinChanges(earlier.change, later.change, this.#options.maxTraces)
     return { ...later, change, ticket: earlier.ticket, letter: later.letter ?? earlier.letter }
   }
 
-  /** A stop is for good. */
+  /** A stop is final. */
   become (state: 'going' | 'paused' | 'stopped'): void {
     if (this.#state === 'stopped') return
     this.#state = state
@@ -146,7 +151,7 @@ export class KeyedWork<Ticket> {
   }
 }
 
-/** One change that stands for two changes of a key. */
+/** Merges two changes of a key into one. */
 export function joinChanges (earlier: Change, later: Change, maxTraces: number): Change {
   const change = joinFields(earlier, later)
   const traceparents = earlier.traceparents?.concat(later.traceparents ?? []).slice(-maxTraces)

@@ -1,34 +1,34 @@
 /**
- * The batches of a handling that are not committed yet. A commit covers all batches before its own,
- * so only a batch behind which nothing is open may be committed.
+ * The batches that are not committed yet. A commit covers all earlier batches too, so a batch is
+ * committed only when it and all earlier ones are done.
  *
- *   invariants   one commit at a time
- *                of two batches in a row that are done, the earlier one is let go
+ * - Only one commit runs at a time.
+ * - If two consecutive batches are done, the earlier one is dropped.
  */
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { commitKept } from '../consumer/commit-batch.js'
+import { attemptCommit } from '../consumer/commit-batch.js'
 import type { ConsumedBatch } from '../consumer/options.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 
 export interface OpenBatch {
   readonly commit: ConsumedBatch['commit']
-  /** Later batches have greater ones. */
+  /** Increases with each batch. */
   readonly number: number
-  /** Changes that are not done. */
+  /** The number of changes that are not done. */
   left: number
 }
 
 export class OpenBatches {
   #open: OpenBatch[] = []
-  /** The latest batch that may be committed, until that has succeeded. */
+  /** The latest batch that may be committed, until its commit has succeeded. */
   #due: OpenBatch | undefined
   #committing: Promise<void> | undefined
   #retry: Timer | undefined
-  /** The number of the last batch whose commit has ended, in whichever way. */
+  /** The number of the last batch whose commit has ended, successfully or not. */
   #tried = 0
 
-  /** @param onEnd hears of the end of commits, and of an error that trying again does not mend */
+  /** @param onEnd called when a run of commits ends, and with any error that is not retryable */
   constructor (
     private readonly timers: Timers,
     private readonly onEnd: (failure?: { readonly error: unknown }) => void
@@ -39,7 +39,10 @@ export class OpenBatches {
     return this.#committing !== undefined && this.#tried < number
   }
 
-  /** Its `left` counts one more than its changes, until `done` is called for that too. */
+  /**
+   * The batch's `left` must be one more than its changes. The caller then calls `done` once more
+   * for that.
+   */
   add (batch: OpenBatch): void {
     this.#open.push(batch)
   }
@@ -52,16 +55,19 @@ export class OpenBatches {
     this.#committing ??= this.#commitAll()
   }
 
-  /** A commit that fails is told as an event, and tried again: no further batch may come. */
+  /**
+   * A failed commit is reported as an event. A timer retries it, because no further batch may
+   * arrive.
+   */
   async #commitAll (): Promise<void> {
     this.#retry?.cancel()
     for (let tried: OpenBatch | undefined; this.#due !== undefined && this.#due !== tried;) {
       tried = this.#due
       try {
-        await commitKept(tried)
+        await attemptCommit(tried)
         if (this.#due === tried) this.#due = undefined
       } catch (error) {
-        if (!mayBeAnswered(error)) this.onEnd({ error })
+        if (!isRetryable(error)) this.onEnd({ error })
       }
       this.#tried = tried.number
     }
@@ -74,10 +80,13 @@ export class OpenBatches {
     this.onEnd()
   }
 
-  /** The last attempt. @throws as the commit of a batch */
+  /**
+   * Makes a last attempt to commit.
+   * @throws the errors of ConsumedBatch.commit
+   */
   async finish (): Promise<void> {
     await this.#committing
     this.#retry?.cancel()
-    if (this.#due !== undefined) await commitKept(this.#due)
+    if (this.#due !== undefined) await attemptCommit(this.#due)
   }
 }

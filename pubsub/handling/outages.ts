@@ -1,12 +1,13 @@
 /**
- * Tells an outage of a handler's target from a bad record, so that an outage does not turn every
- * key into a dead letter (SPEC C29). Only the outcomes of the calls are known.
+ * Distinguishes an outage of the handler's target from a bad record, so that an outage does not
+ * turn every key into a dead letter (SPEC C29). The only evidence is the outcomes of the calls.
  *
  * A key is to blame if a call that began after its first failure has succeeded. It is also to blame
  * if no other key has failed since the last success, because a quiet cache may never supply another
- * call. So an outage costs one dead letter at most, beside keys that were failing before it.
+ * call. An outage therefore causes at most one dead letter, apart from keys that were already
+ * failing.
  */
-export class Outages {
+export class OutageDetector {
   #calls = 0
   /** The number of the latest call that has succeeded. */
   #lastSuccess = 0
@@ -20,7 +21,10 @@ export class Outages {
     return ++this.#calls
   }
 
-  /** Ask before the call: one that began in an outage may fail after the outage has ended. */
+  /**
+   * Ask this before the call, because a call that began during an outage may fail after it has
+   * ended.
+   */
   isToBlame (key: string): boolean {
     const failedAt = this.#failing.get(key)
     return failedAt === undefined || this.#lastSuccess > failedAt ||

@@ -1,19 +1,19 @@
 /**
- * Hears the hints and looks at the heartbeats of a cache, once for all consumers of a process (SPEC
- * C20). A consumer that is caught up needs a timer of its own only for `stopWhenIdleMs`.
+ * Receives the hints of a cache and checks its heartbeats, once for all consumers of a process
+ * (SPEC C20). A consumer that has caught up thus needs its own timer only for `stopWhenIdleMs`.
  *
- *   hints, gathered by node --+
- *                             +--> a round through all watchers, over as many turns as it takes
- *   a timer --> the view -----+
+ *   hints, collected by node --+
+ *                              +--> a round through all watchers, in time slices
+ *   a timer --> the view ------+
  *
- *   invariants   a hint reaches every watcher that had joined when it came
- *                one round runs at a time; without watchers no timer runs
+ * - A hint reaches every watcher that had been added when it arrived.
+ * - One round runs at a time. No timer runs while there are no watchers.
  */
 import { onHints } from './hints.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { hintCheckIntervalMs, type Pace } from '../../engine/timing.js'
-import { turnsOf, type TurnPorts } from '../../engine/turns.js'
+import { timeSlicerOf, type SlicerPorts } from '../../engine/turns.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { Messenger } from '../../replication/messages/messenger.js'
 import type { Subjects } from '../../replication/messages/subjects.js'
@@ -22,7 +22,7 @@ import type { Subscription } from '../../replication/transport/transport.js'
 export interface Watcher {
   /** A node says that these shards have changed there. */
   hinted(node: string, shards: Iterable<number>): void
-  /** @param view stays the same as long as the holders and their digests do */
+  /** @param view a number that stays the same as long as the replicas and their digests do */
   look(view: number): void
 }
 
@@ -30,7 +30,7 @@ export type CacheWatchOptions = {
   readonly router: Router,
   readonly messenger: Messenger,
   readonly subjects: Subjects,
-  readonly ports: TurnPorts,
+  readonly ports: SlicerPorts,
   readonly limits: Limits,
   readonly pace: () => Pace
 }
@@ -40,9 +40,9 @@ export class CacheWatch {
   readonly #watchers = new Set<Watcher>()
   #subscription: Subscription | undefined
   #timer: Timer | undefined
-  /** For the next round. */
+  /** The hints for the next round, by node. */
   #hinted = new Map<string, Set<number>>()
-  #isLookDue = false
+  #isCheckDue = false
   #isInRound = false
   #view = { text: '', count: 0 }
 
@@ -50,16 +50,16 @@ export class CacheWatch {
     this.#options = options
   }
 
-  /** Call it before the first read: no change in between is missed. */
+  /** Call it before the first read, so that no change in between is missed. */
   add (watcher: Watcher): void {
     const { messenger, subjects, router } = this.#options
     this.#subscription ??= onHints(messenger, subjects, router.cache, (node, shards) => {
       const gathered = this.#hinted.get(node) ?? new Set()
       for (const shard of shards) if (router.topology.includes(shard)) gathered.add(shard)
       this.#hinted.set(node, gathered)
-      void this.#goRound()
+      void this.#runRound()
     })
-    if (this.#timer === undefined) this.#lookSoon()
+    if (this.#timer === undefined) this.#scheduleCheck()
     this.#watchers.add(watcher)
   }
 
@@ -70,7 +70,10 @@ export class CacheWatch {
     this.#timer = undefined
   }
 
-  /** Ends the subscription where no watcher is left. @throws what the transport throws */
+  /**
+   * Ends the subscription if no watcher is left.
+   * @throws the errors of the transport
+   */
   release (): void {
     if (this.#watchers.size > 0) return
     const subscription = this.#subscription
@@ -78,27 +81,30 @@ export class CacheWatch {
     subscription?.close()
   }
 
-  #lookSoon (): void {
+  #scheduleCheck (): void {
     const { ports, pace } = this.#options
     this.#timer = ports.timers.after(hintCheckIntervalMs(pace()), () => {
-      this.#lookSoon()
-      this.#isLookDue = true
-      void this.#goRound()
+      this.#scheduleCheck()
+      this.#isCheckDue = true
+      void this.#runRound()
     })
   }
 
-  /** It never rejects: watchers only mark shards, and report the errors of their looks. */
-  async #goRound (): Promise<void> {
+  /**
+   * Never rejects, because watchers only mark shards, and report the errors of their checks
+   * themselves.
+   */
+  async #runRound (): Promise<void> {
     if (this.#isInRound) return
     this.#isInRound = true
     const { ports, limits } = this.#options
-    const turns = turnsOf(ports)
-    while (this.#hinted.size > 0 || this.#isLookDue) {
-      const [hinted, view] = [this.#hinted, this.#isLookDue ? this.#viewNow() : undefined]
+    const turns = timeSlicerOf(ports)
+    while (this.#hinted.size > 0 || this.#isCheckDue) {
+      const [hinted, view] = [this.#hinted, this.#isCheckDue ? this.#viewNow() : undefined]
       this.#hinted = new Map()
-      this.#isLookDue = false
+      this.#isCheckDue = false
       for (const [i, watcher] of [...this.#watchers].entries()) {
-        if (i >= limits.maxAskingConsumers && turns.isOver()) await turns.runAhead(() => {})
+        if (i >= limits.maxAskingConsumers && turns.isOver()) await turns.runWithPriority(() => {})
         if (!this.#watchers.has(watcher)) continue
         for (const [node, shards] of hinted) watcher.hinted(node, shards)
         if (view !== undefined) watcher.look(view)
@@ -110,7 +116,7 @@ export class CacheWatch {
   #viewNow (): number {
     const { router } = this.#options
     const roots = [...router.topology.allGroups()].map(group =>
-      router.holders(group).map(node => [node, router.rootAt(node, group)])
+      router.replicas(group).map(node => [node, router.rootAt(node, group)])
     )
     const text = JSON.stringify([router.newShape === undefined, router.topology.history, roots])
     if (text !== this.#view.text) this.#view = { text, count: this.#view.count + 1 }

@@ -8,52 +8,58 @@ import type { Watcher } from './cache-watch.js'
 
 export class ChangeWatch implements Watcher {
   readonly #scope: ConsumerScope
-  readonly #onNews: () => void
+  readonly #onChange: () => void
   readonly #lostHints: LostHints
-  /** At the last look. Another one finds nothing while both stay, unless that had a suspicion. */
+  /**
+   * The view and move count at the last check. While both stay the same, a new check is needed only
+   * if that one had a suspect.
+   */
   #view = -1
   #moves = -1
 
-  /** @param onNews is called when shards are dirty, or the cache has begun anew */
-  constructor (scope: ConsumerScope, onNews: () => void) {
+  /** @param onChange called when shards are dirty, or the cache was recreated */
+  constructor (scope: ConsumerScope, onChange: () => void) {
     this.#scope = scope
-    this.#onNews = onNews
+    this.#onChange = onChange
     this.#lostHints = new LostHints(scope)
   }
 
-  /** Whether it suspects a change, and may have to wait for other consumers to find out. */
+  /**
+   * Whether a change is suspected, and the comparison may be queued behind other consumers'
+   * requests.
+   */
   get isHeldUp (): boolean {
     return this.#lostHints.isAsking && this.#scope.context.slots.areMany
   }
 
-  /** Other nodes than the one in use do not count. */
+  /** Only hints from the replica in use count. */
   hinted (node: string, shards: Iterable<number>): void {
-    const { context: { router: { topology } }, positions, holders } = this.#scope
+    const { context: { router: { topology } }, positions, replicas } = this.#scope
     for (const shard of shards) {
-      if (holders.isInUse(topology.groupOf(shard), node)) positions.markDirty(shard)
+      if (replicas.isInUse(topology.groupOf(shard), node)) positions.markDirty(shard)
     }
-    if (!positions.isClean || this.#scope.isBeforeSplit) this.#onNews()
+    if (!positions.isClean || this.#scope.isBeforeSplit) this.#onChange()
   }
 
   look (view: number): void {
-    const { positions, holders } = this.#scope
-    const moves = positions.moves + holders.moves
+    const { positions, replicas } = this.#scope
+    const moves = positions.moves + replicas.moves
     if (view === this.#view && moves === this.#moves && this.#lostHints.isSettled) return
     this.#view = view
     this.#moves = moves
-    void this.#look() // a holder that is silent holds up no look at the others
+    void this.#check() // not awaited, so a silent replica delays no other checks
   }
 
-  async #look (): Promise<void> {
+  async #check (): Promise<void> {
     const { context: { router }, positions, unheld, report, ending } = this.#scope
     try {
       unheld.look()
       await this.#lostHints.look()
     } catch (error) {
-      if (!ending.aborted) report.goesOnAfter(error, [])
+      if (!ending.aborted) report.retrying(error, [])
     }
     if (!positions.isClean || router.newShape !== undefined || this.#scope.isBeforeSplit) {
-      this.#onNews()
+      this.#onChange()
     }
   }
 }

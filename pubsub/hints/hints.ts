@@ -3,11 +3,11 @@
  * per node, and lossy by design. A lost hint is made up for by the digests in the next heartbeats,
  * so no consumer depends on one to arrive; hints that the transport drops are counted.
  */
-import { everyStep } from '../../engine/base/every-step.js'
-import { Gathering } from '../../engine/calls/gathering.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { runAllSteps } from '../../engine/base/every-step.js'
+import { Linger } from '../../engine/calls/gathering.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
-import { Tally } from '../../engine/base/tally.js'
+import { ThrottledCounter } from '../../engine/base/tally.js'
 import type { CacheContext } from '../../replication/contexts.js'
 import type { Messenger } from '../../replication/messages/messenger.js'
 import { tokenFromEnd, type Subjects } from '../../replication/messages/subjects.js'
@@ -19,47 +19,47 @@ const Hint = v.object({ shards: v.array(v.count) })
 export class HintPublisher {
   readonly #context: CacheContext
   readonly #dirty = new Set<number>()
-  readonly #dropped: Tally
-  readonly #gathering: Gathering
+  readonly #dropped: ThrottledCounter
+  readonly #linger: Linger
 
   constructor (context: CacheContext, onEvent: OnPubsubEvent) {
     const { cache, ports, timing } = context
-    this.#gathering = new Gathering(ports, timing.hintIntervalMs, () => this.#publish())
+    this.#linger = new Linger(ports, timing.hintIntervalMs, () => this.#publish())
     this.#context = context
-    this.#dropped = new Tally(
+    this.#dropped = new ThrottledCounter(
       ports.timers,
       count => onEvent({ type: 'hint-dropped', cache, count })
     )
   }
 
   /**
-   * Tells of this shard within timing.hintIntervalMs: the latency a waiting consumer sees, against
-   * the number of messages.
+   * Announces the shard within timing.hintIntervalMs, which trades the latency of a waiting
+   * consumer against the number of messages.
    */
   changed (shard: number): void {
     this.#dirty.add(shard)
-    this.#gathering.add()
+    this.#linger.add()
   }
 
   #publish (): void {
     const { cache, self, messenger, subjects, limits } = this.#context
     const shards = [...this.#dirty]
     this.#dirty.clear()
-    for (const some of piecesOf(shards, limits.maxShardsPerHint)) {
+    for (const some of chunksOf(shards, limits.maxShardsPerHint)) {
       const isSent = messenger.send(subjects.hints(cache, self.id), 'hint', { shards: some })
       if (!isSent) this.#dropped.add()
     }
   }
 
-  /** Publishes what was gathered, and stops. */
+  /** Publishes the pending hints, and stops. */
   close (): void {
-    this.#gathering.cancel()
-    everyStep([() => this.#publish(), () => this.#dropped.close()])
+    this.#linger.cancel()
+    runAllSteps([() => this.#publish(), () => this.#dropped.close()])
   }
 
   /** Stops without publishing anything. */
   abandon (): void {
-    this.#gathering.cancel()
+    this.#linger.cancel()
     this.#dropped.close()
   }
 }

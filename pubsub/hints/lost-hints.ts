@@ -1,22 +1,22 @@
 /**
- * Finds changes that no hint told of. Heartbeats carry a digest of each placement group. A group
- * that was just written to may differ from what a consumer read because the heartbeat came before
- * the hint. For a group that differs at two looks in a row a hint may have been lost: its holder is
- * asked for the digests of its shards, and the shards that differ are read.
+ * Finds changes whose hint was lost. Heartbeats carry a digest of each placement group. A single
+ * mismatch with what the consumer has read proves nothing, because a heartbeat can overtake a hint.
+ * If a group differs at two checks in a row, its replica is asked for the digests of its shards,
+ * and the shards that differ are read.
  *
- * Two observations do not clear a group of suspicion: that its digest is another one than at the
- * last look, and that some of its shards wait to be read anyway. Both are always true of a group
- * that is written to without end. If they cleared it, a hint lost there would never be noticed.
+ * A group stays suspect even if its digest has changed since the last check, or some of its shards
+ * are dirty anyway. Both are always true of a group that is written continuously, so a hint lost
+ * there would otherwise never be noticed.
  */
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 
 export class LostHints {
   readonly #scope: ConsumerScope
-  /** The placement groups that differed at the last look, and were not compared since. */
+  /** The placement groups that differed at the last check, and have not been compared since. */
   readonly #suspects = new LazySet<number>()
-  /** Holders that have yet to answer an earlier look. */
+  /** Replicas that have not yet answered an earlier check. */
   readonly #asked = new LazySet<string>()
   #isSettled = false
 
@@ -24,7 +24,7 @@ export class LostHints {
     this.#scope = scope
   }
 
-  /** Whether the last look went through all placement groups, and found none that differs. */
+  /** Whether the last check covered all placement groups, and found no difference. */
   get isSettled (): boolean {
     return this.#isSettled
   }
@@ -35,48 +35,49 @@ export class LostHints {
   }
 
   /**
-   * Looks once at every placement group, and marks the shards that differ. Where a holder does not
-   * answer, the shards of its groups are marked: reading them finds another holder.
-   * @throws what the first of these holders failed with
+   * Checks every placement group once, and marks the shards that differ as dirty. If a replica does
+   * not answer, all shards of its groups are marked, so that polling them finds another replica.
+   * @throws the error of the first replica that failed
    */
   async look (): Promise<void> {
-    const { context: { router, limits, slots }, holders, positions, ending } = this.#scope
+    const { context: { router, limits, slots }, replicas, positions, ending } = this.#scope
     const suspects = [...router.topology.allGroups()].filter(group => {
       const isOfOthers = this.#scope.share?.hasSomeOf(group) === false
       if (isOfOthers) this.#suspects.delete(group)
       if (isOfOthers || positions.unknownGroups.has(group)) return false
-      const holder = holders.of(group)
-      return holder !== undefined && !this.#asked.has(holder) &&
-        this.#isSuspectAgain(group, router.rootAt(holder, group))
+      const replica = replicas.of(group)
+      return replica !== undefined && !this.#asked.has(replica) &&
+        this.#isSuspectAgain(group, router.rootAt(replica, group))
     })
     this.#isSettled = this.#suspects.size + this.#asked.size + positions.unknownGroups.size === 0
     if (suspects.length === 0) return
-    // Among many, a consumer that only waits for its slot would take a second one.
+    // With many consumers, skip groups that are all dirty. A consumer that is only waiting for a
+    // slot would otherwise take a second one.
     const isOpen = (group: number): boolean =>
       !slots.areMany || positions.shardsOf(group).some(shard => !positions.isDirty(shard))
-    const lost = holders.byHolder(suspects.filter(isOpen), group => group)
-    const questions = [...lost].map(async ([holder, all]) => {
-      this.#asked.add(holder)
+    const lost = replicas.byReplica(suspects.filter(isOpen), group => group)
+    const requests = [...lost].map(async ([replica, all]) => {
+      this.#asked.add(replica)
       try {
-        for (const groups of piecesOf(all, router.topology.groupsFor(limits.maxItemsPerRequest))) {
-          await slots.run(ending, () => this.#compare(holder, groups))
+        for (const groups of chunksOf(all, router.topology.groupsFor(limits.maxItemsPerRequest))) {
+          await slots.run(ending, () => this.#compare(replica, groups))
         }
       } finally {
-        this.#asked.delete(holder)
+        this.#asked.delete(replica)
       }
     })
-    for (const outcome of await Promise.allSettled(questions)) {
+    for (const outcome of await Promise.allSettled(requests)) {
       if (outcome.status === 'rejected') throw outcome.reason
     }
   }
 
-  /** @throws as RequestClient.ask */
-  async #compare (holder: string, groups: readonly number[]): Promise<void> {
+  /** @throws the errors of RequestClient.ask */
+  async #compare (replica: string, groups: readonly number[]): Promise<void> {
     const { context: { router, requests }, positions, ending } = this.#scope
-    const question = { cache: router.cache, groups: [...groups] }
+    const request = { cache: router.cache, groups: [...groups] }
     const call = requests.begin({ signal: ending })
     for (const group of groups) this.#suspects.delete(group)
-    const found = await requests.ask(holder, 'digests', question, call).catch((error: unknown) => {
+    const found = await requests.ask(replica, 'digests', request, call).catch((error: unknown) => {
       for (const shard of groups.flatMap(group => positions.shardsOf(group))) {
         positions.markDirty(shard)
       }

@@ -1,7 +1,7 @@
 /**
  * Makes a consumer one member of its group: it reads the slices that it is assigned (SPEC C24).
  *
- *   gained   tell the holders the new term --> look for the cursors --> read
+ *   gained   tell the replicas the new term --> look for the cursors --> read
  *   lost     the program asks for its next batch --> read no more of them --> the work on earlier
  *            batches and their commits end, while other shards are read --> tell at once --> forget
  *
@@ -14,16 +14,16 @@ import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
 import { MemberShare } from '../consumer-state/share.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import { LateWork, type UnfencedCommits } from './late-work.js'
-import { MemberBeats } from './member-beats.js'
+import { MemberHeartbeats } from './member-beats.js'
 import type { CheckedMember } from './member-options.js'
 
 export interface GroupMemberParts {
-  readonly onNews: () => void
+  readonly onChange: () => void
   readonly onLost: (shards: readonly number[]) => void
-  /** Whether the shard is read anew, and no batch has said so yet. */
-  readonly isUntold: (shard: number) => boolean
+  /** Whether the shard has a reset that no batch has reported yet. */
+  readonly hasPendingReset: (shard: number) => boolean
   readonly settlerOfResets: () => () => Promise<unknown>
   readonly unfencedCommits: UnfencedCommits
   readonly onGained: (shards: readonly number[]) => void
@@ -31,32 +31,35 @@ export interface GroupMemberParts {
 
 /** What a member does for one of its batches. */
 export interface MemberBatch {
-  /** @returns those of these positions that may be committed */
+  /** @returns those of the positions that may still be committed */
   readonly stillHeld: (reached: readonly ShardPosition[]) => ShardPosition[]
   /**
    * Call it after the commit.
    * @returns the shards with changes in the batch that were lost, and are delivered again
    */
   readonly committed: (sent: readonly ShardPosition[]) => Promise<number[]>
-  /** It is aborted if a shard with changes in the batch is lost. */
+  /** The signal is aborted if a shard with changes in the batch is lost. */
   readonly signal: () => AbortSignal
 }
 
 export class GroupMember {
   readonly share: MemberShare
-  readonly beats: MemberBeats
-  /** Resolves once the work on the batches so far has ended. It never rejects. */
+  readonly heartbeats: MemberHeartbeats
+  /**
+   * Returns a promise that resolves once the work on all batches so far has ended, and never
+   * rejects.
+   */
   finishing: (() => Promise<void>) | undefined
   /** Whether the program may be writing to its target right now. */
   isAtWork = (): boolean => this.#lateWork.hasOpenWork
-  /** As many as the program has begun. */
+  /** The commits in progress. Only the program limits their number. */
   readonly #commits = new Set<Promise<unknown>>()
   readonly #lateWork: LateWork
   #batches = 0
-  /** Of the slices that it has handed over. It never rejects. */
+  /** The redeliveries for slices that were handed over. Never rejects. */
   #redeliveries = Promise.resolve()
   #stopWaiting: (() => void) | undefined
-  /** When it stopped its beats while the program was at work. */
+  /** When the member stopped its heartbeats while the program was still working. */
   #silentSinceMs = Infinity
 
   constructor (
@@ -64,8 +67,8 @@ export class GroupMember {
     private readonly options: CheckedMember,
     private readonly parts: GroupMemberParts
   ) {
-    this.share = scope.share = new MemberShare(scope.positions.topology, parts.onNews)
-    this.beats = new MemberBeats(scope, this.share, options, parts.onNews)
+    this.share = scope.share = new MemberShare(scope.positions.topology, parts.onChange)
+    this.heartbeats = new MemberHeartbeats(scope, this.share, options, parts.onChange)
     this.#lateWork = new LateWork(scope, this.share, parts.unfencedCommits)
     scope.positions.readOnly(this.share)
   }
@@ -75,8 +78,8 @@ export class GroupMember {
   }
 
   /**
-   * For a batch that is made now.
-   * @param before the positions before it, of the shards that have changes in it
+   * Call it when a batch is created.
+   * @param before the previous positions of the shards that have changes in the batch
    */
   batch (before: readonly ShardPosition[]): MemberBatch {
     const {
@@ -89,7 +92,7 @@ export class GroupMember {
     this.#lateWork.begun(number, before)
     let signal: AbortSignal | undefined
     const isHeld = (shard: number): boolean => share.mayCommit(shard, held)
-    // The batch has no change of a leaving slice, only the cursors of earlier batches.
+    // For a leaving slice, the batch has no changes, only the cursors of earlier batches.
     const isFenced = (shard: number): boolean =>
       !isHeld(shard) && !leaving.includes(router.topology.sliceOf(shard))
     return {
@@ -108,13 +111,16 @@ export class GroupMember {
     }
   }
 
-  /** A slice that is to be given up waits for it. */
+  /** Registers a commit in progress, which a hand-over has to wait for. */
   committing (commit: Promise<unknown>): void {
     const ended: Promise<unknown> = commit.catch(() => {}).then(() => this.#commits.delete(ended))
     this.#commits.add(ended)
   }
 
-  /** Call it while no batch is with the program, and no poll is waited for. */
+  /**
+   * Applies the pending assignment. Call it only while the program has no batch and no poll is
+   * awaited.
+   */
   follow (): void {
     const { share, scope: { report, ending }, parts } = this
     const leaving = share.beginLeaving()
@@ -128,19 +134,20 @@ export class GroupMember {
       this.#announce(gained)
       parts.onGained(gained)
     }
-    report.assigned(this.beats.name, gained, lost, share.shardCount)
+    report.assigned(this.heartbeats.name, gained, lost, share.shardCount)
   }
 
   #handOver (slices: readonly number[]): void {
     const { share, scope: { positions, context: { ports }, ending }, parts } = this
     const shards = share.shardsOf(slices)
     for (const shard of shards) positions.markClean(shard)
-    // A later batch would have the program forget the shard beside its next member.
-    parts.onLost(shards.filter(parts.isUntold))
+    // Drop unreported resets. A later batch would make the program clear a shard that its next
+    // member is writing.
+    parts.onLost(shards.filter(parts.hasPendingReset))
     const work = [...this.finishing ? [this.finishing()] : [], ...this.#commits]
     const release = (): void => {
       share.release(slices)
-      this.beats.beat()
+      this.heartbeats.beat()
     }
     const redeliver = this.#lateWork.closing(slices)
     const ended = Promise.all(work)
@@ -158,24 +165,30 @@ export class GroupMember {
   }
 
   /**
-   * The program has forgotten the shards of its resets, and may never commit their batch. Where
-   * another member has written them meanwhile, a new start has them read again (SPEC C16).
-   * It never rejects, and goes on trying behind its first attempt: no further batch may come.
-   * @param settle default: for the resets of all batches so far
+   * Call it when the program has applied its resets, because it may never commit their batch. If
+   * another member has written those shards meanwhile, a new start makes the group read them again
+   * (SPEC C16).
+   *
+   * It never rejects. It resolves after the first attempt and keeps retrying in the background,
+   * because no further batch may arrive.
+   * @param settle default: settles the resets of all batches so far
    */
-  async hasForgotten (settle = this.parts.settlerOfResets()): Promise<void> {
+  async resetsApplied (settle = this.parts.settlerOfResets()): Promise<void> {
     const { context: { ports }, ending } = this.scope
     await settle().catch((error: unknown) => {
-      if (ending.aborted || !mayBeAnswered(error)) return
+      if (ending.aborted || !isRetryable(error)) return
       const timer = ports.timers.after(intervals.commitRetryMs, () => {
         stopListening()
-        void this.hasForgotten(settle)
+        void this.resetsApplied(settle)
       })
       const stopListening = onAbort(ending, () => timer.cancel())
     })
   }
 
-  /** Its consumer has ended. It keeps its shards while the program finishes, up to the deadline. */
+  /**
+   * Call it when the consumer has ended. The member keeps its shards while the program finishes, up
+   * to `handOverMs`.
+   */
   end (closing: AbortSignal): void {
     this.#lateWork.isClosed = () => closing.aborted
     if (closing.aborted) return this.quit()
@@ -191,14 +204,14 @@ export class GroupMember {
   }
 
   /**
-   * Ends the membership without waiting for the program, as at a close. If the program may still be
-   * writing, the member goes silent as a killed one does. Work that ends later than the next member
-   * may have begun is delivered again by `leave`.
+   * Ends the membership without waiting for the program, as on close. If the program may still be
+   * writing, the member just stops its heartbeats, as if it had been killed. If that work ends
+   * after the next member may have started, `leave` has it delivered again.
    */
   quit (): void {
     if (!this.isAtWork()) return this.#leaveNow()
     this.#stopWaiting?.()
-    this.beats.stop()
+    this.heartbeats.stop()
     this.#silentSinceMs = Math.min(
       this.#silentSinceMs,
       this.scope.context.ports.clock.monotonicMs()
@@ -206,10 +219,7 @@ export class GroupMember {
     this.share.abortWork()
   }
 
-  /**
-   * Leaves once the work on its batches has ended.
-   * @returns a promise for that, which never rejects
-   */
+  /** Leaves the group once the work on the batches has ended. Never rejects. */
   async leave (): Promise<void> {
     if (this.finishing !== undefined) await this.finishing()
     const { pace, ports: { clock } } = this.scope.context
@@ -224,15 +234,18 @@ export class GroupMember {
 
   #leaveNow (): void {
     this.#stopWaiting?.()
-    this.beats.leave()
+    this.heartbeats.leave()
   }
 
-  /** A holder that misses it learns the term with the first poll, or from its peers. */
+  /**
+   * Sends the new terms to all replicas. One that misses them learns them from the first poll, or
+   * from its peers.
+   */
   #announce (shards: readonly number[]): void {
     const { context: { router, requests }, consumerGroup, ending } = this.scope
     const groups = new Set(shards.map(shard => router.topology.groupOf(shard)))
     const request = { cache: router.cache, consumerGroup, terms: this.share.termsOf(shards) }
-    for (const node of new Set([...groups].flatMap(group => router.holders(group)))) {
+    for (const node of new Set([...groups].flatMap(group => router.replicas(group)))) {
       requests.ask(node, 'alive', request, requests.begin({ signal: ending })).catch(() => {})
     }
   }

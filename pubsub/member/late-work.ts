@@ -1,32 +1,32 @@
 /**
- * Has changes delivered again whose work ended after their shard was lost (SPEC C37).
+ * Redelivers changes whose work ended after their shard was lost (SPEC C37).
  *
- * The next member may have written a newer state to the target by then, and the late work has
- * overwritten it. So the group goes back to where that work began, in a new generation. The member
- * that has the shard finds that (late-starts.ts), and is given the current state of these keys.
+ * By then the next member may have written a newer state to the target, which the late work has
+ * overwritten. So the group is moved back to where that work began, in a new generation. The member
+ * that now has the shard notices that (late-starts.ts), and gets the current state of those keys.
  *
- *   invariants   the group goes back only once the work on the shard has ended
- *                it never goes forward by this, and no reset is told that was not due anyway
+ * - The group moves back only after the work on the shard has ended.
+ * - This never moves the group forward, and causes no reset that was not due anyway.
  */
 import type { Call } from '../../engine/calls/call.js'
 import { pause } from '../../engine/base/pause.js'
 import { groupedBy } from '../../engine/base/grouped.js'
 import { beforeBoth, decodeCursor, encodeCursor, inGeneration,
   isStart } from '../../engine/cursor.js'
-import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
+import { inheritEncodedCursors } from '../../engine/split/inherited-cursors.js'
 import { intervals } from '../../engine/timing.js'
 import { cursorsAt, type CursorText, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare, Terms } from '../consumer-state/share.js'
 import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import type { ReadReply } from '../requests/request-protocol.js'
 
-/** Commits that carry no term: a holder would refuse that of this member. */
+/** Commits that carry no term, because a replica would refuse the term of this member. */
 export type UnfencedCommits = (context: ConsumerContext) => {
-  readProven(group: number, call: Call): Promise<ShardCursor[]>,
-  /** @returns the shards in which the cursor did not count, or may lack deletes */
+  readInSync(group: number, call: Call): Promise<ShardCursor[]>,
+  /** @returns the shards in which the commit had no effect, or the group may have missed deletes */
   write(
     cursors: readonly ShardCursor[],
     call: Call
@@ -35,7 +35,7 @@ export type UnfencedCommits = (context: ConsumerContext) => {
 
 /** The changes of one shard that the program was given, and has not committed. */
 interface OpenWork {
-  /** The position before them. */
+  /** The position before those changes. */
   from: CursorText
   /** The number of the last batch that had any. */
   batch: number
@@ -43,7 +43,7 @@ interface OpenWork {
 }
 
 export class LateWork {
-  /** Whether its node or client has closed, so that going back needs a connection of its own. */
+  /** Whether the node or client has closed, in which case moving back needs a new connection. */
   isClosed = (): boolean => false
   readonly #open = new Map<number, OpenWork>()
 
@@ -58,9 +58,10 @@ export class LateWork {
     return this.#open.size > 0
   }
 
-  /** @param before the positions before the batch, of the shards that have changes in it */
+  /** @param before the previous positions of the shards that have changes in the batch */
   begun (batch: number, before: readonly ShardPosition[]): void {
-    // A program with its own cursors fences in its target, and the group's cursors only follow it.
+    // A program with its own cursors does the fencing in its target. The group's cursors only
+    // follow it.
     if (this.scope.hasOwnCursors) return
     for (const [shard, from] of before) {
       this.#open.getOrInsert(shard, { from, batch, terms: this.share.held }).batch = batch
@@ -68,9 +69,9 @@ export class LateWork {
   }
 
   /**
-   * The program has done and committed all batches up to this one.
+   * Notes that the program has finished and committed all batches up to this one.
    * @param reached the positions that were sent with the commit
-   * @returns as the function of `closing`
+   * @returns a promise like that of the function which `closing` returns
    */
   committed (batch: number, reached: readonly ShardPosition[]): Promise<void> {
     const positions = new Map(reached)
@@ -79,7 +80,8 @@ export class LateWork {
       const isLost = this.share.hasLost(shard, work.terms)
       if (work.batch > batch) {
         const at = positions.get(shard) ?? null
-        // Going back to the start of a shard that was empty then would be told as a reset.
+        // Moving back to the start of a shard that was empty at the time would be reported as a
+        // reset.
         if (!isLost && at !== null && !this.scope.positions.isUnread(shard, at)) work.from = at
       } else if (isLost) {
         this.#open.delete(shard)
@@ -90,9 +92,9 @@ export class LateWork {
   }
 
   /**
-   * No further batch has changes of these slices.
+   * Call it when no further batch will have changes of these slices.
    * @returns a function to call once the work on them has ended. It resolves after its first
-   *   attempt, goes on trying if that fails, and never rejects
+   *   attempt, keeps retrying if that fails, and never rejects
    */
   closing (slices: readonly number[]): () => Promise<void> {
     const { topology } = this.scope.positions
@@ -118,10 +120,10 @@ export class LateWork {
         await (this.isClosed() ? context.withNewClient?.(goBack) : goBack(context))
       } catch (error) {
         const shards = late.map(([shard]) => shard)
-        if (this.isClosed() || !mayBeAnswered(error) || clock.monotonicMs() >= untilMs) {
+        if (this.isClosed() || !isRetryable(error) || clock.monotonicMs() >= untilMs) {
           return this.scope.report.commitFailed(shards, error)
         }
-        this.scope.report.goesOnAfter(error, shards)
+        this.scope.report.retrying(error, shards)
         void pause(timers, intervals.commitRetryMs).then(attempt)
       }
     }
@@ -131,22 +133,23 @@ export class LateWork {
   async #goBackTo (late: readonly ShardPosition[], context: ConsumerContext): Promise<void> {
     const { router: { topology }, requests, limits } = context
     const commits = this.commits(context)
-    const cursors = inheritedCursors(cursorsAt(late), topology, limits)
+    const cursors = inheritEncodedCursors(cursorsAt(late), topology, limits)
     for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
       for (let left = ofGroup; left.length > 0;) {
         const call = requests.begin({})
-        const committed = new Map(await commits.readProven(group, call))
+        const committed = new Map(await commits.readInSync(group, call))
         const earlier = left.flatMap(([shard, bytes]): ShardCursor[] => {
           const own = decodeCursor(bytes, shard, limits)
-          const standing = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
-          if (standing.isForgotten === true) return []
-          // A start in a later generation is told as a reset. The first one must not become that.
-          const start = standing.generation > 0 ? standing : own
-          const back = isStart(standing) ? start : beforeBoth(standing, own)
-          return [[shard, encodeCursor(inGeneration(back, standing.generation + 1))]]
+          const stored = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
+          if (stored.isForgotten === true) return []
+          // A start cursor in a later generation is reported as a reset. A start of generation 0
+          // must not turn into one.
+          const start = stored.generation > 0 ? stored : own
+          const back = isStart(stored) ? start : beforeBoth(stored, own)
+          return [[shard, encodeCursor(inGeneration(back, stored.generation + 1))]]
         })
         const others = await commits.write(earlier, call)
-        // One that may lack deletes counts: its next reader starts the shard over.
+        // A `lacks-deletes` commit needs no retry, because the next reader starts the shard over.
         left = left.filter(([shard]) =>
           others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
         )

@@ -1,20 +1,21 @@
 /**
- * The beats of a member to its coordinator. That is the first node by rendezvous hashing on the
- * name of the group, or the next one while that does not answer.
+ * A member's heartbeats to its coordinator. The coordinator is the first node by rendezvous hashing
+ * on the group's name, or the next node while that one does not answer.
  *
- *   invariants   a beat waits for no earlier one, and only the answer to a later one counts
- *                a member without a coordinator reads on: two readers are better than none
+ * - A heartbeat never waits for an earlier one, and a reply is ignored if a later heartbeat has
+ *   been answered.
+ * - A member without a coordinator keeps reading, because two readers are better than none.
  */
 import { NameTakenError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
-import { coordinatorPatienceMs, memberBeatMs } from '../../engine/timing.js'
+import { coordinatorTimeoutMs, memberHeartbeatMs } from '../../engine/timing.js'
 import { rankFor } from '../../replication/membership/rank-history.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare, Terms } from '../consumer-state/share.js'
 import type { Assignment, Claims, NodeTime, SliceTerm,
   ReplayedLetter } from '../groups/member-protocol.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import type { CheckedMember } from './member-options.js'
 
 /** The nodes in view, in the order in which they coordinate a group. */
@@ -26,78 +27,88 @@ export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string)
 interface SentClaims {
   readonly version: number
   readonly held: Terms
-  /** The coordinator and the other claims, as a text to compare. */
+  /** The coordinator and the remaining claims, as a string for comparison. */
   readonly rest: string
-  /** Whether the coordinator has them. */
+  /** Whether the coordinator has received this version. */
   isKnown: boolean
 }
 
-export class MemberBeats {
-  /** Hears of an error that ends the consumer, also while the program asks for no batch. */
+export class MemberHeartbeats {
+  /**
+   * Called with an error that ends the consumer, even while the program is not asking for a batch.
+   */
   onFailure: ((error: unknown) => void) | undefined
-  /** Is given each dead letter that the member is to replay. */
+  /** Called with each dead letter that the member should replay. */
   onReplay: ((key: string, letter: ReplayedLetter) => void) | undefined
-  /** Drawn for this member, as the first half of `life` is. */
+  /** Random for each member. It is also the first half of the incarnation. */
   readonly id: number
-  readonly #life: string
+  readonly #incarnation: string
   readonly #beganMs: number
   #sequence = 0
   #answered = 0
   #members = 0
   #timer: Timer | undefined
-  /** The node that is asked, and since when it has not answered. */
+  /** The current coordinator, and since when it has not answered. */
   #coordinator: { readonly node: string, silentSinceMs: number | undefined } | undefined
-  /** Nodes that are passed over until they answer, and when each was last asked. */
+  /** Nodes that are skipped until they answer again, and when each was last probed. */
   readonly #avoided = new Map<string, number>()
-  /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
+  /**
+   * By node: when it started, and a lower bound on how far its monotonic clock is ahead of ours.
+   */
   readonly #clocks = new Map<string, NodeTime>()
   #claims: SentClaims | undefined
   #isStopped = false
   #failure: { readonly error: unknown } | undefined
 
-  /** @param onNews is called when the share has become stable, and when the member has failed */
+  /** @param onChange called when the share has become stable, and when the member has failed */
   constructor (
     private readonly scope: ConsumerScope,
     private readonly share: MemberShare,
     private readonly options: CheckedMember,
-    private readonly onNews: () => void
+    private readonly onChange: () => void
   ) {
     const { random, clock } = scope.context.ports
     this.#beganMs = clock.monotonicMs()
     this.id = random.uint32()
-    this.#life = [this.id, random.uint32()].map(word => word.toString(36)).join('-')
+    this.#incarnation = [this.id, random.uint32()].map(word => word.toString(36)).join('-')
   }
 
   get name (): string {
-    return this.options.name ?? this.#life
+    return this.options.name ?? this.#incarnation
   }
 
-  /** @throws the error of a beat that a retry would not fix */
-  assertGoing (): void {
+  /** @throws the error of a heartbeat that a retry would not fix */
+  assertNotFailed (): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
-  /** Beats now, and goes on until `leave`: its program may work on after the consumer's end. */
+  /**
+   * Sends a heartbeat now, and keeps sending until `leave`, because the program may work on after
+   * the consumer has ended.
+   */
   beat (): void {
-    this.#beatAfter(memberBeatMs(this.scope.context.pace(), true))
+    this.#heartbeatAfter(memberHeartbeatMs(this.scope.context.pace(), true))
     if (this.#timer !== undefined) void this.#send(false)
   }
 
-  #beatAfter (waitMs: number): void {
+  #heartbeatAfter (waitMs: number): void {
     const { timers } = this.scope.context.ports
     this.#timer?.cancel()
     if (this.#isStopped) return
     this.#timer = timers.after(waitMs, () => this.beat())
   }
 
-  /** Sends no more beats, not even that of `leave`. */
+  /** Stops all heartbeats, including the last one that `leave` would send. */
   stop (): void {
     this.#isStopped = true
     this.#timer?.cancel()
     this.#timer = undefined
   }
 
-  /** Nothing waits for the answer: where the beat is lost, the member is missed a little later. */
+  /**
+   * Sends the last heartbeat without waiting. If it is lost, the coordinator notices the absence a
+   * little later.
+   */
   leave (): void {
     if (this.#isStopped) return
     this.stop()
@@ -118,11 +129,12 @@ export class MemberBeats {
         fenced: this.share.fenced
       }
       const sent = this.#sentAs(`${node} ${claims.near.join()} ${claims.fenced.join()}`)
-      // The last beat gets no answer, so it must not depend on what the node has.
+      // The last heartbeat is never repeated, so it must not rely on claims that the node may not
+      // have.
       const isAsBefore = sent.isKnown && !isLast
       const beat = {
         name: this.name,
-        life: this.#life,
+        life: this.#incarnation,
         ageMs: Math.floor(sentMs - this.#beganMs),
         sentAt,
         sequence,
@@ -152,10 +164,10 @@ export class MemberBeats {
       else if (isNewClock || wasKnown) this.beat()
     } catch (error) {
       if (ending.aborted) return
-      if (mayBeAnswered(error)) return report.goesOnAfter(error, [])
+      if (isRetryable(error)) return report.retrying(error, [])
       this.#failure ??= { error }
       this.onFailure?.(error)
-      this.onNews()
+      this.onChange()
     }
   }
 
@@ -165,7 +177,11 @@ export class MemberBeats {
     return this.#claims = { version: this.#sequence, held, rest, isKnown: false }
   }
 
-  /** An answer that was slow tells too little, so it only moves a known clock on. */
+  /**
+   * Updates the estimate of the node's clock. A slow reply is imprecise, so it can only raise the
+   * estimate.
+   * @returns whether the node is new or has restarted
+   */
   #noteClock (node: string, [beganMs, theirMs]: NodeTime, askedMs: number): boolean {
     const { ports: { clock }, pace, router } = this.scope.context
     const [nowMs, [knownMs, aheadMs] = []] = [clock.monotonicMs(), this.#clocks.get(node)]
@@ -191,24 +207,24 @@ export class MemberBeats {
     const isTaken = share.assigned(slices ?? claimed)
     const wasStable = share.isStable
     share.isStable = state === 'stable' && isTaken
-    if (!share.isStable) this.#beatAfter(memberBeatMs(context.pace(), false))
-    else if (!wasStable) this.onNews()
+    if (!share.isStable) this.#heartbeatAfter(memberHeartbeatMs(context.pace(), false))
+    else if (!wasStable) this.onChange()
   }
 
-  /** @throws UnavailableError where no node is in view */
+  /** @throws UnavailableError if no node is in view */
   #choose (): string {
     const { context: { router, pace, ports: { clock } }, consumerGroup } = this.scope
     const nowMs = clock.monotonicMs()
     const { node: last = '', silentSinceMs = nowMs } = this.#coordinator ?? {}
-    // By beats too: a process that stood still has not waited for anything.
-    const isSilent = nowMs - silentSinceMs >= coordinatorPatienceMs(pace()) &&
+    // Count unanswered heartbeats as well as time, because a paused process has not really waited.
+    const isSilent = nowMs - silentSinceMs >= coordinatorTimeoutMs(pace()) &&
       this.#sequence - this.#answered > 2
     if (isSilent) this.#avoided.set(last, -Infinity)
     const nodes = coordinatorsOf(router, consumerGroup)
     if (nodes.every(node => this.#avoided.has(node))) this.#avoided.clear()
     for (const [node, askedMs] of this.#avoided) {
       if (!nodes.includes(node)) this.#avoided.delete(node)
-      else if (nowMs - askedMs >= memberBeatMs(pace(), true)) this.#probe(node, nowMs)
+      else if (nowMs - askedMs >= memberHeartbeatMs(pace(), true)) this.#probe(node, nowMs)
     }
     const node = nodes.find(each => !this.#avoided.has(each))
     if (node === undefined) {
@@ -221,7 +237,7 @@ export class MemberBeats {
     return node
   }
 
-  /** The other members may never have left that node. */
+  /** Checks whether an avoided node answers again. The other members may never have left it. */
   #probe (node: string, nowMs: number): void {
     const { context: { router: { cache }, requests, pace }, consumerGroup, ending } = this.scope
     const call = requests.begin({ timeoutMs: Math.ceil(pace().failureTimeoutMs), signal: ending })

@@ -41,7 +41,7 @@ export interface CheckedMember {
   readonly handOverMs: number
   readonly host: string | undefined
   readonly zone: string | undefined
-  /** Of a handling: the name of its cache for dead letters. */
+  /** For `handle`: the name of its dead-letter cache. */
   readonly deadLetters?: string | undefined
 }
 

@@ -1,7 +1,7 @@
 /**
- * The time at which the members of a new group begin (SPEC C23). Each has a `latest` of its own,
- * and of two cursors the later one would stand. So each tells its time to a few nodes, and takes
- * the earliest that any of these has heard.
+ * The members of a new group have to agree on a start time (SPEC C23). Each has its own `latest`,
+ * and of two committed cursors the later one would win. So each member sends its time to a few
+ * nodes, and uses the earliest time that any of them has received.
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { CallOptions } from '../../engine/calls/call.js'
@@ -9,11 +9,11 @@ import type { ConsumerContext } from '../context.js'
 import { coordinatorsOf } from './member-beats.js'
 
 /**
- * It never rejects.
- * @param since a version-time, as the result is. Null has the nodes forget what they were told. One
- *   that misses this only lets the next members begin too early
+ * Never rejects.
+ * @param since a time as a version, like the result. Null makes the nodes forget the times they
+ *   have received. If a node misses that, the next members merely start too early
  */
-export async function sharedBeginning (
+export async function agreeOnStartTime (
   { router, requests, pace, ports, limits }: ConsumerContext,
   consumerGroup: string,
   since: number | null,
@@ -25,10 +25,10 @@ export async function sharedBeginning (
   let earliest = since ?? 0
   const nodes = coordinatorsOf(router, consumerGroup).slice(0, limits.maxBeginningNodes)
   const answers = nodes.map(async node => {
-    const told = await requests.ask(node, 'beginning', request, requests.begin(bounds))
-    earliest = Math.min(earliest, told)
+    const answer = await requests.ask(node, 'beginning', request, requests.begin(bounds))
+    earliest = Math.min(earliest, answer)
   })
-  // A slow link is waited for, and one silent node is not.
+  // Wait fully for the first reply, in case the link is slow, but only briefly for the others.
   await Promise.any(answers).catch(() => {})
   await settledWithin(Promise.allSettled(answers), ports.timers, heartbeatMs)
   return earliest

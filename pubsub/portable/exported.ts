@@ -10,19 +10,22 @@ import { checkFields, checkKey, checkUnset, type Fields,
 import * as v from '../../engine/checks/schema.js'
 import { ValueError } from '../../engine/errors.js'
 import { isAggregate } from '../../engine/fields/aggregate-claims.js'
-import { AggregateShape, counterOf, type ExportedCounter, exportedAggregates, importedAggregate,
+import { AggregateSchema, counterOf, type ExportedCounter, exportedAggregates, importedAggregate,
   type ExportedAggregate } from './exported-aggregates.js'
-import { isDocumentClaim, type DocumentClaim } from '../../engine/fields/document-claims.js'
-import type { Claim } from '../../engine/fields/kinds.js'
+import { isDocumentState, type DocumentState } from '../../engine/fields/document-claims.js'
+import type { FieldState } from '../../engine/fields/kinds.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import { decodeEntry, encodeEntry } from '../../engine/record/entry-bytes.js'
 import { Entry } from '../../engine/record/entry.js'
-import { claimsOf } from '../../engine/record/record.js'
+import { fieldStatesOf } from '../../engine/record/record.js'
 import { rowOf } from '../../engine/row/row.js'
 
-/** Raised with every change of the form. Form 1 has no compacted tombstones, and no operations. */
-export const EXPORT_FORM = 2
+/**
+ * Incremented with every change of the format. Format 1 has no compacted tombstones and no
+ * operations.
+ */
+export const EXPORT_FORMAT = 2
 
 export interface ExportHead {
   readonly millpondExport: number
@@ -41,7 +44,7 @@ export type ExportedClaim =
   & { readonly field: string, readonly epoch: number }
   & (
     | ExportedAggregate
-    | DocumentClaim
+    | DocumentState
     | { readonly kind: 'sequenced', readonly sequence: number, readonly value?: Value }
     | {
       readonly kind: 'add' | 'remove',
@@ -58,7 +61,10 @@ export interface ExportedEntry {
   readonly version: number
   /** The time at which the write was made. Default: `version`. */
   readonly stamp?: number
-  /** Set for a put with a source position: then it is that time, and `stamp` has the offset. */
+  /**
+   * Set for a put with a source position. It then holds the write time, and `stamp` holds the
+   * offset.
+   */
   readonly written?: number
   /** Set if the write hides all older ones: a delete, or a replace if it has fields. */
   readonly clears?: true
@@ -76,7 +82,7 @@ export interface ExportedEntry {
 export interface ExportedTombstones {
   /** Opaque. */
   readonly tombstones: Uint8Array
-  /** No delete among them is later. */
+  /** An upper bound on the times of these deletes. */
   readonly newest: number
   /** Their shard and the number of shards, both as they were before any split. */
   readonly shard: readonly [shard: number, shards: number]
@@ -95,16 +101,16 @@ export type Exported = ExportHead | ExportedEntry | ExportedTombstones | ExportE
 
 /** The identities of increments become an entry of their own, so that it can be purged. */
 export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
-  const aggregates = exportedAggregates(entries.flatMap(claimsOf).filter(isAggregate))
+  const aggregates = exportedAggregates(entries.flatMap(fieldStatesOf).filter(isAggregate))
   return entries.flatMap(entry => {
     const { key, version, stamp, clears, shape: { names, set }, extra } = entry
-    const claims = claimsOf(entry).flatMap((claim): ExportedClaim[] => {
-      if (claim.kind === 'expiry') return []
-      if (!isAggregate(claim)) return [withoutUndefined(claim) as ExportedClaim]
-      return aggregates.get(claim) ?? []
+    const fieldStates = fieldStatesOf(entry).flatMap((fieldState): ExportedClaim[] => {
+      if (fieldState.kind === 'expiry') return []
+      if (!isAggregate(fieldState)) return [withoutUndefined(fieldState) as ExportedClaim]
+      return aggregates.get(fieldState) ?? []
     })
-    const parts = entry.hasClaims
-      ? [...Map.groupBy(claims, ({ kind }) => kind === 'ids').values()]
+    const parts = entry.hasFieldStates
+      ? [...Map.groupBy(fieldStates, ({ kind }) => kind === 'ids').values()]
       : [undefined]
     return parts.map(some =>
       withoutUndefined({
@@ -134,8 +140,8 @@ function withoutUndefined (object: object): object {
 
 const about = { field: v.string(), epoch: v.count }
 const ofSeries = { ...about, origin: v.count, last: v.count, round: v.count }
-const ClaimShape = v.variant('kind', [
-  AggregateShape,
+const FieldStateSchema = v.variant('kind', [
+  AggregateSchema,
   v.strictObject({ kind: v.literal('merged'), ...ofSeries }),
   v.strictObject({
     kind: v.literal('update'),
@@ -159,7 +165,7 @@ const ClaimShape = v.variant('kind', [
     sequence: v.count
   })
 ])
-const EntryShape = v.strictObject({
+const EntrySchema = v.strictObject({
   key: v.string(),
   version: v.count,
   stamp: v.optional(v.count),
@@ -169,28 +175,31 @@ const EntryShape = v.strictObject({
   unset: v.optional(v.array(v.string())),
   expires: v.optional(v.count),
   late: v.optional(v.count),
-  claims: v.optional(v.array(ClaimShape)),
+  claims: v.optional(v.array(FieldStateSchema)),
   seenBy: v.optional(v.array(v.string()))
 })
 
-/** In an update, the version of an entry and the epoch of a claim may take so many bytes more. */
+/**
+ * In an update, the version of an entry and the epoch of a field state can each take this many
+ * extra bytes.
+ */
 const NUMBER_BYTES = 10
 
 export interface EntryToImport {
-  /** It has no dot. */
+  /** The entry has no dot yet. */
   readonly entry: Entry
-  /** It takes no more in an update. */
+  /** An upper bound on its size in an update. */
   readonly bytes: number
-  /** By field, the counters that it has a part of. */
+  /** By field, the counters of which the entry holds a part. */
   readonly counters: ReadonlyMap<string, ExportedCounter> | undefined
 }
 
 /**
- * Checks the entry by the rule of every decoder.
- * @throws TypeError, ValueError, LimitError naming what is wrong
+ * Validates the entry by encoding and decoding it, so the rules are those of every decoder.
+ * @throws TypeError, ValueError or LimitError that names what is wrong
  */
-export function entryOf (given: ExportedEntry, limits: Limits, form = EXPORT_FORM): EntryToImport {
-  const parsed = v.safeParse(EntryShape, given)
+export function entryOf (given: ExportedEntry, limits: Limits, form = EXPORT_FORMAT): EntryToImport {
+  const parsed = v.safeParse(EntrySchema, given)
   if (!parsed.success) {
     const [{ path = [], message }] = parsed.issues
     throw new ValueError(`${path.map(({ key }) => String(key)).join('.')}: ${message}`)
@@ -201,14 +210,14 @@ export function entryOf (given: ExportedEntry, limits: Limits, form = EXPORT_FOR
   const set = given.fields === undefined ? {} : checkFields(given.fields, limits)
   const names = unset === undefined ? [] : checkUnset(unset, set, limits)
   const row = rowOf({ ...set, ...Object.fromEntries(names.map(name => [name, undefined])) })
-  const claims = (given.claims ?? []).map(claim => {
-    if (isDocumentClaim(claim)) return claim
-    if (!('sequence' in claim)) return importedAggregate(claim, version)
+  const claims = (given.claims ?? []).map(fieldState => {
+    if (isDocumentState(fieldState)) return fieldState
+    if (!('sequence' in fieldState)) return importedAggregate(fieldState, version)
     // Form 1 has no dates of sequenced values, so any delete in the target would end them.
-    const isUndated = form === 1 && claim.kind === 'sequenced'
-    return (isUndated ? { ...claim, epoch: Math.max(claim.epoch, version) } : claim) as Claim
+    const isUndated = form === 1 && fieldState.kind === 'sequenced'
+    return (isUndated ? { ...fieldState, epoch: Math.max(fieldState.epoch, version) } : fieldState) as FieldState
   })
-  const extra = { expires, late, claims, ...written !== undefined && { written } }
+  const extra = { expires, late, fieldStates: claims, ...written !== undefined && { written } }
   const bytes = encodeEntry(new Entry(key, version, stamp, row, clears, 0, 0, extra))
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
   if (entry === null) throw new ValueError('the entry is invalid or too large')
@@ -220,7 +229,7 @@ export function entryOf (given: ExportedEntry, limits: Limits, form = EXPORT_FOR
   return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES, counters }
 }
 
-const TombstonesShape = v.strictObject({
+const TombstonesSchema = v.strictObject({
   tombstones: v.bytes,
   newest: v.count,
   shard: v.tuple([v.count, v.pipe(v.count, v.minValue(1))])
@@ -232,7 +241,7 @@ export interface TombstonesToImport extends Omit<ExportedTombstones, 'tombstones
 
 /** @throws ValueError, RangeError */
 export function tombstonesIn (item: unknown): TombstonesToImport {
-  const parsed = v.safeParse(TombstonesShape, item)
+  const parsed = v.safeParse(TombstonesSchema, item)
   if (!parsed.success) throw new ValueError('it is not a list of compacted tombstones')
   const { tombstones, ...rest } = parsed.output
   return { ...rest, table: readTable(tombstones) }

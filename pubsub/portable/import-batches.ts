@@ -1,28 +1,29 @@
 /**
- * The entries of an import on their way: they gather, and go to the holders of all their placement
- * groups at once. The next ones go when these are stored, so an import that ends has a last key.
+ * Batches the entries of an import, and sends each batch to the replicas of all its placement
+ * groups at once. The next batch is sent only when the previous one is stored, so an interrupted
+ * import has a last key to resume from.
  */
 import { ROW_BYTES, rowsOf, tableOf, type CompactedTombstone } from '../../engine/archive/table.js'
 import { firstShards, type Topology } from '../../engine/topology/topology.js'
 import { groupedBy } from '../../engine/base/grouped.js'
-import { packed, piecesOf } from '../../engine/base/pieces.js'
+import { packIntoBatches, chunksOf } from '../../engine/base/pieces.js'
 import { allOf } from '../../engine/calls/all-of.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import { encodeCursor, type Cursor } from '../../engine/cursor.js'
-import { turnsOf } from '../../engine/turns.js'
-import { questionsOf } from '../../replication/messages/shard-lists.js'
+import { timeSlicerOf } from '../../engine/turns.js'
+import { splitIntoRequests } from '../../replication/messages/shard-lists.js'
 import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
-import type { Asked } from '../requests/request-protocol.js'
-import { entriesSent } from '../requests/sent-entries.js'
+import type { RequestBody } from '../requests/request-protocol.js'
+import { decodeSentEntries } from '../requests/sent-entries.js'
 import type { EntryToImport, TombstonesToImport } from './exported.js'
 import type { ImportLog } from './import-log.js'
-import { StandingRecord, type OnLeftOut } from './standing-record.js'
-import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
-import { partedDelta } from '../../engine/split/parting.js'
+import { ExistingRecord, type OnLeftOut } from './standing-record.js'
+import { inheritEncodedCursors } from '../../engine/split/inherited-cursors.js'
+import { partitionDelta } from '../../engine/split/parting.js'
 import { unlessSplit } from '../requests/across-splits.js'
 
-/** The bytes of an update beside its entries: its head, and that of a section for each life. */
+/** The overhead of an update: its header, and a section header for each incarnation. */
 const HEAD_BYTES = 1024
 
 export interface BatchesParts {
@@ -43,15 +44,18 @@ export class ImportBatches {
   readonly #parts: BatchesParts
   #items: ImportedItem[] = []
   #bytes = HEAD_BYTES
-  /** A record of many batches is read once. */
-  #last: readonly [key: string, record: StandingRecord] | undefined
+  /**
+   * The last record that was looked up, so that a record which spans many batches is read only
+   * once.
+   */
+  #last: readonly [key: string, record: ExistingRecord] | undefined
 
   constructor (context: ReadContext, parts: BatchesParts) {
     this.#context = context
     this.#parts = parts
   }
 
-  hasRoomFor (bytes: number): boolean {
+  hasCapacityFor (bytes: number): boolean {
     const { limits, router: { shape } } = this.#context
     const most = Math.min(
       limits.maxWritesPerBatch * Math.ceil(shape.groups / 4),
@@ -65,19 +69,22 @@ export class ImportBatches {
     this.#bytes += item.bytes
   }
 
-  /** Resolves when all that was added is stored. @throws as RequestClient.askHolder */
+  /**
+   * Resolves when everything that was added is stored.
+   * @throws the errors of RequestClient.askReplica
+   */
   async send (): Promise<void> {
     const { router: { topology }, ports } = this.#context
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     const items = this.#items
     this.#items = []
     this.#bytes = HEAD_BYTES
-    const records = await this.#standing([...new Set(items.map(({ entry }) => entry.key))])
+    const records = await this.#fetchExisting([...new Set(items.map(({ entry }) => entry.key))])
     const left: ImportedItem[] = []
     for (const item of items) {
       if (turns.isOver()) await turns.next()
       const { key } = item.entry
-      const record = records.get(key) as StandingRecord
+      const record = records.get(key) as ExistingRecord
       this.#last = [key, record]
       if (record.fit(item, this.#parts.onLeftOut)) left.push(item)
     }
@@ -92,11 +99,14 @@ export class ImportBatches {
     )
   }
 
-  /** Resolves when they are stored. @throws as send */
+  /**
+   * Resolves when the tombstones are stored.
+   * @throws the errors of `send`
+   */
   async sendTombstones ({ table, newest, shard }: TombstonesToImport): Promise<void> {
     const { router, limits } = this.#context
     const most = Math.max(1, Math.floor((limits.maxDeltaBytes - HEAD_BYTES) / ROW_BYTES))
-    for (const rows of piecesOf([...rowsOf(table)], most)) {
+    for (const rows of chunksOf([...rowsOf(table)], most)) {
       const { topology } = router
       this.#parts.log.follow(topology)
       const byShard = new Map<number, CompactedTombstone[]>()
@@ -112,7 +122,7 @@ export class ImportBatches {
         this.#parts.log.appendTombstones(each, tableOf(its), newest)
       ])
       await this.#byGroup(updates, ([each]) => each, async (group, its) => {
-        for (const some of packed(its, ([, { length }]) => length, {
+        for (const some of packIntoBatches(its, ([, { length }]) => length, {
           maxBytes: limits.maxDeltaBytes,
           maxItems: limits.maxItemsPerRequest
         })) {
@@ -129,13 +139,13 @@ export class ImportBatches {
       cursor
     ): NamedCursor => [cursor.shard, consumerGroup, encodeCursor(cursor)])
     await this.#byGroup(named, ([shard]) => shard, async (group, its) => {
-      for (const some of questionsOf(its, limits, limits.maxCursorsPerCommit)) {
+      for (const some of splitIntoRequests(its, limits, limits.maxCursorsPerCommit)) {
         await this.#store(group, { updates: [], cursors: some })
       }
     })
   }
 
-  async #standing (keys: readonly string[]): Promise<Map<string, StandingRecord>> {
+  async #fetchExisting (keys: readonly string[]): Promise<Map<string, ExistingRecord>> {
     const { router, requests, limits } = this.#context
     const { cache, topology } = router
     const { bounds } = this.#parts
@@ -144,7 +154,7 @@ export class ImportBatches {
     await this.#byGroup(unknown, key => topology.shardOf(key), async (group, left) => {
       while (left.length > 0) {
         const request = { cache, shape: topology.shape, keys: left }
-        const found = await requests.askHolder(
+        const found = await requests.askReplica(
           router,
           group,
           'standing',
@@ -156,7 +166,7 @@ export class ImportBatches {
           const forgotten = this.#parts.takesForgotten ? -1 : dropped.forgotten || -1
           records.set(
             key,
-            new StandingRecord(entriesSent(entries, limits), forgotten)
+            new ExistingRecord(decodeSentEntries(entries, limits), forgotten)
           )
         })
       }
@@ -172,7 +182,7 @@ export class ImportBatches {
   ): Promise<void> {
     const { router: { topology }, limits } = this.#context
     const groups = [...groupedBy(items, item => topology.groupOf(shardOf(item)))]
-    for (const some of piecesOf(groups, Math.ceil(limits.maxRequestsInFlight / 8))) {
+    for (const some of chunksOf(groups, Math.ceil(limits.maxRequestsInFlight / 8))) {
       await allOf(
         some.map(([group, its]) => work(group, its)),
         'other entries may have been imported'
@@ -180,28 +190,29 @@ export class ImportBatches {
     }
   }
 
-  async #store (group: number, what: Pick<Asked<'import'>, 'updates' | 'cursors'>): Promise<void> {
+  async #store (group: number, what: Pick<RequestBody<'import'>, 'updates' | 'cursors'>): Promise<void> {
     const { router, requests, limits } = this.#context
     const { bounds, stores = null } = this.#parts
     const terms = { cache: router.cache, stores, timeoutMs: Math.ceil(bounds.timeoutMs / 4) }
-    // The updates and cursors of a parent go to its heirs (SPEC R66).
+    // The updates and cursors of a parent go to its child shards (SPEC R66).
     for (let isStored = false; !isStored;) {
       const { topology, topology: { shape } } = router
       this.#parts.log.follow(topology)
-      const updates = what.updates.flatMap(update => partedDelta(update, topology, limits))
+      const updates = what.updates.flatMap(update => partitionDelta(update, topology, limits))
       const cursors = [...groupedBy(what.cursors, ([, name]) => name)].flatMap(([name, its]) =>
-        inheritedCursors(its.map(([shard, , cursor]) => [shard, cursor]), topology, limits)
-          .map(([heir, bytes]): NamedCursor => [heir, name, bytes])
+        inheritEncodedCursors(its.map(([shard, , cursor]) => [shard, cursor]), topology, limits)
+          .map(([child, bytes]): NamedCursor => [child, name, bytes])
       )
       const request = { ...terms, shape, updates, cursors }
-      const storing = requests.askHolder(router, group, 'import', request, requests.begin(bounds))
+      const storing = requests.askReplica(router, group, 'import', request, requests.begin(bounds))
       isStored = await unlessSplit(router, topology, storing) !== undefined
     }
   }
 }
 
 /**
- * The shards that may have keys of a shard of another cache: their numbers agree modulo the GCD.
+ * The shards that may hold keys of a shard of another cache. Their numbers agree modulo the GCD of
+ * the two shard counts.
  */
 function shardsSharingKeys (
   topology: Topology,

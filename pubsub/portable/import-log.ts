@@ -1,9 +1,9 @@
 /**
- * The dots of an import. An import is a writer with incarnations of its own, and numbers its
- * entries itself. So a holder that gets some twice knows them, and so does the next holder.
+ * Assigns the dots of an import. An import is a writer with its own incarnations, and numbers its
+ * entries itself. Any replica therefore recognizes entries that are sent twice.
  *
- * Records that the same consumer groups have seen share an incarnation. The cursor of a group then
- * covers exactly the incarnations that it has seen, and no write of anybody else.
+ * Records that the same consumer groups have seen share an incarnation. A group's cursor then
+ * covers exactly the incarnations that it has seen, and no write of any other writer.
  */
 import type { TombstoneTable } from '../../engine/archive/table.js'
 import { encodeImported, FIRST_IMPORT_CLOCK } from '../../engine/log/imported-tombstones.js'
@@ -16,9 +16,9 @@ import type { Entry } from '../../engine/record/entry.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { EMPTY_VECTOR, join } from '../../engine/base/state-vector.js'
 import { shiftedId, shiftedVector } from '../../engine/split/shifting.js'
-import { assertNotBack } from '../requests/across-splits.js'
+import { assertNotReverted } from '../requests/across-splits.js'
 
-interface ImportLife {
+interface ImportIncarnation {
   readonly incarnation: number
   readonly seenBy: readonly string[]
 }
@@ -26,10 +26,10 @@ interface ImportLife {
 export class ImportLog {
   readonly #drawIncarnation: () => number
   readonly #limits: Limits
-  readonly #lives = new Map<string, ImportLife>()
-  /** By shard, the state vector of all that was logged. */
+  readonly #incarnations = new Map<string, ImportIncarnation>()
+  /** By shard, the state vector of everything that was appended. */
   readonly #ends = new Map<number, Map<number, number>>()
-  /** The ids that merges have made of an incarnation, each with that one. */
+  /** Maps the ids that shard merges have derived from an incarnation back to that incarnation. */
   readonly #shifted = new Map<number, number>()
   #history = ''
   #ofTombstones: number | undefined
@@ -39,31 +39,35 @@ export class ImportLog {
     this.#limits = limits
   }
 
-  /** The incarnation for such a record. Where there are too many, nobody has seen it. */
-  lifeOf (seenBy: readonly string[]): number {
+  /**
+   * The incarnation for records seen by these groups. If there are too many incarnations, the
+   * record counts as unseen.
+   */
+  incarnationOf (seenBy: readonly string[]): number {
     const name = JSON.stringify(seenBy)
-    let life = this.#lives.get(name)
-    if (life === undefined) {
-      if (seenBy.length > 0 && this.#lives.size >= this.#limits.maxImportLives) {
-        return this.lifeOf([])
+    let incarnation = this.#incarnations.get(name)
+    if (incarnation === undefined) {
+      if (seenBy.length > 0 && this.#incarnations.size >= this.#limits.maxImportLives) {
+        return this.incarnationOf([])
       }
-      this.#lives.set(name, life = { incarnation: this.#drawIncarnation(), seenBy })
+      this.#incarnations.set(name, incarnation = { incarnation: this.#drawIncarnation(), seenBy })
     }
-    return life.incarnation
+    return incarnation.incarnation
   }
 
   /**
-   * Heirs have the dots of their parents: an entry that took one again would pass for known.
-   * @throws UnavailableError where the client has gone back to parents
+   * Follows a split or merge. Child shards inherit the dots of their parents, so an entry that
+   * reused one would be dropped as a duplicate.
+   * @throws UnavailableError if the client's topology has reverted to the parents
    */
   follow (topology: Topology): void {
-    assertNotBack(topology, this.#history)
+    assertNotReverted(topology, this.#history)
     if (topology.history === this.#history) return
     this.#history = topology.history
     for (const [parent, ends] of [...this.#ends].filter(([shard]) => topology.isParent(shard))) {
       this.#ends.delete(parent)
-      for (const [heir, shift] of topology.generations.routesOf(parent)) {
-        this.#ends.set(heir, join(this.#ends.get(heir) ?? EMPTY_VECTOR, shiftedVector(ends, shift)))
+      for (const [child, shift] of topology.generations.routesOf(parent)) {
+        this.#ends.set(child, join(this.#ends.get(child) ?? EMPTY_VECTOR, shiftedVector(ends, shift)))
         for (const id of ends.keys()) this.#shifted.set(shiftedId(id, shift), this.#drawnOf(id))
       }
     }
@@ -73,7 +77,7 @@ export class ImportLog {
     return this.#shifted.get(id) ?? id
   }
 
-  /** The next update of a shard. Its place in that says the dot of an entry. */
+  /** Encodes the next update of a shard. The position of an entry in it determines its dot. */
   append (shard: number, items: ReadonlyArray<{ entry: Entry, incarnation: number }>): Uint8Array {
     const ends = this.#ends.get(shard) ?? new Map<number, number>()
     this.#ends.set(shard, ends)
@@ -96,16 +100,17 @@ export class ImportLog {
   }
 
   /**
-   * Also where the group has seen nothing of a shard: a reader without a cursor would pass over
-   * imported deletes that were dropped meanwhile, and may have their records from before.
+   * Returns a cursor even for shards in which the group has seen nothing. A reader without a cursor
+   * would skip imported deletes that were purged meanwhile, although it may still have those
+   * records.
    */
   cursorsOf (consumerGroup: string): Cursor[] {
-    const lives = [...this.#lives.values()].filter(({ seenBy }) => seenBy.includes(consumerGroup))
-    const its = new Set(lives.map(({ incarnation }) => incarnation))
-    return [...this.#ends].map(([shard, witness]) => ({
+    const incarnations = [...this.#incarnations.values()].filter(({ seenBy }) => seenBy.includes(consumerGroup))
+    const its = new Set(incarnations.map(({ incarnation }) => incarnation))
+    return [...this.#ends].map(([shard, readDependency]) => ({
       ...startOf(shard),
-      witness,
-      seen: new Map([...witness].filter(([id]) => its.has(this.#drawnOf(id))))
+      readDependency,
+      seen: new Map([...readDependency].filter(([id]) => its.has(this.#drawnOf(id))))
     }))
   }
 }

@@ -14,12 +14,12 @@ import * as v from '../../engine/checks/schema.js'
 import { decodeCursor, startOf } from '../../engine/cursor.js'
 import { MillpondError, ValueError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { commitsOf } from '../consumer/commits.js'
 import { pausedShardsOf } from '../admin/pause-group.js'
 import { checkGroup } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
-import { entryOf, EXPORT_FORM, tombstonesIn, type Exported,
+import { entryOf, EXPORT_FORMAT, tombstonesIn, type Exported,
   type ExportedEntry } from './exported.js'
 import { ImportBatches, type BatchesParts, type ImportedItem } from './import-batches.js'
 import { ImportLog } from './import-log.js'
@@ -66,17 +66,20 @@ export interface ImportResult {
 
 export interface ImportParts {
   readonly drawIncarnation: () => number
-  /** The date of a write that enters now. @throws FutureVersionError for an `atMs` too far ahead */
+  /**
+   * The timestamp for a write that is made now.
+   * @throws FutureVersionError if `atMs` is too far ahead
+   */
   readonly dateOf: (atMs?: number) => number
 }
 
-const HeadShape = v.strictObject({
-  millpondExport: v.picklist([1, EXPORT_FORM]),
+const HeadSchema = v.strictObject({
+  millpondExport: v.picklist([1, EXPORT_FORMAT]),
   cache: v.string(),
   groups: v.array(v.string()),
   after: v.optional(v.string())
 })
-const EndShape = v.strictObject({
+const EndSchema = v.strictObject({
   end: v.count,
   resets: v.array(v.string()),
   deletedUntil: v.optional(v.count)
@@ -89,14 +92,17 @@ export class Import {
   readonly #bounds: BatchesParts['bounds']
   readonly #log: ImportLog
   readonly #batches: ImportBatches
-  #head: v.InferOutput<typeof HeadShape> | undefined
-  #end: v.InferOutput<typeof EndShape> | undefined
-  /** Whether `after` is yet to come, or is being passed over. */
-  #passing: 'before' | 'within' | undefined
+  #head: v.InferOutput<typeof HeadSchema> | undefined
+  #end: v.InferOutput<typeof EndSchema> | undefined
+  /** While items are skipped: whether the key `after` is still to come, or is being read. */
+  #skipping: 'before' | 'within' | undefined
   #read = 0
   #added = 0
   #leftOut = 0
-  /** The record that is being read, and the one before it: only that one is known to be whole. */
+  /**
+   * The key that is being read, and below the previous one. Only the previous record is known to be
+   * complete.
+   */
   #key: string | undefined
   #wholeKey: string | undefined
   /** The last key of which all entries were added to the batches. */
@@ -108,7 +114,7 @@ export class Import {
     this.#parts = parts
     this.#options = options
     this.#bounds = { timeoutMs, ...signal === undefined ? {} : { signal } }
-    this.#passing = after === undefined ? undefined : 'before'
+    this.#skipping = after === undefined ? undefined : 'before'
     const log = this.#log = new ImportLog(parts.drawIncarnation, context.limits)
     this.#batches = new ImportBatches(context, {
       log,
@@ -124,12 +130,13 @@ export class Import {
 
   async run (items: AsyncIterable<Exported> | Iterable<Exported>): Promise<ImportResult> {
     const { router, requests, ports } = this.#context
-    const turns = turnsOf(ports)
-    if (router.isUnheard) await requests.heard(router, requests.begin(this.#bounds))
+    const turns = timeSlicerOf(ports)
+    if (router.isUndiscovered) await requests.heard(router, requests.begin(this.#bounds))
     let isSending = false
     try {
       let number = 0
-      // A part of a counter could not be completed from another export, so it waits for the rest.
+      // A partial counter could not be completed from another export, so its entries are held until
+      // the record is complete.
       let held: ImportedItem[] = []
       for await (const item of items) {
         if (turns.isOver()) await turns.next()
@@ -151,13 +158,13 @@ export class Import {
         isSending = false
       }
     } finally {
-      if (!isSending) await this.#send() // also where the input broke off
+      if (!isSending) await this.#send() // even if the input broke off
     }
     return await this.#finish()
   }
 
   async #add (item: ImportedItem): Promise<void> {
-    if (!this.#batches.hasRoomFor(item.bytes)) await this.#send()
+    if (!this.#batches.hasCapacityFor(item.bytes)) await this.#send()
     this.#batches.add(item)
     this.#added++
   }
@@ -184,16 +191,16 @@ export class Import {
   }
 
   #takeHead (item: unknown): void {
-    const head = v.safeParse(HeadShape, item)
+    const head = v.safeParse(HeadSchema, item)
     if (!head.success) {
-      throw new ValueError(`it is not the header of an export in format 1 or ${EXPORT_FORM}`)
+      throw new ValueError(`it is not the header of an export in format 1 or ${EXPORT_FORMAT}`)
     }
     for (const group of head.output.groups) checkGroup(group, this.#context.limits)
     this.#head = head.output
   }
 
   #takeEnd (item: unknown): void {
-    const end = v.safeParse(EndShape, item)
+    const end = v.safeParse(EndSchema, item)
     if (!end.success) throw new ValueError('it is not the end marker of an export')
     if (end.output.end !== this.#read) {
       throw new ValueError(
@@ -206,7 +213,7 @@ export class Import {
 
   #tombstones (item: unknown) {
     this.#read++
-    if (this.#passing === 'before') return undefined
+    if (this.#skipping === 'before') return undefined
     const tombstones = tombstonesIn(item)
     this.#parts.dateOf(tombstones.newest / VERSION_UNITS_PER_MS)
     return tombstones
@@ -214,44 +221,44 @@ export class Import {
 
   #entry (item: ExportedEntry, groups: readonly string[]) {
     this.#read++
-    if (item.key === this.#options.after && this.#passing !== undefined) this.#passing = 'within'
-    else if (this.#passing === 'within') this.#passing = undefined
-    if (this.#passing !== undefined) return undefined
+    if (item.key === this.#options.after && this.#skipping !== undefined) this.#skipping = 'within'
+    else if (this.#skipping === 'within') this.#skipping = undefined
+    if (this.#skipping !== undefined) return undefined
     const checked = entryOf(item, this.#context.limits, this.#head?.millpondExport)
     const { entry } = checked
     const epochs = (item.claims ?? []).map(({ epoch }) => epoch)
     this.#parts.dateOf(Math.max(entry.version, entry.writtenAt, ...epochs) / VERSION_UNITS_PER_MS)
     if (entry.key !== this.#key) [this.#wholeKey, this.#key] = [this.#key, entry.key]
     const seenBy = groups.filter(group => item.seenBy?.includes(group))
-    return { ...checked, incarnation: this.#log.lifeOf(seenBy) }
+    return { ...checked, incarnation: this.#log.incarnationOf(seenBy) }
   }
 
   async #finish (): Promise<ImportResult> {
     const { after } = this.#options
     const [head, end] = [this.#head, this.#end]
-    if (this.#passing === 'before') throw unusable(`the export has no key ${describe(after)}`)
+    if (this.#skipping === 'before') throw unusable(`the export has no key ${describe(after)}`)
     if (head === undefined || end === undefined) {
       throw unusable('the export is truncated')
     }
-    // Of an import in several runs, no run knows what the groups have seen of the others.
+    // If an import takes several runs, no run knows what the groups have seen of the other runs.
     const isWhole = after === undefined && head.after === undefined
     const [groups, resetGroups]: [string[], string[]] = [[], []]
     for (const group of head.groups) {
-      const standing = await this.#generationOf(group)
-      const goesOn = isWhole && standing === -1 && !end.resets.includes(group)
-      // A generation that is dated after a pause would end it.
+      const stored = await this.#generationOf(group)
+      const goesOn = isWhole && stored === -1 && !end.resets.includes(group)
+      // A generation whose timestamp is later than a pause would end that pause.
       const isPaused = await pausedShardsOf(this.#context, group, this.#bounds) > 0
-      const generation = Math.max(standing + 1, isPaused ? 0 : this.#parts.dateOf())
+      const generation = Math.max(stored + 1, isPaused ? 0 : this.#parts.dateOf())
       const shards = [...this.#context.router.topology.allShards()]
       await this.#batches.commit(
         group,
         goesOn ? this.#log.cursorsOf(group) : shards.map(shard => startOf(shard, generation))
       )
-      const told = goesOn ? groups : resetGroups
-      told.push(group)
+      const list = goesOn ? groups : resetGroups
+      list.push(group)
     }
     const begun = after ?? head.after
-    const figures = {
+    const stats = {
       entries: this.#added,
       leftOut: this.#leftOut,
       groups,
@@ -260,16 +267,19 @@ export class Import {
         ? {}
         : { deletedUntilMs: end.deletedUntil / VERSION_UNITS_PER_MS }
     }
-    return begun === undefined ? figures : { ...figures, after: begun }
+    return begun === undefined ? stats : { ...stats, after: begun }
   }
 
-  /** The latest among the cursors and marks that a consumer group has here; -1 for none. */
+  /**
+   * The highest generation among the group's cursors and markers in this cache, or -1 if it has
+   * none.
+   */
   async #generationOf (consumerGroup: string): Promise<number> {
     const { router, requests, limits } = this.#context
     const commits = commitsOf(this.#context, consumerGroup, this.#bounds)
     let latest = -1
     for (const group of router.topology.allGroups()) {
-      for (const [shard, bytes] of await commits.readProven(group, requests.begin(this.#bounds))) {
+      for (const [shard, bytes] of await commits.readInSync(group, requests.begin(this.#bounds))) {
         latest = Math.max(latest, decodeCursor(bytes, shard, limits).generation)
       }
     }

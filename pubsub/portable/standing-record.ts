@@ -9,17 +9,17 @@
 import { counter } from '../../engine/fields/aggregates.js'
 import type { EntryToImport } from './exported.js'
 import { isPartOf, type ExportedCounter } from './exported-aggregates.js'
-import type { Claim } from '../../engine/fields/kinds.js'
+import type { FieldState } from '../../engine/fields/kinds.js'
 import { kindOf } from '../../engine/fields/lookup.js'
 import { tupleOf } from '../../engine/record/claim-tuples.js'
-import { crowdOf } from '../../engine/record/crowds.js'
-import { twinOf, type Entry } from '../../engine/record/entry.js'
-import { admit, claimsAbout, claimsOf, entriesOf, plainEntriesOf, UNHEARD,
+import { wideRecordOf } from '../../engine/record/crowds.js'
+import { cloneEntry, type Entry } from '../../engine/record/entry.js'
+import { admit, statesOfField, fieldStatesOf, entriesOf, plainEntriesOf, NO_SINKS,
   type Index } from '../../engine/record/record.js'
 
 export type OnLeftOut = (key: string, why: string) => void
 
-export class StandingRecord {
+export class ExistingRecord {
   readonly #index: Index = new Map()
   readonly #forgotten: number
   /** By field, whether the counter of the export is left out. */
@@ -28,7 +28,7 @@ export class StandingRecord {
   /** @param forgotten a write up to this version may have been deleted or removed; -1 for none */
   constructor (entries: readonly Entry[], forgotten: number) {
     this.#forgotten = forgotten
-    for (const entry of entries) admit(this.#index, entry, UNHEARD)
+    for (const entry of entries) admit(this.#index, entry, NO_SINKS)
   }
 
   /** Takes from an entry the claims that do not fit. @returns whether anything is left of it */
@@ -40,23 +40,25 @@ export class StandingRecord {
       onLeftOut(key, problem)
       return false
     }
-    if (extra !== null && entry.hasClaims) {
-      extra.claims = extra.claims.filter(claim => {
-        const exported = claim.kind === 'counter' ? counters?.get(claim.field) : undefined
-        if (exported !== undefined && this.#keepsCounter(key, claim.field, exported, onLeftOut)) {
+    if (extra !== null && entry.hasFieldStates) {
+      extra.fieldStates = extra.fieldStates.filter(fieldState => {
+        const exported = fieldState.kind === 'counter' ? counters?.get(fieldState.field) : undefined
+        if (exported !== undefined && this.#keepsCounter(key, fieldState.field, exported, onLeftOut)) {
           return false
         }
-        if (!this.#isInDoubt(claim)) return true
-        if (!stands(head, claim)) onLeftOut(key, inDoubt(claim.field))
+        if (!this.#isInDoubt(fieldState)) return true
+        if (!hasFieldState(head, fieldState)) onLeftOut(key, inDoubt(fieldState.field))
         return false
       })
-      if (extra.claims.length === 0) return false
+      if (extra.fieldStates.length === 0) return false
     }
-    admit(this.#index, twinOf(entry), UNHEARD)
+    admit(this.#index, cloneEntry(entry), NO_SINKS)
     return true
   }
 
-  /** Decides at the first claim of a counter, for all of them. */
+  /**
+   * Whether the existing counter is kept. This is decided once, at the counter's first field state.
+   */
   #keepsCounter (
     key: string,
     field: string,
@@ -65,11 +67,11 @@ export class StandingRecord {
   ): boolean {
     const known = this.#keptCounters.get(field)
     if (known !== undefined) return known
-    const standing = claimsAbout(this.#index.get(key), field)
+    const existing = statesOfField(this.#index.get(key), field)
       .filter(other => other.kind === 'counter').filter(({ value }) => value !== undefined)
-    const keeps = standing.length > 0 && !standing.some(other => isPartOf(other, exported))
+    const keeps = existing.length > 0 && !existing.some(other => isPartOf(other, exported))
     this.#keptCounters.set(field, keeps)
-    const sum = counter.read(standing, 0)
+    const sum = counter.read(existing, 0)
     if (keeps && sum !== exported.value) {
       onLeftOut(
         key,
@@ -79,7 +81,10 @@ export class StandingRecord {
     return keeps
   }
 
-  /** A register that has a value is later than every delete of it, and wins or loses by itself. */
+  /**
+   * A register that has a value is newer than every delete of it, so the ordinary merge decides for
+   * it.
+   */
   #mayRevive (head: Entry | undefined, { version, shape }: Entry): string | undefined {
     if (version > this.#forgotten) return undefined
     const others = [...plainEntriesOf(head, shape.names)]
@@ -88,8 +93,8 @@ export class StandingRecord {
     return absent && inDoubt(absent)
   }
 
-  #isInDoubt (claim: Claim): boolean {
-    return !kindOf(claim).isMute(claim) && claim.epoch <= this.#forgotten
+  #isInDoubt (fieldState: FieldState): boolean {
+    return !kindOf(fieldState).isMute(fieldState) && fieldState.epoch <= this.#forgotten
   }
 }
 
@@ -98,11 +103,11 @@ function inDoubt (field: string): string {
     'tombstone was purged'
 }
 
-/** Whether the record has the claim, of whatever epoch. */
-function stands (head: Entry | undefined, claim: Claim): boolean {
-  const textOf = (each: Claim): string => JSON.stringify(tupleOf({ ...each, epoch: 0 }))
-  const kind = kindOf(claim)
-  const [text, part] = [textOf(claim), kind.partOf(claim)]
-  const found = crowdOf(head)?.claiming(claim.field, each => each === kind, part) ?? entriesOf(head)
-  return [...found].flatMap(claimsOf).some(other => textOf(other) === text)
+/** Whether the record already has the field state, in any epoch. */
+function hasFieldState (head: Entry | undefined, fieldState: FieldState): boolean {
+  const textOf = (each: FieldState): string => JSON.stringify(tupleOf({ ...each, epoch: 0 }))
+  const kind = kindOf(fieldState)
+  const [text, part] = [textOf(fieldState), kind.partOf(fieldState)]
+  const found = wideRecordOf(head)?.withFieldStates(fieldState.field, each => each === kind, part) ?? entriesOf(head)
+  return [...found].flatMap(fieldStatesOf).some(other => textOf(other) === text)
 }

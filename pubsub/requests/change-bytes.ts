@@ -1,11 +1,13 @@
 /**
- * The changes of a poll as bytes. The rows are copied as they lie in the shard (engine/row/row.ts).
- * A holder decodes only records of several entries, and the consumer makes each object once.
+ * The changes of a poll. Encoded values are copied as they are stored in the shard
+ * (engine/row/row.ts). A replica decodes only records that have several entries, and the consumer
+ * creates each object once.
  *
- *   changes   shapes, count, version of the first, changes
- *   change    marks, key, version - first, shape and row?, number and names of changed fields?
+ *   changes   field layouts, count, version of the first, changes
+ *   change    flags, key, version - first, layout and values?, count and names of changed fields?
  *
- * Where the whole record is new to the consumer, the changed fields are those of the row.
+ * If the whole record is new to the consumer, the changed fields are those of the layout, and are
+ * not listed.
  */
 import type { Change, ChangedRecord } from '../../engine/changes.js'
 import { isCount, isName } from '../../engine/checks/decoded-values.js'
@@ -17,16 +19,19 @@ import type { Shape } from '../../engine/row/shape.js'
 import { readRecordRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
 import { listOf } from '../../engine/base/pieces.js'
-import { decoding } from './decoding.js'
+import { decodeAll } from './decoding.js'
 
 const HAS_ROW = 1
 const NAMES_CHANGED = 2
 /** The record exists, and a filter has left out all its fields. */
 const IS_EMPTY = 4
 const IS_PARTIAL = 8
-const ALL_MARKS = 15
+const ALL_FLAGS = 15
 
-/** NO_ROW itself says that a record is deleted. */
+/**
+ * A record without fields. It needs its own identity, because NO_ROW means that the record is
+ * deleted.
+ */
 export const EMPTY_ROW: Row = Object.freeze({ ...NO_ROW })
 
 export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
@@ -51,46 +56,47 @@ export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
   return writer.end()
 }
 
-/** @throws EnvelopeError when no holder could have sent the bytes */
+/** @throws EnvelopeError if the bytes are malformed */
 export function decodeChanges (bytes: Uint8Array, shard: number, limits: Limits): Change[] {
-  return decoding(bytes, `the changes of shard ${shard}`, reader => {
+  return decodeAll(bytes, `the changes of shard ${shard}`, reader => {
     const shapes = readShapes(reader, limits, Infinity)
     const count = reader.count()
     if (count > limits.maxPollLimit) throw new RangeError(`invalid number of changes: ${count}`)
     const first = reader.count()
-    return listOf(count, () => read(reader, first, shapes, shard, limits))
+    return listOf(count, () => readChange(reader, first, shapes, shard, limits))
   })
 }
 
-function read (
+function readChange (
   reader: ByteReader,
   first: number,
   shapes: readonly Shape[],
   shard: number,
   limits: Limits
 ): Change {
-  const marks = reader.byte()
+  const flags = reader.byte()
   const key = reader.text()
   const version = first + reader.difference()
-  const none = (marks & IS_EMPTY) === 0 ? NO_ROW : EMPTY_ROW
-  const row = (marks & HAS_ROW) === 0 ? none : readRecordRow(reader, shapes, limits)
+  const none = (flags & IS_EMPTY) === 0 ? NO_ROW : EMPTY_ROW
+  const row = (flags & HAS_ROW) === 0 ? none : readRecordRow(reader, shapes, limits)
   if (
-    marks > ALL_MARKS || (none === EMPTY_ROW && row !== none) || row === null || !isCount(version)
+    flags > ALL_FLAGS || (none === EMPTY_ROW && row !== none) || row === null || !isCount(version)
   ) {
     throw new RangeError(`the change of ${JSON.stringify(key)} is malformed`)
   }
-  const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)
+  const changed = (flags & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)
   const change = decodedChange({ key, row, changed, version }, shard)
-  return (marks & IS_PARTIAL) === 0 ? change : { ...change, isPartial: true }
+  return (flags & IS_PARTIAL) === 0 ? change : { ...change, isPartial: true }
 }
 
-/** The change as a program gets it. Its batch fills the token in. */
+/** The change as the program gets it. The batch fills in the token. */
 export function decodedChange (
   { key, row, changed, version, isPartial }: Omit<ChangedRecord, 'deleted'>,
   shard: number
 ): Change {
   const fields = fieldsIn(row) as Fields
-  // The names may be those of a shape: sorted, they would swap the values of all its records.
+  // `changed` is copied because it may be the names of a field layout. A program that sorted those
+  // would swap the values of all records with that layout.
   const deleted = row === NO_ROW
   const change = { key, shard, deleted, fields, changed: changed.slice(), version, token: '' }
   return isPartial ? { ...change, isPartial } : change

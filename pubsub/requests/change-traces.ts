@@ -1,6 +1,6 @@
 /**
- * The contexts of the changes in a page of a poll (SPEC O3). They travel beside the bytes of the
- * changes, and only to a consumer that asks.
+ * The trace contexts of the changes in a poll page (SPEC O3). They are sent beside the encoded
+ * changes, and only to a consumer that asks for them.
  */
 import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
@@ -17,7 +17,10 @@ interface TracedPage {
   traces?: ChangeTraces | undefined
 }
 
-/** Gives the page the contexts of its changes. @returns about how many bytes they take */
+/**
+ * Adds the trace contexts of the changes to the page.
+ * @returns their approximate size in bytes
+ */
 export function addTraces (
   page: TracedPage,
   changes: ReadonlyArray<Pick<Change, 'key'>>,
@@ -35,33 +38,33 @@ export function addTraces (
 }
 
 /**
- * The side of a consumer. Until it has read a shard to its end, holders name all writes since it
- * fell behind there (record-traces.ts). It leaves out those that it has given its program already:
- * each later change of a hot key would else pass for the effect of one old write.
+ * Removes duplicate trace contexts on the consumer's side. Until a consumer has read a shard to its
+ * end, replicas list all writes since it fell behind (record-traces.ts). Without this, each later
+ * change of a hot key would seem to be the effect of the same old write.
  */
-export class GivenTraces {
+export class DeliveredTraces {
   readonly #limits: Limits
-  /** By shard: context and key, as one text. */
-  readonly #given = new Map<number, Set<string>>()
+  /** By shard: each delivered context, concatenated with its key. */
+  readonly #delivered = new Map<number, Set<string>>()
   #size = 0
 
   constructor (limits: Limits) {
     this.#limits = limits
   }
 
-  /** @returns the changes of these pages, each with its new contexts where it has any */
+  /** @returns the changes of these pages, each with its new contexts if it has any */
   attach (changes: Change[], pages: readonly TracedPage[]): Change[] {
     const byKey = new Map<string, string[]>()
     for (const { shard, cursor, more, traces = [] } of pages) {
       for (const [key, all] of traces) {
-        const news = all.slice(-this.#limits.maxTracesPerRecord)
-          .filter(each => this.#given.get(shard)?.has(each + key) !== true)
-        if (news.length > 0) byKey.set(key, news)
-        if (more) { for (const each of news) this.#remember(shard, each + key) }
+        const fresh = all.slice(-this.#limits.maxTracesPerRecord)
+          .filter(each => this.#delivered.get(shard)?.has(each + key) !== true)
+        if (fresh.length > 0) byKey.set(key, fresh)
+        if (more) { for (const each of fresh) this.#remember(shard, each + key) }
       }
       if (more || cursor === null) continue
-      this.#size -= this.#given.get(shard)?.size ?? 0
-      this.#given.delete(shard)
+      this.#size -= this.#delivered.get(shard)?.size ?? 0
+      this.#delivered.delete(shard)
     }
     if (byKey.size === 0) return changes
     return changes.map(change => {
@@ -72,9 +75,9 @@ export class GivenTraces {
 
   #remember (shard: number, text: string): void {
     if (++this.#size > this.#limits.maxGivenTraces) {
-      this.#given.clear()
+      this.#delivered.clear()
       this.#size = 1
     }
-    this.#given.set(shard, (this.#given.get(shard) ?? new Set<string>()).add(text))
+    this.#delivered.set(shard, (this.#delivered.get(shard) ?? new Set<string>()).add(text))
   }
 }

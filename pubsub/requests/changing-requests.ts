@@ -1,8 +1,10 @@
-/** A request that got no answer may have been carried out. Its error says whether that matters. */
 import type { ReadRequest } from './request-protocol.js'
 
-/** Whether a request changes something at the node that is asked. */
-export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
+/**
+ * Whether a request changes state on the node. A request without a reply may have been carried out,
+ * and its error has to say whether that matters.
+ */
+export const CHANGES_STATE: { readonly [op in ReadRequest['op']]: boolean } = {
   get: false,
   document: false,
   poll: false,

@@ -1,12 +1,12 @@
-/** Reads a piece of bytes of an answer to its end. */
 import { EnvelopeError } from '../../engine/errors.js'
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
 
 /**
- * @param what the bytes should be, as in 'the changes of shard 3'
- * @throws EnvelopeError where `read` throws a RangeError, or leaves bytes over
+ * Decodes the bytes of a reply, and checks that all of them were used.
+ * @param what what the bytes should be, as in 'the changes of shard 3'
+ * @throws EnvelopeError if `read` throws a RangeError, or leaves bytes over
  */
-export function decoding<T> (bytes: Uint8Array, what: string, read: (from: ByteReader) => T): T {
+export function decodeAll<T> (bytes: Uint8Array, what: string, read: (from: ByteReader) => T): T {
   const reader = new ByteReader(bytes)
   try {
     const result = read(reader)

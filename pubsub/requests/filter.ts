@@ -1,6 +1,6 @@
 /**
- * Which changes a consumer wants, and which fields of them (SPEC C26). The holder leaves the others
- * out, so they never travel. The cursor passes them all the same.
+ * Filters select the changes and fields that a consumer gets (SPEC C26). The replica applies them,
+ * so the rest is never sent. The cursor still moves past the skipped changes.
  */
 import { hash32 } from '../../engine/base/hash.js'
 import type { ChangedRecord } from '../../engine/changes.js'
@@ -9,7 +9,7 @@ import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { matches, parseWhere, type Where } from '../../engine/query/query.js'
-import { keepOf, NO_ROW, someFieldsIn } from '../../engine/row/row.js'
+import { filterRow, NO_ROW, someFieldsIn } from '../../engine/row/row.js'
 import { EMPTY_ROW } from './change-bytes.js'
 
 export interface Filter {
@@ -39,7 +39,7 @@ export interface Filter {
   readonly changedOnly?: boolean
 }
 
-/** Sampling must not go by the hash that places keys, or it would take whole shards. */
+/** Sampling must not use the hash that places keys, or it would select whole shards. */
 const SAMPLE_SEED = 0x73616d70
 const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'keys', 'sample', 'where',
   'unmatched', 'fields', 'changedOnly'])
@@ -48,7 +48,10 @@ export function isInSample (key: string, share: number): boolean {
   return hash32(key, SAMPLE_SEED) < share * 2 ** 32
 }
 
-/** @returns a copy. @throws TypeError, ConfigError, QueryError, LimitError */
+/**
+ * @returns a copy
+ * @throws TypeError, ConfigError, QueryError, LimitError
+ */
 export function checkFilter (filter: unknown, limits: Limits): Filter {
   if (!isPlainObject(filter)) {
     throw new TypeError(`filter must be an object such as { prefix }, got ${describe(filter)}`)
@@ -82,7 +85,7 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
   return structuredClone(Object.fromEntries(given))
 }
 
-/** True also if there is no list. */
+/** Also true if the list is undefined. */
 function areTexts (list: unknown = [], most: number): boolean {
   return Array.isArray(list) && list.length <= most &&
     [...list as unknown[]].every(item => typeof item === 'string')
@@ -93,7 +96,7 @@ function areTexts (list: unknown = [], most: number): boolean {
  * @param isSet whether a field that reads as an array is a set
  * @throws QueryError if `where` compares a set with a scalar
  */
-export type Filtering = (
+export type CompiledFilter = (
   changes: readonly ChangedRecord[],
   isCleared: (key: string) => boolean,
   isSet?: IsSet
@@ -101,11 +104,11 @@ export type Filtering = (
 
 type IsSet = (key: string, field: string) => boolean
 
-/** @param filter one that was checked */
-export function filtering (
+/** Compiles a filter that has passed checkFilter. */
+export function compileFilter (
   { prefix = '', keys, sample = 1, where, unmatched, fields, changedOnly }: Filter,
   limits: Limits
-): Filtering {
+): CompiledFilter {
   const conditions = where === undefined ? [] : parseWhere(where, limits)
   const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
   const named = keys && new Set(keys)
@@ -119,7 +122,7 @@ export function filtering (
       return unmatched === 'skip' ? [] : { ...change, deleted: true, row: NO_ROW, changed: [] }
     }
     if (kept === undefined) return change
-    const part = deleted ? row : keepOf(row, name => kept.has(name))
+    const part = deleted ? row : filterRow(row, name => kept.has(name))
     const own = !deleted && part === NO_ROW ? EMPTY_ROW : part
     return { ...change, row: own, changed: changed.filter(name => kept.has(name)) }
   }
@@ -137,6 +140,6 @@ function withoutUnchanged (
   const [names, news] = [new Set(row.shape.names.slice(0, row.shape.set)), new Set(changed)]
   const isSmaller = !deleted && news.size < names.size && changed.every(name => names.has(name))
   if (!isSmaller || isCleared(key)) return change
-  const part = keepOf(row, name => news.has(name))
+  const part = filterRow(row, name => news.has(name))
   return { ...change, row: part === NO_ROW ? EMPTY_ROW : part, isPartial: true }
 }

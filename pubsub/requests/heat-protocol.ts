@@ -4,7 +4,7 @@ import * as v from '../../engine/checks/schema.js'
 /** A shard that was never written to is empty. A cold one is on disk only. */
 export const SHARD_STATE = { empty: 1, resident: 2, cold: 3 } as const
 export const SHARD_STATE_RANGE = 4
-/** Rates of shards travel as whole tenths. */
+/** The rates of shards are sent as whole tenths. */
 export const RATE_UNITS = 10
 
 export const HeatReply = v.object({
@@ -15,7 +15,7 @@ export const HeatReply = v.object({
    * records * SHARD_STATE_RANGE + state, and writes per second * RATE_UNITS.
    */
   groups: v.array(v.tuple([v.count, v.bytes])),
-  /** With their writes per second, the hottest first. */
+  /** The keys with their writes per second, the hottest first. */
   keys: v.array(v.tuple([v.string(), v.number()]))
 })
 export type HeatReply = v.InferOutput<typeof HeatReply>

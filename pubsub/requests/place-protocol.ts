@@ -1,15 +1,15 @@
-/** A change of the place of a running node (SPEC R44). */
+/** Changing the placement settings of a running node (SPEC R44). */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 
 /** A node's share of the data, relative to the others'. */
-export const weightWithin = ({ maxWeight }: Limits) =>
+export const weightSchema = ({ maxWeight }: Limits) =>
   v.pipe(v.number(), v.minValue(1 / maxWeight), v.maxValue(maxWeight))
 
-export function placeChangeWithin (limits: Limits) {
+export function placeChangeSchema (limits: Limits) {
   const name = v.optional(v.nullable(v.pipe(v.string(), v.minLength(1))))
   return v.strictObject({
-    weight: v.optional(weightWithin(limits)),
+    weight: v.optional(weightSchema(limits)),
     zone: name,
     host: name,
     isDrained: v.optional(v.boolean())

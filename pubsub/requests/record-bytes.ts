@@ -1,6 +1,6 @@
 /**
  * Records as bytes, as answers to gets, scans and queries have them. The rows are copied as they
- * lie in the shard (engine/row/row.ts). A holder decodes only records of several entries, and the
+ * lie in the shard (engine/row/row.ts). A replica decodes only records of several entries, and the
  * reader makes each object once.
  *
  *   rows      shapes, count, rows             a row: 0 where there is no record, or 1, shape, row
@@ -14,10 +14,10 @@ import { fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import { readRecordRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
 import { listOf } from '../../engine/base/pieces.js'
-import { decoding } from './decoding.js'
+import { decodeAll } from './decoding.js'
 
-/** A record as it lies in a shard. */
-export interface LyingRecord {
+/** A record with its values still encoded, as the shard stores them. */
+export interface EncodedRecord {
   readonly key: string
   readonly row: Row
   readonly version: number
@@ -30,14 +30,14 @@ export interface FoundRecord {
   readonly version: number
 }
 
-/** @param rows NO_ROW where there is no record */
+/** @param rows NO_ROW for a key that has no record */
 export function encodeRows (rows: readonly Row[]): Uint8Array {
   const writer = ByteWriter.begin()
   writeRows(writer, rows)
   return writer.end()
 }
 
-export function encodeRecords (records: readonly LyingRecord[]): Uint8Array {
+export function encodeRecords (records: readonly EncodedRecord[]): Uint8Array {
   const writer = ByteWriter.begin()
   writeRows(writer, records.map(({ row }) => row))
   const first = records[0]?.version ?? 0
@@ -61,16 +61,17 @@ function writeRows (writer: ByteWriter, rows: readonly Row[]): void {
 }
 
 /**
- * @param most records that were asked for
- * @returns per row the fields, frozen, or undefined where there is no record; at least one
- * @throws EnvelopeError when no holder could have sent the bytes
+ * @param most the number of records that were requested
+ * @returns at least one element: the frozen fields of each record, or undefined if there is no
+ *   record
+ * @throws EnvelopeError if the bytes are malformed
  */
 export function decodeRows (
   bytes: Uint8Array,
   most: number,
   limits: Limits
 ): Array<Fields | undefined> {
-  return decoding(bytes, 'the records of a reply', reader => {
+  return decodeAll(bytes, 'the records of a reply', reader => {
     const rows = readRows(reader, most, limits)
     if (rows.length === 0) throw new RangeError('the record is missing')
     for (const fields of rows) Object.freeze(fields)
@@ -78,9 +79,9 @@ export function decodeRows (
   })
 }
 
-/** @throws EnvelopeError when no holder could have sent the bytes */
+/** @throws EnvelopeError if the bytes are malformed */
 export function decodeRecords (bytes: Uint8Array, most: number, limits: Limits): FoundRecord[] {
-  return decoding(bytes, 'the records of a reply', reader => {
+  return decodeAll(bytes, 'the records of a reply', reader => {
     const rows = readRows(reader, most, limits)
     const first = reader.count()
     return rows.map(fields => {
@@ -101,10 +102,10 @@ function readRows (
   const count = reader.count()
   if (count > most) throw new RangeError(`got ${count} records, requested ${most}`)
   return listOf(count, () => {
-    const mark = reader.byte()
-    if (mark === 0) return undefined
+    const flag = reader.byte()
+    if (flag === 0) return undefined
     const row = readRecordRow(reader, shapes, limits)
-    if (mark > 1 || row === null) {
+    if (flag > 1 || row === null) {
       throw new RangeError('a record is malformed')
     }
     return fieldsIn(row) as Fields

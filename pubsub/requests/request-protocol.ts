@@ -3,7 +3,7 @@
  * leave something behind on the node: `commit`, `pause` and `import` only join, `alive` renews a
  * date, `beat` keeps a member in its group, and `forget` gives stores up.
  */
-import { TombstonePiece, TombstonesAfter } from '../../replication/peers/tombstone-transfer.js'
+import { TombstoneChunk, TombstonesAfter } from '../../replication/peers/tombstone-transfer.js'
 import type { Change } from '../../engine/changes.js'
 import { isToken } from '../../engine/checks/names.js'
 import * as v from '../../engine/checks/schema.js'
@@ -11,7 +11,7 @@ import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
-import { Assignment, SeatedMember, beatWithin, termsWithin,
+import { Assignment, SeatedMember, heartbeatSchema, termsSchema,
   ReplayedLetter } from '../groups/member-protocol.js'
 import { HeatReply } from './heat-protocol.js'
 import { NodePlace, NodeStatus } from './status-protocol.js'
@@ -20,17 +20,17 @@ import { ChangeTraces } from './change-traces.js'
 const cache = v.string()
 const [group, shard] = [v.count, v.count]
 /**
- * The settings by which the reader numbers shards. A node that has begun anew with others refuses
- * the request: its shards of these numbers have other keys.
+ * The topology by which the reader numbers shards. If the cache was recreated with another one, the
+ * node refuses the request, because its shards of these numbers hold other keys.
  */
 const shape = v.object({ shards: v.count, groups: v.count, history: v.optional(v.string()) })
-/** Checked in full where it is answered. */
+/** The handler of the request checks it in full. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
 const maxBytes = v.optional(v.count)
-/** How long a node may take to put the keys of a large shard in order. Default: 0. */
+/** How long a node may take to sort the keys of a large shard. Default: 0. */
 const waitMs = v.optional(v.count)
 
-/** For each series of a document's updates, the number up to which one has them. */
+/** For each series of a document's updates, the number up to which the sender has them. */
 const series = v.array(v.tuple([v.count, v.count, v.count]))
 
 const part = v.optional(v.object({
@@ -38,32 +38,32 @@ const part = v.optional(v.object({
   element: v.optional(v.custom<Element>(it => ['string', 'number', 'boolean'].includes(typeof it)))
 }))
 
-/** About how many bytes of records the reply to a request may have; one record at least. */
-export function roomOfReply (
+/** The approximate limit on the bytes of records in a reply. A reply has at least one record. */
+export function capacityOfReply (
   asked: { readonly maxBytes?: number | undefined },
   limits: Limits
 ): number {
   return Math.min(limits.maxPollReplyBytes, Math.max(1, asked.maxBytes ?? Infinity))
 }
 
-/** The schema of requests. Building it costs something: once per server. */
-export function requestWithin (limits: Limits) {
+/** The schema of all requests. It is costly to build, so each server does that once. */
+export function requestSchema (limits: Limits) {
   const few = <T extends v.GenericSchema>(item: T) =>
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
-  // As few(v.string()), without an object for each key.
+  // Like few(v.string()), but without allocating an object for each key.
   const keys = v.custom<string[]>(all =>
     Array.isArray(all) && all.length <= limits.maxItemsPerRequest &&
     all.every(key => typeof key === 'string')
   )
   const key = v.pipe(v.string(), v.maxLength(limits.maxKeyBytes))
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
-  /** Of a member of a consumer group, for the slices that the request is about. */
-  const terms = v.optional(termsWithin(limits))
+  /** A member's terms for the slices that the request is about. */
+  const terms = v.optional(termsSchema(limits))
   const cursors = few(v.tuple([shard, v.bytes]))
   const ofConsumers = { cache, shape, consumerGroup: v.string() }
   const ofGroup = { cache, shape, consumerGroup: v.string(), group }
   return v.variant('op', [
-    /** Of a large record only `part` has to come (engine/record/reading.ts). */
+    /** For a large record, only `part` has to be returned (engine/record/reading.ts). */
     v.object({ op: v.literal('get'), cache, maxBytes, keys, part }),
     /** The updates of a document beyond `known`. It fails if that generation was deleted. */
     v.object({
@@ -75,8 +75,9 @@ export function requestWithin (limits: Limits) {
       known: series
     }),
     /**
-     * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
-     * records in all, and about `maxBytes`; one at least.
+     * The changes since the cursors, over several shards. A null cursor starts at the beginning.
+     * The reply has at most `limit` records and about `maxBytes`, but at least one record if there
+     * is any.
      */
     v.object({
       op: v.literal('poll'),
@@ -84,14 +85,16 @@ export function requestWithin (limits: Limits) {
       shape,
       limit: upTo(limits.maxPollLimit),
       maxBytes,
-      /** Checked where it is answered. */
+      /** The handler of the request checks it. */
       filter: v.optional(v.unknown()),
       traces: v.optional(v.boolean()),
       consumerGroup: v.optional(v.string()),
       terms,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
     }),
-    /** The cursors of a version-time. Each shard comes with what an earlier reply said of it. */
+    /**
+     * The cursors for the version `since`. Each shard carries its progress from the previous reply.
+     */
     v.object({
       op: v.literal('seek'),
       cache,
@@ -99,7 +102,10 @@ export function requestWithin (limits: Limits) {
       since: v.count,
       shards: few(v.tuple([shard, v.nullable(v.bytes), v.array(v.count)]))
     }),
-    /** How much waits above cursors. Each shard comes with where an earlier reply has ended. */
+    /**
+     * Counts the unread keys above cursors. Each shard carries the position where the previous
+     * reply ended.
+     */
     v.object({
       op: v.literal('lag'),
       cache,
@@ -111,16 +117,21 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('paused'), ...ofGroup }),
     /** Cursors at the ends of shards. */
     v.object({ op: v.literal('ends'), cache, shape, shards: few(shard) }),
-    /** As `get`, from a holder that has seen as much as these cursors. */
+    /** Like `get`, from a replica that has caught up with these cursors. */
     v.object({ op: v.literal('getAfter'), cache, shape, keys, cursors }),
-    /** A member is to begin at this version-time, unless another has an earlier. Null forgets. */
+    /**
+     * Proposes a member's start time as a version, and returns the earliest proposal. Null clears
+     * them.
+     */
     v.object({
       op: v.literal('beginning'),
       cache,
       consumerGroup: v.string(),
       since: v.nullable(v.count)
     }),
-    /** A text that changes whenever a committed cursor here comes to a later generation. */
+    /**
+     * A string that changes whenever a committed cursor on this node moves to a later generation.
+     */
     v.object({ op: v.literal('starts'), cache, consumerGroup: v.string() }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The caches that members of the group have named for their dead letters. */
@@ -133,7 +144,7 @@ export function requestWithin (limits: Limits) {
       deadLetters: v.custom<string>(name => typeof name === 'string' && isToken(name)),
       namedMs: v.number()
     }),
-    /** To the coordinator: the member that has the key is to handle it again. */
+    /** Sent to the coordinator: the member that has the key should handle it again. */
     v.object({
       op: v.literal('replay'),
       cache,
@@ -142,7 +153,7 @@ export function requestWithin (limits: Limits) {
       key,
       letter: ReplayedLetter
     }),
-    /** Why this node had no record to give for a replay, within the last `withinMs`. */
+    /** Why this node had no record to deliver for a replay, within the last `withinMs`. */
     v.object({
       op: v.literal('skippedReplay'),
       cache,
@@ -150,43 +161,46 @@ export function requestWithin (limits: Limits) {
       key,
       withinMs: v.count
     }),
-    /** The record of a replay, for a member that stands at this cursor in its shard. */
+    /** The record for a replay, for a member that is at this cursor in the key's shard. */
     v.object({
       op: v.literal('redeliver'),
       ...ofConsumers,
       key,
-      /** Of the letter. */
+      /** Whether the dead letter is for a delete. */
       isDelete: v.boolean(),
       cursor: v.bytes,
       filter: v.unknown()
     }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
-    /** The committed cursors of a consumer group, as many as one answer has. */
+    /** The committed cursors of a consumer group, as many as fit into one reply. */
     v.object({
       op: v.literal('cursors'),
       ...ofConsumers,
       groups: few(group),
-      /** How many of them the asker has. */
+      /** How many of them the client already has. */
       from: v.optional(v.count),
-      /** Asks also a holder that waits for a lost store. Default: false. */
+      /** Lets a replica answer even while it waits for a lost store. Default: false. */
       mayBeOld: v.optional(v.boolean()),
-      /** A consumer starts: it is refused where it could not commit. Default: false. */
+      /**
+       * Set by a starting consumer, which is refused if it would not be able to commit. Default:
+       * false.
+       */
       isStart: v.optional(v.boolean())
     }),
-    /** A consumer of the group runs, however little it commits. */
+    /** Reports that a consumer of the group is running, even if it commits nothing. */
     v.object({ op: v.literal('alive'), cache, consumerGroup: v.string(), terms }),
     v.object({
       op: v.literal('beat'),
       ...ofConsumers,
-      beat: beatWithin(limits)
+      beat: heartbeatSchema(limits)
     }),
     /** The consumer groups that have cursors in a placement group. */
     v.object({ op: v.literal('groups'), cache, shape, group }),
     v.object({
       op: v.literal('commit'),
       ...ofConsumers,
-      /** Only an administrator may say so (SPEC C30). */
+      /** Only an administrator may set this (SPEC C30). */
       mayEndPause: v.optional(v.literal(true)),
       terms,
       cursors
@@ -201,7 +215,7 @@ export function requestWithin (limits: Limits) {
       maxBytes,
       waitMs,
       limit: upTo(limits.maxScanPage),
-      /** Shards to go on with, while the reply has room. */
+      /** The shards to continue with, while the reply has capacity. */
       following: v.optional(few(shard))
     }),
     /**
@@ -219,7 +233,7 @@ export function requestWithin (limits: Limits) {
       waitMs,
       limit: upTo(limits.maxQueryPage)
     }),
-    /** As `scan`, with deleted records, and with all that is kept of each. */
+    /** Like `scan`, but includes deleted records, and returns all entries of each record. */
     v.object({
       op: v.literal('export'),
       cache,
@@ -237,19 +251,24 @@ export function requestWithin (limits: Limits) {
       shape,
       shard,
       after: TombstonesAfter,
-      /** Adds those that are not purged here yet: the records came from another replica. */
+      /**
+       * Adds tombstones that are not purged here yet, because the records came from another
+       * replica.
+       */
       withUnpurged: v.boolean()
     }),
     /** The entries of these records, for an import. */
     v.object({ op: v.literal('standing'), cache, shape, keys: few(v.string()) }),
-    /** Updates and cursors of one placement group. Answered once so many stores have them. */
+    /**
+     * Updates and cursors of one placement group. The node replies once `stores` stores have them.
+     */
     v.object({
       op: v.literal('import'),
       cache,
       shape,
       updates: few(v.tuple([shard, v.bytes])),
       cursors: few(v.tuple([shard, v.string(), v.bytes])),
-      /** Null for most of the owners in view. */
+      /** Null for the default write concern. */
       stores: v.nullable(upTo(limits.maxReplicas)),
       timeoutMs: upTo(intervals.maxCallTimeoutMs)
     }),
@@ -259,15 +278,18 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('heat'), cache, shape }),
     /** The names of the nodes that wrote under these incarnation ids. */
     v.object({ op: v.literal('writers'), cache, ids: few(v.count) }),
-    /** A store will not come back, by its id or the name of its node: nothing waits for it. */
+    /**
+     * Gives up a store that will not return, named by its id or its node. Nothing waits for it any
+     * more.
+     */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
-    /** Before a split or a merge to so many shards. */
+    /** Checks the node before a split or merge to this number of shards. */
     v.object({ op: v.literal('outlook'), cache, shards: v.count }),
     v.object({ op: v.literal('split'), cache, shards: v.count }),
     v.object({ op: v.literal('merge'), cache, shards: v.count }),
     v.object({ op: v.literal('replicas'), cache, replicas: v.count }),
-    /** As ErasureRequest. */
+    /** See ErasureRequest. */
     v.object({
       op: v.literal('purge'),
       cache,
@@ -278,40 +300,40 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
 }
-export type ReadRequest = v.InferOutput<ReturnType<typeof requestWithin>>
+export type ReadRequest = v.InferOutput<ReturnType<typeof requestSchema>>
 
-/** A request with its operation left out. */
-export type Asked<Op extends ReadRequest['op']> = Omit<Extract<ReadRequest, { op: Op }>, 'op'>
+/** The body of a request, without its `op`. */
+export type RequestBody<Op extends ReadRequest['op']> = Omit<Extract<ReadRequest, { op: Op }>, 'op'>
 
 const PollPage = v.object({
   shard,
-  /** This node cannot answer: it has seen less than the reader, or is unproven (answer/poll.ts). */
+  /** This node cannot answer, because it is behind the reader or not in sync (answer/poll.ts). */
   behind: v.boolean(),
-  /** This node may lack something: it says nothing but changes until it has heard the others. */
+  /** This node is not in sync. Until it is, it returns only changes, and never a reset. */
   unproven: v.optional(v.boolean()),
-  /** The member that asks is refused: another one has the shard under this term. */
+  /** The member is refused, because another member has the shard under this term. */
   fencedBy: v.optional(v.count),
   reset: v.boolean(),
-  /** How many changes the filter has left out. Absent where none was applied. */
+  /** How many changes the filter has skipped. Absent if there is no filter. */
   passed: v.optional(v.count),
-  /** As change-bytes.ts has them. */
+  /** Encoded by change-bytes.ts. */
   changes: v.bytes,
   cursor: v.nullable(v.bytes),
   traces: ChangeTraces,
   more: v.boolean()
 })
 export type PollPage = v.InferOutput<typeof PollPage> & {
-  /** In the place of `changes`, for a consumer in the process of the node. It never travels. */
+  /** Replaces `changes` for a consumer in the node's own process. It is never sent. */
   decoded?: readonly Change[]
 }
 
-/** Each with its dot, as engine/record/entry-bytes.ts has it. */
+/** Each entry with its dot, encoded by engine/record/entry-bytes.ts. */
 const SentEntries = v.array(v.tuple([v.count, v.count, v.bytes]))
 
 export const ReadReplies = {
   /**
-   * Rows, as record-bytes.ts has them, one per key. Keys at the end did not fit and are to be asked
-   * for again.
+   * The encoded values of each key (record-bytes.ts). If keys at the end did not fit, the client
+   * asks for them again.
    */
   get: v.bytes,
   /** `generation` is null if there is no document. No delete of it is later than `deletedAt`. */
@@ -323,17 +345,23 @@ export const ReadReplies = {
     bytes: v.count,
     known: series
   }),
-  /** A page per shard that was looked at. Shards left out did not fit and are as they were. */
+  /**
+   * A page for each shard that was read. Shards that did not fit are left out, and keep their
+   * cursors.
+   */
   poll: v.array(PollPage),
-  /** For the first of the shards. With a list, as Seek.found, the search has to go on. */
+  /**
+   * Covers a prefix of the requested shards. A list (see Seek.found) means that the search must
+   * continue.
+   */
   seek: v.array(v.tuple([shard, v.bytes, v.nullable(v.array(v.count))])),
-  /** Those of a placement group's shards, joined. */
+  /** For each placement group, the concatenated digests of its shards. */
   digests: v.array(v.tuple([group, v.string()])),
   cursors: v.array(v.tuple([shard, v.bytes])),
   /**
-   * Shards where the commit did not count, each with a number and the reason:
-   * - `superseded`: the group has gone back or started over, in the generation of that number. A
-   *   start counts only if it takes the place of the group's cursor.
+   * The shards in which the commit had no effect, each with a number and the reason:
+   * - `superseded`: the group has moved back or started over, in the generation of that number. A
+   *   start takes effect only if it replaces the group's cursor.
    * - `lacks-deletes`: the consumer has to start over (SPEC C15). The number is the generation.
    * - `fenced`: another member has the shard, under the term of that number (SPEC C25).
    */
@@ -343,10 +371,10 @@ export const ReadReplies = {
   members: v.array(SeatedMember),
   deadLetters: v.array(v.string()),
   addDeadLetters: v.null(),
-  /** False if no member runs that uses this cache for its dead letters. */
+  /** False if no running member uses this cache for its dead letters. */
   replay: v.boolean(),
   skippedReplay: v.nullable(v.picklist(['gone', 'filtered'])),
-  /** As `changes` of a poll. Null if the record cannot be given yet. */
+  /** Encoded like the `changes` of a poll. Null if the record cannot be delivered yet. */
   redeliver: v.nullable(v.bytes),
   beginning: v.count,
   starts: v.string(),
@@ -354,26 +382,29 @@ export const ReadReplies = {
   paused: v.boolean(),
   ends: v.array(v.tuple([shard, v.bytes])),
   getAfter: v.bytes,
-  /** For the first of the shards: where to go on, how many keys, the oldest stamp, and deletes. */
+  /**
+   * For a prefix of the requested shards: where to continue, the unread keys, the oldest write
+   * time, and the deletes.
+   */
   lag: v.array(v.tuple([shard, v.nullable(v.bytes), v.count, v.nullable(v.count), v.count])),
-  /** Each with its number of shards, and the version-time of its last use or 0. */
+  /** Each group with its number of shards, and the time of its last use as a version, or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**
-   * Each record with the places of the consumer groups that were given it, and with its entries.
-   * Those in `resets` have to read the shard anew.
+   * Each record with the consumer groups that have received it, and with its entries. Groups are
+   * indexes into `consumerGroups` of the request. Those in `resets` have to read the shard again.
    */
   export: v.object({
     records: v.array(v.tuple([v.array(v.count), SentEntries])),
     resets: v.array(v.count),
-    /** Of the shard at this replica. */
+    /** The incarnation of the shard at this replica. */
     incarnation: v.count,
-    /** Whether it has compacted tombstones. */
+    /** Whether the shard has compacted tombstones. */
     hasTombstones: v.boolean(),
     /** The greatest version of a delete that an earlier release had forgotten; 0 for none. */
     forgotten: v.count,
     more: v.boolean()
   }),
-  tombstones: TombstonePiece,
+  tombstones: TombstoneChunk,
   /**
    * For the first of the keys. No dropped tombstone of the record exceeds `buried`, and no
    * forgotten one `forgotten`. 0 for none.
@@ -390,21 +421,23 @@ export const ReadReplies = {
   ),
   import: v.null(),
   /**
-   * Records, as record-bytes.ts has them. `followed` of the following shards were begun, and `more`
-   * is about the last shard that was.
+   * The records, encoded by record-bytes.ts. `followed` counts the shards of `following` that were
+   * started, and `more` refers to the last shard that was started.
    */
   scan: v.object({
     records: v.bytes,
     more: v.boolean(),
     followed: v.count,
-    /** The key to go on above, perhaps of a deleted record. Null at the end of the shard. */
+    /**
+     * The key after which to continue, which may be a deleted one. Null at the end of the shard.
+     */
     next: v.nullable(v.string()),
-    /** The page is not there yet, and has to be asked for again (SPEC S24). */
+    /** The page is still being read from disk, and has to be requested again (SPEC S24). */
     isReading: v.optional(v.boolean())
   }),
   /**
-   * `next` is where to go on: a shard and a key of it; null when all of the shards were gone
-   * through. `looked` is the number of candidates it cost.
+   * `next` is the shard and key at which to continue, or null if all shards are done. `looked` is
+   * the number of candidates that were examined.
    */
   find: v.object({
     records: v.bytes,
@@ -424,18 +457,21 @@ export const ReadReplies = {
   outlook: v.object({
     /** The splits and merges that the node has made. */
     changes: v.count,
-    /** The room that it lacks for this one, in words. */
+    /** Describes the capacity that the node lacks for this change. */
     lack: v.nullable(v.string()),
-    /** Whether it has a shard for whose heirs a smaller budget could lack the room. */
+    /** Whether the node has a shard whose children might not fit into a smaller memory budget. */
     isLarge: v.boolean(),
-    /** The nodes that have had the cache, and that it does not hear. */
+    /** The nodes that have run the cache, and that this node cannot reach. */
     away: v.array(v.string())
   }),
-  /** Both: the nodes that the change waits for. Ask again until there is none. */
+  /**
+   * For `split` and `merge`: the nodes that the change waits for. Ask again until the list is
+   * empty.
+   */
   split: v.array(v.string()),
   merge: v.array(v.string()),
   replicas: v.null(),
-  /** As ErasureStatus. */
+  /** See ErasureStatus. */
   purge: v.object({
     stage: v.picklist(['compacting', 'compacted', 'erased']),
     groups: v.array(v.string()),

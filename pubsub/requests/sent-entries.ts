@@ -1,12 +1,14 @@
-/** The entries of one record as a holder sends them: for an export, an import, or versions. */
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { decodeEntry } from '../../engine/record/entry-bytes.js'
 import type { Entry } from '../../engine/record/entry.js'
 import type { ReadReply } from './request-protocol.js'
 
-/** @throws EnvelopeError */
-export function entriesSent (
+/**
+ * Decodes the entries of one record from a reply to `export` or `standing`.
+ * @throws EnvelopeError
+ */
+export function decodeSentEntries (
   sent: ReadReply<'export'>['records'][number][1],
   limits: Limits
 ): Entry[] {

@@ -246,9 +246,9 @@ const CacheStatus = v.object({
 export type CacheStatus = v.InferOutput<typeof CacheStatus>
 
 /**
- * The placement groups of which ready replicas differ, by their digests: while writes come in,
- * replicas are a few milliseconds apart.
- * @param statuses of one cache, at its nodes
+ * The placement groups whose ready replicas have different digests. Brief differences are normal
+ * while writes arrive, because replicas are a few milliseconds apart.
+ * @param statuses the status of one cache on each of its nodes
  */
 export function groupsThatDiffer (statuses: readonly CacheStatus[]): number[] {
   const roots = new Map<number, Set<string>>()

@@ -1,15 +1,17 @@
-/** Follows a document: each read fetches only the updates that earlier ones have not. */
+/** Follows a document. Each read fetches only the updates that earlier reads have not returned. */
 import type { CallOptions } from '../../engine/calls/call.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ReadContext } from '../context.js'
-import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
+import { HERE, replicaForKey } from '../requests/ask/place-to-read.js'
 import type { ReadReply } from '../requests/request-protocol.js'
 
-export interface DocumentNews {
+export interface DocumentUpdates {
   readonly updates: readonly Uint8Array[]
   /** The stored size of the whole document. */
   readonly bytes: number
-  /** Whether the replica lacks updates of an earlier read. It is behind, or they are lost. */
+  /**
+   * Whether the replica lacks updates from an earlier read, because it is behind or they were lost.
+   */
   readonly lacksEarlier: boolean
 }
 
@@ -26,14 +28,16 @@ export class DocumentReader {
     readonly field: string
   ) {}
 
-  /** @throws DocumentDeletedError, KindError or a RemoteError with their codes; as a get does */
-  async read (options: CallOptions): Promise<DocumentNews> {
+  /**
+   * @throws DocumentDeletedError, KindError or a RemoteError with their codes; the errors of a get
+   */
+  async read (options: CallOptions): Promise<DocumentUpdates> {
     const { context, context: { router, requests }, key, field } = this
     const call = requests.begin(options)
-    if (router.isUnheard) await requests.heard(router, call)
+    if (router.isUndiscovered) await requests.heard(router, call)
     const group = router.topology.groupOfKey(key)
-    const place = placeToRead(context, this.local, key, group)
-    const { generation, deletedAt, updates, bytes, known } = await requests.askHolder(
+    const place = replicaForKey(context, this.local, key, group)
+    const { generation, deletedAt, updates, bytes, known } = await requests.askReplica(
       router,
       group,
       'document',

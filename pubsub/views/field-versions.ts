@@ -1,6 +1,6 @@
 /**
- * The fields of a record, each with the version that decides against other writes (SPEC I8). It
- * answers why a write had no effect. A holder is asked as by an import.
+ * The fields of a record, each with the version that decides conflicts (SPEC I8). This explains why
+ * a write had no effect. It uses the same request as an import.
  */
 import type { Value } from '../../engine/base/values.js'
 import type { CallOptions } from '../../engine/calls/call.js'
@@ -8,9 +8,9 @@ import { EnvelopeError } from '../../engine/errors.js'
 import type { FieldKind } from '../../engine/fields/kinds.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { fieldsOf, kindIn } from '../../engine/record/reading.js'
-import { admit, entriesOf, fieldsClaimed, UNHEARD, type Index } from '../../engine/record/record.js'
+import { admit, entriesOf, fieldsWithStates, NO_SINKS, type Index } from '../../engine/record/record.js'
 import type { ReadContext } from '../context.js'
-import { entriesSent } from '../requests/sent-entries.js'
+import { decodeSentEntries } from '../requests/sent-entries.js'
 
 /** Times are microseconds since 1970. */
 export interface FieldVersion {
@@ -26,7 +26,7 @@ export interface FieldVersion {
 
 export type FieldVersions = { readonly [field: string]: FieldVersion }
 
-/** @throws UnavailableError or TimeoutError when no holder answers, AbortedError */
+/** @throws UnavailableError or TimeoutError if no replica answers; AbortedError */
 export async function readFieldVersions (
   context: ReadContext,
   key: string,
@@ -36,7 +36,10 @@ export async function readFieldVersions (
   return head && versionsIn(head, context.ports.clock.wallMs() * 1000)
 }
 
-/** @returns the first entry of the record, which may be a tombstone. @throws as above */
+/**
+ * @returns the first entry of the record, which may be a tombstone
+ * @throws the errors of readFieldVersions
+ */
 export async function readEntries (
   context: ReadContext,
   key: string,
@@ -46,8 +49,8 @@ export async function readEntries (
 }
 
 /**
- * The entries of a record, and the greatest version among its dropped tombstones (0 for none).
- * @throws as above
+ * The entries of a record, and the greatest version among its purged tombstones (0 for none).
+ * @throws the errors of readFieldVersions
  */
 export async function readHistory (
   { router, requests, limits }: ReadContext,
@@ -55,10 +58,10 @@ export async function readHistory (
   options: CallOptions
 ): Promise<{ readonly head: Entry | undefined, readonly buried: number }> {
   const call = requests.begin(options)
-  if (router.isUnheard) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.heard(router, call)
   const { cache, topology } = router
   const asked = { cache, shape: topology.shape, keys: [key] }
-  const [found] = await requests.askHolder(
+  const [found] = await requests.askReplica(
     router,
     topology.groupOfKey(key),
     'standing',
@@ -69,7 +72,7 @@ export async function readHistory (
     throw new EnvelopeError('shape', 'the reply to a request for a record is empty')
   }
   const index: Index = new Map()
-  for (const entry of entriesSent(found.entries, limits)) admit(index, entry, UNHEARD)
+  for (const entry of decodeSentEntries(found.entries, limits)) admit(index, entry, NO_SINKS)
   return { head: index.get(key), buried: found.buried }
 }
 
@@ -79,7 +82,7 @@ export function versionsIn (head: Entry, now: number): FieldVersions | undefined
   const [registers, claimed] = [new Map<string, Entry>(), new Map<string, number>()]
   for (const entry of entriesOf(head)) {
     for (const name of entry.shape.names.slice(0, entry.shape.set)) registers.set(name, entry)
-    for (const name of fieldsClaimed(entry)) {
+    for (const name of fieldsWithStates(entry)) {
       claimed.set(name, Math.max(entry.version, claimed.get(name) ?? 0))
     }
   }

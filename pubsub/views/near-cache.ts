@@ -1,20 +1,22 @@
 /**
- * Keeps records in this process, and drops each when a watch tells of its change (SPEC C34).
+ * A near cache keeps records in this process, and drops each one when a watch reports a change
+ * (SPEC C34).
  *
- *   a key   unknown --get--> loading --its record--> kept
- *              ^----------------'----a change, a reset, its age, or room for others
+ *   a key   unknown --get--> loading --its record--> cached
+ *              ^----------------'----a change, a reset, its age, or eviction
  *
- *   invariants   only a record as new as the watch is kept. Else a replica that is behind
- *                could give a state whose change the watch has passed, and that would stay
+ * A record is cached only if it is at least as new as the watch's cursor. Otherwise a replica that
+ * is behind could return a state whose change the watch has already passed, and that state would
+ * stay cached.
  */
 import { checkKey, type Fields } from '../../engine/base/values.js'
 import { checkCallOptions, NONE, type CallOptions } from '../../engine/calls/call.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ClosedError, ConfigError } from '../../engine/errors.js'
-import { goneByMs } from '../../engine/ports.js'
+import { elapsedWithSuspendMs } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
@@ -37,30 +39,33 @@ export interface NearOptions {
   readonly maxAgeMs?: number
 }
 
-interface KeptRecord {
+interface CachedRecord {
   readonly askedMs: number
   /** Undefined while it is loading. */
   found?: { readonly fields: Fields | undefined }
 }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof NearOptions>(['prefix', 'maxRecords', 'maxAgeMs'])
+const NEAR_OPTIONS: ReadonlySet<string> = new Set<keyof NearOptions>(['prefix', 'maxRecords', 'maxAgeMs'])
 
 export class NearCache<R = Fields> {
   /** Gets that were answered from this process's memory (`hits`), and all others (`misses`). */
   readonly counts = { hits: 0, misses: 0 }
   readonly #context: ConsumerContext
   readonly #options: Required<NearOptions>
-  /** The one that was asked for last is the last. */
-  readonly #kept = new Map<string, KeptRecord>()
-  /** By shard, how far the watch is. */
+  /** In LRU order: the most recently requested record is last. */
+  readonly #cached = new Map<string, CachedRecord>()
+  /** The cursor of the watch in each shard. */
   readonly #cursors = new Map<number, string>()
   readonly #batches: AsyncGenerator<ConsumedBatch, void, undefined>
   readonly #closing: AbortSignal
   #end: { readonly error: unknown } | undefined
 
-  /** Programs call `cache.near`. @throws TypeError, ConfigError */
+  /**
+   * Programs call `cache.near` instead.
+   * @throws TypeError, ConfigError
+   */
   constructor (context: ConsumerContext, given: NearOptions, at: VersionAt, closing: AbortSignal) {
-    assertKnown(given, KNOWN, 'near')
+    assertKnown(given, NEAR_OPTIONS, 'near')
     const { prefix = '', maxRecords = context.limits.maxKeysPerRead } = given
     const { maxAgeMs = intervals.nearAgeMs } = given
     for (const [name, most] of Object.entries({ maxRecords, maxAgeMs })) {
@@ -85,28 +90,28 @@ export class NearCache<R = Fields> {
     const { ports, limits, router } = this.#context
     checkKey(key, limits)
     checkCallOptions(options, 'get')
-    const turns = turnsOf(ports)
-    if (turns.isOverAtLast()) await turns.next() // a loop of hits would starve the watch
+    const turns = timeSlicerOf(ports)
+    if (turns.isOverSampled()) await turns.next() // a loop of hits would starve the watch
     if (this.#closing.aborted) await this.close()
     if (this.#end !== undefined) throw this.#end.error
-    const [kept, askedMs] = [this.#kept.get(key), goneByMs(ports.clock)]
-    if (kept?.found !== undefined && askedMs - kept.askedMs < this.#options.maxAgeMs) {
+    const [cached, askedMs] = [this.#cached.get(key), elapsedWithSuspendMs(ports.clock)]
+    if (cached?.found !== undefined && askedMs - cached.askedMs < this.#options.maxAgeMs) {
       this.counts.hits++
-      return this.#keep(key, kept).found?.fields as R | undefined
+      return this.#keep(key, cached).found?.fields as R | undefined
     }
     this.counts.misses++
-    const isWatched = !router.isUnheard && key.startsWith(this.#options.prefix)
+    const isWatched = !router.isUndiscovered && key.startsWith(this.#options.prefix)
     const cursor = isWatched ? this.#cursors.get(router.topology.shardOf(key)) : undefined
-    // A second load would take the place of the first, and a hot key would never be kept.
-    const isLoading = kept !== undefined && kept.found === undefined
+    // A second load would replace the first, and a hot key would never be cached.
+    const isLoading = cached !== undefined && cached.found === undefined
     const loading = cursor === undefined || isLoading ? undefined : this.#keep(key, { askedMs })
     try {
       const { fields, isAfter } = await getIfAfter(this.#context, cursor, key, options)
-      // After a change during the read, this is no longer among those that are kept.
+      // If the key changed during the read, `loading` has already been removed from the map.
       if (loading !== undefined && isAfter) loading.found = { fields }
       return fields as R | undefined
     } finally {
-      if (loading?.found === undefined && this.#kept.get(key) === loading) this.#kept.delete(key)
+      if (loading?.found === undefined && this.#cached.get(key) === loading) this.#cached.delete(key)
     }
   }
 
@@ -116,19 +121,19 @@ export class NearCache<R = Fields> {
     await this.#batches.return()
   }
 
-  #keep (key: string, record: KeptRecord): KeptRecord {
-    this.#kept.delete(key)
-    this.#kept.set(key, record)
-    if (this.#kept.size > this.#options.maxRecords) {
-      this.#kept.delete(this.#kept.keys().next().value as string)
+  #keep (key: string, record: CachedRecord): CachedRecord {
+    this.#cached.delete(key)
+    this.#cached.set(key, record)
+    if (this.#cached.size > this.#options.maxRecords) {
+      this.#cached.delete(this.#cached.keys().next().value as string)
     }
     return record
   }
 
   async #watch (): Promise<void> {
     for await (const batch of this.#batches) {
-      if (batch.resets.length > 0) this.#kept.clear()
-      for (const { key } of batch.changes) this.#kept.delete(key)
+      if (batch.resets.length > 0) this.#cached.clear()
+      for (const { key } of batch.changes) this.#cached.delete(key)
       for (const [shard, cursor] of batch.shardCursors) this.#cursors.set(shard, cursor)
       await batch.commit()
     }
@@ -136,6 +141,6 @@ export class NearCache<R = Fields> {
 
   #endWith (error: unknown): void {
     this.#end ??= { error }
-    this.#kept.clear()
+    this.#cached.clear()
   }
 }

@@ -1,16 +1,16 @@
 /**
- * A query that asks all holders at once, and ends in time with what has come (SPEC C33).
+ * A query that asks all replicas at once, and returns what has arrived by the deadline (SPEC C33).
  *
- *   invariants   a silent holder keeps only its own placement groups waiting
- *                each shard was searched to its end, or is named as missed, or the limit is reached
+ * - A silent replica delays only its own placement groups.
+ * - Unless the limit is reached, each shard is either searched to its end or listed as missed.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { CallOptions } from '../../engine/calls/call.js'
-import { inLanes } from '../../engine/calls/lanes.js'
+import { forEachConcurrently } from '../../engine/calls/lanes.js'
 import type { Where } from '../../engine/query/query.js'
 import type { ReadContext } from '../context.js'
 import { readQueryPage, type QueryPosition } from '../requests/ask/query-records.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { isRetryable } from '../requests/ask/request-client.js'
 import type { FoundRecord } from '../requests/record-bytes.js'
 
 export interface QueryWithinOptions extends CallOptions {
@@ -27,7 +27,7 @@ export interface QueryResult<R = FoundRecord> {
   readonly missedShards: readonly number[]
 }
 
-/** @throws errors that trying again does not mend; UnavailableError where no node was heard of */
+/** @throws errors that are not retryable; UnavailableError if no node has been discovered */
 export async function queryWithin (
   context: ReadContext,
   where: Where,
@@ -35,7 +35,7 @@ export async function queryWithin (
 ): Promise<QueryResult> {
   const { router, requests, limits, ports } = context
   const call = requests.begin(bounds)
-  if (router.isUnheard) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.heard(router, call)
   const { topology } = router
   const [records, missed] = [[] as FoundRecord[], [] as number[]]
   const search = async (group: number): Promise<void> => {
@@ -46,7 +46,7 @@ export async function queryWithin (
       const now = router.topology
       const miss = (): void =>
         void missed.push(
-          ...now.shardsOf(group).filter(shard => shard >= (now.heirsOf(from)[0] as number))
+          ...now.shardsOf(group).filter(shard => shard >= (now.childrenOf(from)[0] as number))
         )
       if (ports.clock.monotonicMs() > call.deadlineMs) return miss()
       try {
@@ -59,14 +59,14 @@ export async function queryWithin (
         records.push(...page.records.slice(0, limit - records.length))
         after = page.next
       } catch (error) {
-        if (!mayBeAnswered(error)) throw error
+        if (!isRetryable(error)) throw error
         return miss()
       }
     }
   }
-  const byHolder = groupedBy(topology.allGroups(), group => router.holders(group)[0])
+  const byReplica = groupedBy(topology.allGroups(), group => router.replicas(group)[0])
   await Promise.all(
-    [...byHolder.values()].map(groups => inLanes(groups, limits.maxGetsInFlight, search))
+    [...byReplica.values()].map(groups => forEachConcurrently(groups, limits.maxGetsInFlight, search))
   )
   const missedShards = records.length < limit ? missed.sort((a, b) => a - b) : []
   return { records, isPartial: missedShards.length > 0, missedShards }

@@ -3,7 +3,7 @@
  * on a node, and no tombstone waits for it.
  */
 import { checkKey } from '../../engine/base/values.js'
-import { endable } from '../../engine/calls/endable.js'
+import { interruptible } from '../../engine/calls/endable.js'
 import type { Change } from '../../engine/changes.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
@@ -30,12 +30,12 @@ export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSe
 /** A batch of `watch`. At least one of `changes` and `resets` is not empty. */
 export type WatchedBatch<C = Change> = Pick<ConsumedBatch<C>, 'changes' | 'resets'>
 
-const KNOWN: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from', 'signal',
+const WATCH_OPTIONS: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from', 'signal',
   'ratePerSecond'])
 
-/** @throws as checkOptions */
+/** @throws the errors of checkOptions */
 export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt): CheckedOptions {
-  assertKnown(options, KNOWN, 'watch')
+  assertKnown(options, WATCH_OPTIONS, 'watch')
   const { key, prefix, from = 'latest', ...rest } = options
   if (!['earliest', 'latest'].includes(from)) {
     throw new ConfigError(
@@ -54,15 +54,18 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   return asWatch(checked, key)
 }
 
-/** The options of a consumer, without its group. @param key the only one that it needs */
+/**
+ * Turns the options of a consumer into those of a watch.
+ * @param key the only key to watch, if any
+ */
 export function asWatch (options: CheckedOptions, key?: string): CheckedOptions {
   const narrowed = key !== undefined && { onlyKey: key }
   return { ...options, group: WATCHING, member: undefined, ...narrowed }
 }
 
 /**
- * It begins at once, not with the loop: a program may take its snapshot between the two.
- * @param closing as of consumeChecked
+ * The watch starts at once, not with the loop, so that a program can take its snapshot in between.
+ * @param closing see consumeChecked
  */
 export function watchChanges (
   context: ConsumerContext,
@@ -72,16 +75,16 @@ export function watchChanges (
   const { onlyKey } = options
   const batches = consumeChecked(context, options, closing)
   const first = batches.next()
-  first.catch(() => {}) // the loop is told
+  first.catch(() => {}) // the error surfaces in the loop
   async function* watched (): AsyncGenerator<WatchedBatch, void, undefined> {
     try {
       for (let next = await first; next.done !== true; next = await batches.next()) {
         if (closing.aborted || options.signal?.aborted === true) return
-        await next.value.commit() // it reaches no node, and keeps the figures of the consumer true
+        await next.value.commit() // sends nothing, but keeps the consumer's stats correct
         const changes = next.value.changes.filter(({ key }) => key === (onlyKey ?? key))
         const { topology } = context.router
         const resets = next.value.resets.filter(shard =>
-          onlyKey === undefined || topology.heirsOf(shard).includes(topology.shardOf(onlyKey))
+          onlyKey === undefined || topology.childrenOf(shard).includes(topology.shardOf(onlyKey))
         )
         if (changes.length + resets.length > 0) yield { changes, resets }
       }
@@ -89,7 +92,7 @@ export function watchChanges (
       await batches.return()
     }
   }
-  return endable(returned => {
+  return interruptible(returned => {
     returned.addEventListener('abort', () => void batches.return().catch(() => {}))
     return watched()
   })

@@ -18,20 +18,22 @@ import type { CacheContext } from '../contexts.js'
 import type { AckGate } from './ack-gate.js'
 import type { InSyncPeers } from './in-sync-peers.js'
 import type { WantedAck } from './outbox.js'
-import { isSameConcern, needsDisk, replicasNeeded, textOf,
+import { isSameConcern, needsDisk, replicasNeeded, describeConcern,
   type WriteConcern } from './write-concern.js'
 
-/** Writes of one placement group with the same terms. */
-interface Wait {
+/** Writes to one placement group that share a write concern and a timeout. */
+interface AckWait {
   readonly group: number
   readonly concern: WriteConcern
   readonly timeoutMs: number
   readonly needed: number
   readonly shards: Set<number>
-  /** The shards that no flush has logged since. A flush may end before it has logged all. */
+  /**
+   * The shards whose writes are not logged yet. A flush may end before it has logged all shards.
+   */
   readonly unlogged: Set<number>
   writes: number
-  /** Of the batch that has the last of its writes; undefined until that is published. */
+  /** The sequence of the batch with its last writes. Undefined until that batch is published. */
   sequence: number | undefined
   /** On the monotonic clock. */
   publishedMs: number
@@ -45,25 +47,25 @@ interface Wait {
 
 interface GroupWaits {
   /** Oldest first. */
-  readonly all: Set<Wait>
+  readonly all: Set<AckWait>
   /** The wait that new writes may join, until the next flush. */
-  open: Wait | undefined
-  /** When peers were asked last, on the monotonic clock. */
+  open: AckWait | undefined
+  /** When peers were last asked to confirm, on the monotonic clock. */
   askedMs: number
 }
 
-type Context = Pick<CacheContext, 'ports' | 'limits' | 'shape' | 'membership'>
+type AcksContext = Pick<CacheContext, 'ports' | 'limits' | 'shape' | 'membership'>
 
 export interface AcksParts {
   readonly peers: InSyncPeers
   readonly gate: Pick<AckGate, 'isOpen' | 'reason'>
   readonly persister: Pick<Persister, 'synced' | 'failure'>
-  /** Resolves once the other nodes will miss this node's store; undefined if they will. */
+  /** Resolves once this node's store is on the other nodes' rosters. Undefined if it already is. */
   readonly remembered: () => Promise<void> | undefined
 }
 
 export class Acks {
-  readonly #context: Context
+  readonly #context: AcksContext
   readonly #parts: AcksParts
   readonly #deadlines: Deadlines
   readonly #groups = new Map<number, GroupWaits>()
@@ -71,16 +73,16 @@ export class Acks {
   /** Whether this node's store has missed the failure timeout, and is no longer waited for. */
   #isStoreBehind = false
 
-  constructor (context: Context, parts: AcksParts) {
+  constructor (context: AcksContext, parts: AcksParts) {
     this.#context = context
     this.#parts = parts
     this.#deadlines = new Deadlines(context.ports)
   }
 
   /**
-   * Resolves when all that is buffered in the shard has reached the write concern. The caller sees
-   * to it that a flush follows. Rejects with WriteConcernError after `timeoutMs`, and with
-   * StoreError if this node's store has failed and no peers can make up for it.
+   * Resolves when all that is buffered in the shard has met the write concern. The caller must
+   * ensure that a flush follows. Rejects with WriteConcernError after `timeoutMs`, and with
+   * StoreError if this node's store has failed and peers cannot make up for it.
    */
   stored (group: number, shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
     let waits = this.#groups.get(group)
@@ -98,12 +100,12 @@ export class Acks {
     return wait.promise
   }
 
-  #begin (group: number, concern: WriteConcern, timeoutMs: number): Wait {
-    let settle: Wait['settle'] = () => {}
+  #begin (group: number, concern: WriteConcern, timeoutMs: number): AckWait {
+    let settle: AckWait['settle'] = () => {}
     const promise = new Promise<void>((resolve, reject) => {
       settle = error => error === undefined ? resolve() : reject(error)
     })
-    const wait: Wait = {
+    const wait: AckWait = {
       group,
       concern,
       timeoutMs,
@@ -122,8 +124,8 @@ export class Acks {
     return wait
   }
 
-  /** Call it before a write is taken, so that a refusal changes nothing. @throws BusyError */
-  assertRoom (): void {
+  /** Call this before accepting a write, so that a refusal changes nothing. @throws BusyError */
+  assertCapacity (): void {
     if (this.isFull) {
       throw new BusyError(
         `${this.#count} writes are already waiting for acknowledgments. Await flush(), then ` +
@@ -136,19 +138,19 @@ export class Acks {
     return this.#count >= this.#context.limits.maxAckWaiters
   }
 
-  /** How many writes wait. */
+  /** The number of waiting writes. */
   get waiting (): number {
     return this.#count
   }
 
-  /** Resolves when the writes that wait now have ended, in whatever way. */
+  /** Resolves when all writes that are waiting now have succeeded or failed. */
   async ended (): Promise<void> {
     await Promise.allSettled(this.#all().map(({ promise }) => promise))
   }
 
   /**
-   * The groups whose next batch is to ask for confirmations.
-   * @param isLogged whether the next batch will have all of a shard
+   * The groups whose next batch should ask for confirmations.
+   * @param isLogged whether the next batch will include all buffered writes of a shard
    */
   *wanted (isLogged: (shard: number) => boolean): IterableIterator<WantedAck> {
     const nowMs = this.#context.ports.clock.monotonicMs()
@@ -169,7 +171,10 @@ export class Acks {
     }
   }
 
-  /** The group's batches up to `sequence` have all that `wanted` has just found logged. */
+  /**
+   * Records that the group's batches up to `sequence` include all that `wanted` has just found
+   * logged.
+   */
   published (group: number, sequence: number): void {
     const { ports: { clock }, membership: { pace } } = this.#context
     for (const wait of this.#groups.get(group)?.all ?? []) {
@@ -184,11 +189,11 @@ export class Acks {
     }
   }
 
-  async #storeHere (wait: Wait): Promise<void> {
+  async #storeHere (wait: AckWait): Promise<void> {
     const { ports: { clock }, membership: { pace } } = this.#context
     const { persister, peers, remembered } = this.#parts
     try {
-      // The next attempt of a failed store may be seconds away, and a peer stores it sooner.
+      // A failed store may not retry for seconds, and a peer will store the write sooner.
       if (persister.failure !== undefined && peers.receivers(wait.group) > 0) {
         throw persister.failure
       }
@@ -202,15 +207,17 @@ export class Acks {
     this.#check(wait)
   }
 
-  /** The failure timeout has passed: the replicas that have not stored it are out of sync. */
-  #dropOut (wait: Wait): void {
+  /**
+   * Runs after the failure timeout. Replicas that have not stored the writes leave the in-sync set.
+   */
+  #dropOut (wait: AckWait): void {
     const { group, publishedMs } = wait
     for (const node of this.#awaitedPeers(wait)) this.#parts.peers.missed(node, group, publishedMs)
     this.#isStoreBehind ||= wait.own === 'pending'
     this.review()
   }
 
-  /** The store of a peer has everything of the group up to `sequence`. */
+  /** Records that a peer has stored the group's batches up to `sequence`. */
   confirm (node: string, group: number, sequence: number): void {
     const { peers } = this.#parts
     peers.confirmed(node, group, sequence)
@@ -227,21 +234,29 @@ export class Acks {
     for (const wait of this.#all()) this.#check(wait)
   }
 
-  /** A peer has left. Its disk may come back and still counts, but its memory is gone. */
+  /**
+   * Handles a peer that has left. A copy on its disk still counts, but one in its memory is gone.
+   */
   forgetPeer (node: string, hadDisk: boolean): void {
     this.#parts.peers.forgetPeer(node)
     if (!hadDisk) { for (const { storedBy } of this.#all()) storedBy.delete(node) }
     this.review()
   }
 
-  /** The stores of all owners have all of the group, and this node has given it up. */
+  /**
+   * Completes the 'in-sync' writes of a group that this node has dropped, since all owners have
+   * stored it.
+   */
   handedOver (group: number): void {
     for (const wait of this.#groups.get(group)?.all ?? []) {
       if (wait.concern === 'in-sync') this.#end(wait)
     }
   }
 
-  /** This replica may have lost the writes: it counts no more, and equal digests prove nothing. */
+  /**
+   * Fails the writes to a damaged shard. This replica may have lost them, so equal digests prove
+   * nothing.
+   */
   damaged (group: number, shard: number): void {
     for (const wait of this.#groups.get(group)?.all ?? []) {
       if (!wait.shards.has(shard)) continue
@@ -249,31 +264,34 @@ export class Acks {
     }
   }
 
-  /** Tells the writers who still wait how far it got: no confirmation will come any more. */
+  /**
+   * Fails the waiting writes with the number of replicas reached, since no more confirmations will
+   * arrive.
+   */
   close (): void {
     for (const wait of this.#all()) this.#giveUp(wait)
   }
 
-  #all (): Wait[] {
+  #all (): AckWait[] {
     return [...this.#groups.values()].flatMap(({ all }) => [...all])
   }
 
-  #awaitedPeers ({ concern, group, storedBy }: Wait): string[] {
+  #awaitedPeers ({ concern, group, storedBy }: AckWait): string[] {
     if (concern !== 'in-sync') return []
     return this.#parts.peers.of(group).filter(node => !storedBy.has(node))
   }
 
-  #check (wait: Wait): void {
+  #check (wait: AckWait): void {
     const { concern, group, needed, own } = wait
     if (wait.sequence === undefined || this.#awaitedPeers(wait).length > 0) return
-    const isInSync = concern === 'in-sync'
-    if (isInSync && own === 'pending' && !this.#isStoreBehind) return
+    const needsInSyncSet = concern === 'in-sync'
+    if (needsInSyncSet && own === 'pending' && !this.#isStoreBehind) return
     if (copiesOf(wait) >= needed) return this.#parts.gate.isOpen ? this.#end(wait) : undefined
     if (typeof own === 'string') return
-    if (isInSync || this.#parts.peers.receivers(group) < needed) this.#end(wait, own)
+    if (needsInSyncSet || this.#parts.peers.receivers(group) < needed) this.#end(wait, own)
   }
 
-  #giveUp (wait: Wait): void {
+  #giveUp (wait: AckWait): void {
     const { concern, needed, own, timeoutMs } = wait
     const { gate } = this.#parts
     const reached = gate.isOpen ? copiesOf(wait) : 0
@@ -282,7 +300,7 @@ export class Acks {
     this.#end(
       wait,
       new WriteConcernError(
-        textOf(concern),
+        describeConcern(concern),
         reached,
         Math.max(needed, reached + missing),
         timeoutMs,
@@ -291,7 +309,7 @@ export class Acks {
     )
   }
 
-  #end (wait: Wait, error?: Error): void {
+  #end (wait: AckWait, error?: Error): void {
     const waits = this.#groups.get(wait.group)
     if (waits?.all.delete(wait) !== true) return
     if (waits.open === wait) waits.open = undefined
@@ -302,6 +320,6 @@ export class Acks {
   }
 }
 
-function copiesOf ({ own, storedBy }: Wait): number {
+function copiesOf ({ own, storedBy }: AckWait): number {
   return storedBy.size + Number(own === 'stored')
 }

@@ -1,10 +1,11 @@
 /**
- * Confirmations: "my store has everything of your placement group up to this sequence". Those to
- * one sender that come up in the same turn of the event loop leave together. A lost one is made up
- * for by a heartbeat with equal digests, if it says that the store has everything.
+ * Confirmation messages, which say: "my store has your batches of this placement group up to this
+ * sequence". Confirmations to one sender within one tick of the event loop share a message. If one
+ * is lost, a heartbeat makes up for it if it has equal digests and reports that the store has
+ * everything.
  */
-import { everyStep } from '../../engine/base/every-step.js'
-import { Tally } from '../../engine/base/tally.js'
+import { runAllSteps } from '../../engine/base/every-step.js'
+import { ThrottledCounter } from '../../engine/base/tally.js'
 import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
 import { tokenFromEnd } from '../messages/subjects.js'
@@ -18,8 +19,8 @@ const Confirmation = v.object({
   groups: v.array(v.tuple([v.count, v.count]))
 })
 
-/** Batches that wait to be confirmed to a life of a peer: sequences by placement group. */
-interface Unsent {
+/** The confirmations to send to one incarnation of a peer: a sequence for each placement group. */
+interface UnsentConfirmation {
   readonly node: string
   readonly incarnation: number
   readonly groups: Map<number, number>
@@ -29,16 +30,19 @@ export class Confirmations {
   readonly #context: CacheContext
   readonly #acks: Acks
   readonly #subscription: Subscription
-  readonly #dropped: Tally
-  /** By peer and life: what comes late for an old life takes nothing from the new one. */
-  #waiting = new Map<string, Unsent>()
+  readonly #dropped: ThrottledCounter
+  /**
+   * Keyed by peer and incarnation, so that a late one for an old incarnation cannot replace one for
+   * the new.
+   */
+  #waiting = new Map<string, UnsentConfirmation>()
   #isMute = false
 
   constructor (context: CacheContext, acks: Acks) {
     this.#context = context
     this.#acks = acks
     const { cache, messenger, subjects, self, ports, onEvent } = context
-    this.#dropped = new Tally(
+    this.#dropped = new ThrottledCounter(
       ports.timers,
       count => onEvent({ type: 'confirmation-dropped', cache, count })
     )
@@ -49,21 +53,21 @@ export class Confirmations {
     )
   }
 
-  /** Tells this incarnation of the sender that its group is stored here up to `sequence`. */
+  /** Confirms to this incarnation of the sender that the group is stored here up to `sequence`. */
   send (node: string, incarnation: number, group: number, sequence: number): void {
     if (this.#isMute) return
     if (this.#waiting.size === 0) this.#context.ports.timers.after(0, () => this.#sendAll())
-    const life = `${node} ${incarnation}`
-    let mine = this.#waiting.get(life)
-    if (mine === undefined) {
-      this.#waiting.set(life, mine = { node, incarnation, groups: new Map() })
+    const key = `${node} ${incarnation}`
+    let unsent = this.#waiting.get(key)
+    if (unsent === undefined) {
+      this.#waiting.set(key, unsent = { node, incarnation, groups: new Map() })
     }
-    mine.groups.set(group, sequence)
+    unsent.groups.set(group, sequence)
   }
 
   /**
-   * Confirms nothing more: this process goes on only to hand over, under a name that nobody has.
-   * The next process on its disk would count as another replica beside it.
+   * Stops confirming. This process has given up its name, and runs on only to hand over its data.
+   * If it still confirmed, it and the next process on its disk would count as two replicas.
    */
   mute (): void {
     this.#isMute = true
@@ -96,6 +100,6 @@ export class Confirmations {
   }
 
   close (): void {
-    everyStep([() => this.#subscription.close(), () => this.#dropped.close()])
+    runAllSteps([() => this.#subscription.close(), () => this.#dropped.close()])
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Receives the batches of deltas that peers address to this node, and hands them to the inbox. One
- * subscription serves all placement groups of the cache: senders learn from this node's heartbeats
- * which groups it holds (outbox.ts). A batch that was published before its sender knew is noticed
- * and fetched like a lost one.
+ * Subscribes to the batches that peers send to this node, and passes them to the inbox. One
+ * subscription serves all placement groups of the cache, because senders learn from this node's
+ * heartbeats which groups it holds (outbox.ts). A batch that was published before its sender knew
+ * that is detected and fetched like a lost one.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
@@ -12,11 +12,11 @@ import type { Subscription } from '../transport/transport.js'
 import type { Inbox } from './inbox.js'
 import { DeltaMessage } from './outbox.js'
 
-/** Hears of batches that got lost; it has them sent again. */
+/** Is notified of lost batches, and requests them again. */
 export interface LossListener {
   /** @param isWaitedFor whether a writer waits until this node has the last one */
   missing(peer: string, group: number, isWaitedFor: boolean): void
-  /** That writer has waited for long. */
+  /** Called if that writer has been waiting for long. */
   overdue(peer: string, group: number): void
 }
 
@@ -47,15 +47,16 @@ export class DeltaFeed {
     )
   }
 
-  /** This node has a new name, to which peers address their batches from now on. */
+  /** Resubscribes under this node's new name. */
   renamed (): void {
     this.#subscription.close()
     this.#subscription = this.#subscribe()
   }
 
   /**
-   * This node is taking a placement group. Peers are told at once, so that they send its deltas
-   * while it is being fetched. Groups that are taken together share one heartbeat.
+   * Call this when this node takes a placement group. It sends a heartbeat at once, so that peers
+   * send the group's deltas while it is being fetched. Groups that are taken together share one
+   * heartbeat.
    */
   groupTaken (): void {
     if (this.#isHeartbeatDue) return
@@ -63,7 +64,7 @@ export class DeltaFeed {
     const { membership, subjects, onEvent } = this.#context
     Promise.resolve().then(() => {
       this.#isHeartbeatDue = false
-      membership.beatNow()
+      membership.heartbeatNow()
     }).catch((error: unknown) => {
       onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
@@ -71,8 +72,8 @@ export class DeltaFeed {
 
   #receive (node: string, value: unknown): void {
     const { peers, inbox, repairs } = this.#parts
-    // The settings of a node that is not a member yet are not known: it may put the same key into
-    // another shard. Its heartbeat will show which of its batches were missed.
+    // The config of a node that is not a member yet is unknown, and it may map keys to other
+    // shards. Its heartbeat will show which of its batches were missed.
     if (!peers.has(node)) return
     const parsed = v.safeParse(DeltaMessage, value)
     if (!parsed.success) {

@@ -12,13 +12,14 @@
  */
 import type { Meter } from '../../engine/calls/meters.js'
 import type { Timer } from '../../engine/ports.js'
-import { flushRestMs, intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { flushPauseMs, intervals } from '../../engine/timing.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
 
 /**
- * Flushes until `isOver` says that others should have their turn. The work until then counts: under
- * load there is always more. @returns whether that was all
+ * Flushes until `isOver` says that the time slice has ended. Partial work must take effect, because
+ * under load there is always more.
+ * @returns whether everything was flushed
  */
 export type FlushSome = (isOver: () => boolean) => boolean
 
@@ -28,9 +29,9 @@ export class FlushSchedule {
   readonly #meter: Meter | undefined
   #timer: Timer | undefined
   #dueMs = Infinity
-  /** The time that the flush under way has taken so far, over its turns. */
+  /** The time that the running flush has taken so far, over all its time slices. */
   #tookMs = 0
-  #restEndsMs = -Infinity
+  #backoffEndsMs = -Infinity
   #isHurried = false
   #running = false
   #closed = false
@@ -41,23 +42,26 @@ export class FlushSchedule {
     this.#flush = flush
   }
 
-  /** A flush is under way: it also publishes the deltas that it logs itself. */
+  /**
+   * Whether a flush is running. It publishes the deltas that it logs, so they need no further
+   * flush.
+   */
   get running (): boolean {
     return this.#running
   }
 
-  /** Something waits to be flushed. */
+  /** Schedules a flush. */
   soon (): void {
     if (this.#timer !== undefined) return
     const { ports: { clock }, timing } = this.#context
     const nowMs = clock.monotonicMs()
-    this.#arm(Math.max(0, this.#restEndsMs - nowMs))
-    // A loop of awaited writes need not give way sooner for a flush that comes early.
+    this.#arm(Math.max(0, this.#backoffEndsMs - nowMs))
+    // An early flush is not due earlier, so a loop of awaited writes need not yield sooner for it.
     this.#dueMs = Math.max(this.#dueMs, nowMs + timing.flushIntervalMs)
   }
 
   /**
-   * A writer waits for the flush. It comes as soon as the store could begin a commit for it, so
+   * Schedules a flush that a writer waits for. It runs as soon as the store can begin a commit, so
    * the writes that arrive during one commit share the next (group commit).
    * @param committing resolves when the running commit has ended; undefined if there is none
    */
@@ -65,7 +69,7 @@ export class FlushSchedule {
     if (this.#isHurried) return
     this.#isHurried = true
     if (committing === undefined) return this.#arm(0)
-    this.soon() // peers do not wait for a slow disk
+    this.soon() // peers should not wait for a slow disk
     void committing.then(() => this.#isHurried && this.#arm(0))
   }
 
@@ -77,7 +81,7 @@ export class FlushSchedule {
     this.#dueMs = clock.monotonicMs() + delayMs
   }
 
-  /** When the next flush is late, on the monotonic clock; Infinity when nothing waits for it. */
+  /** When the next flush becomes overdue, on the monotonic clock. Infinity if none is scheduled. */
   get dueMs (): number {
     return this.#dueMs
   }
@@ -88,8 +92,8 @@ export class FlushSchedule {
   }
 
   /**
-   * As now, but a long flush lets others have their turns, for intervals.maxSpreadFlushMs.
-   * @returns undefined where one turn was enough
+   * Like `now`, but a long flush yields between time slices, for up to intervals.maxSpreadFlushMs.
+   * @returns undefined if one time slice was enough
    */
   inTurns (): Promise<void> | undefined {
     return this.#runPart() ? undefined : this.#runRest()
@@ -99,7 +103,7 @@ export class FlushSchedule {
     const { ports, ports: { clock } } = this.#context
     const untilMs = clock.monotonicMs() + intervals.maxSpreadFlushMs
     while (clock.monotonicMs() < untilMs) {
-      await turnsOf(ports).next()
+      await timeSlicerOf(ports).next()
       if (this.#closed || this.#runPart()) return
     }
     this.now()
@@ -115,24 +119,26 @@ export class FlushSchedule {
     const { ports: { clock }, timing } = this.#context
     const startedMs = clock.monotonicMs()
     this.#disarm()
-    turnsOf(this.#context.ports).isOver() // what follows in this turn has the rest of it
+    // starts the time slice, so later work gets only the rest
+    timeSlicerOf(this.#context.ports).isOver()
     this.#running = true
     this.#isHurried = false
-    let isWhole = true // one that throws as well
+    let isComplete = true // a flush that throws counts as complete
     try {
-      isWhole = this.#flush(isOver)
+      isComplete = this.#flush(isOver)
     } finally {
       this.#running = false
       this.#tookMs += clock.monotonicMs() - startedMs
-      if (isWhole) {
-        const restMs = Math.max(timing.flushIntervalMs, flushRestMs(this.#tookMs))
-        this.#restEndsMs = clock.monotonicMs() + restMs
+      if (isComplete) {
+        const backoffMs = Math.max(timing.flushIntervalMs, flushPauseMs(this.#tookMs))
+        this.#backoffEndsMs = clock.monotonicMs() + backoffMs
         this.#meter?.add(this.#tookMs)
         this.#tookMs = 0
-        if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next
+        // the flush itself has scheduled the next one
+        if (this.#timer !== undefined) this.#arm(backoffMs)
       } else this.#arm(0)
     }
-    return isWhole
+    return isComplete
   }
 
   #disarm (): void {

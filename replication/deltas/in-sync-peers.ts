@@ -1,45 +1,45 @@
 /**
- * The peers that a write with the default concern waits for. Each node keeps this set for the
- * writes that it takes, so the nodes need not agree on it.
+ * The in-sync set: the peers that a write with the default concern waits for. Each node keeps its
+ * own set for the writes that it accepts, so the nodes need not agree on it.
  *
- * A peer is in sync in a placement group if it has fetched the group and confirms in time. One
- * that misses the failure timeout drops out, so that only the first writes wait that long. It is
- * back as soon as it confirms a recent batch.
+ * A peer is in sync in a placement group if it has fetched the group and confirms in time. A peer
+ * that misses the failure timeout drops out, so that only the first writes wait that long. It
+ * rejoins as soon as it confirms a recent batch.
  */
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { Member } from '../membership/heartbeat.js'
-import { isProven } from '../membership/phase-names.js'
+import { isInSync } from '../membership/phase-names.js'
 import type { Outbox } from './outbox.js'
 
-/** The last batch that was published at some time. */
-interface Target {
+/** The latest published batch at the time `sinceMs`. */
+interface RejoinTarget {
   readonly sequence: number
   /** On the monotonic clock. */
   readonly sinceMs: number
 }
 
-interface Lag {
+interface PeerLag {
   /** Whether the peer is out in every group. Otherwise each group would wait for it in turn. */
   isSilent: boolean
-  /** The groups in which it is out, with the batch by which it may return. */
-  readonly groups: Map<number, Target>
+  /** The groups in which it is out, each with the batch that it must confirm to rejoin. */
+  readonly groups: Map<number, RejoinTarget>
 }
 
-type Context = Pick<CacheContext, 'ports' | 'membership'>
+type InSyncContext = Pick<CacheContext, 'ports' | 'membership'>
 
 export class InSyncPeers {
-  /** Rises each time that a peer drops out for being late, or is back. */
+  /** Grows each time that a peer drops out for being late, or rejoins. */
   changes = 0
-  readonly #context: Context
+  readonly #context: InSyncContext
   readonly #peers: Pick<CachePeers, 'groupAt' | 'cacheOf'>
   readonly #outbox: Pick<Outbox, 'sequence'>
-  readonly #lags = new Map<string, Lag>()
+  readonly #lags = new Map<string, PeerLag>()
   /** When each peer last confirmed anything, on the monotonic clock. */
   readonly #confirmedMs = new Map<string, number>()
 
   constructor (
-    context: Context,
+    context: InSyncContext,
     peers: Pick<CachePeers, 'groupAt' | 'cacheOf'>,
     outbox: Pick<Outbox, 'sequence'>
   ) {
@@ -59,11 +59,11 @@ export class InSyncPeers {
   #isInSync (member: Member, group: number): boolean {
     const phase = this.#peers.groupAt(member, group)?.phase
     // A node of weight 0 is closing, and stops confirming before it says goodbye.
-    if (member.weight === 0 || !(isProven(phase) || phase === 'stale')) return false
+    if (member.weight === 0 || !(isInSync(phase) || phase === 'stale')) return false
     return !this.isLagging(member.id, group)
   }
 
-  /** Whether writes are done without a peer, because it did not confirm in time. */
+  /** Whether writes complete without a peer, because it did not confirm in time. */
   isLagging (node: string, group: number): boolean {
     const lag = this.#lags.get(node)
     return lag !== undefined && (lag.isSilent || lag.groups.has(group))
@@ -79,7 +79,7 @@ export class InSyncPeers {
     return this.#peers.cacheOf(this.#context.membership.members.get(node))?.store.durable === true
   }
 
-  /** A peer has not confirmed a batch that was published at `publishedMs`. */
+  /** Drops a peer that has not confirmed a batch published at `publishedMs`. */
   missed (node: string, group: number, publishedMs: number): void {
     const lag = this.#lags.get(node) ?? { isSilent: false, groups: new Map() }
     this.#lags.set(node, lag)
@@ -90,7 +90,7 @@ export class InSyncPeers {
     this.changes++
   }
 
-  /** The store of a peer has the batches of a group up to `sequence`. */
+  /** Records that a peer has stored the group's batches up to `sequence`. */
   confirmed (node: string, group: number, sequence: number): void {
     const now = this.#targetNow(group)
     this.#confirmedMs.set(node, now.sinceMs)
@@ -108,7 +108,7 @@ export class InSyncPeers {
     if (lag.groups.size === 0) this.#lags.delete(node)
   }
 
-  #targetNow (group: number): Target {
+  #targetNow (group: number): RejoinTarget {
     const sinceMs = this.#context.ports.clock.monotonicMs()
     return { sequence: this.#outbox.sequence(group), sinceMs }
   }

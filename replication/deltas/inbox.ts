@@ -20,22 +20,25 @@ import type { RecordTraces } from '../tracing/record-traces.js'
 import type { StoredConfirmations } from './stored-confirmations.js'
 import { GapBuffer } from './gap-buffer.js'
 import type { DeltaBatch } from './outbox.js'
-import { wholeDeltas } from './shared-heads.js'
+import { restoreHeads } from './shared-heads.js'
 import type { MergeResult } from '../../engine/merge/merging.js'
-import { isPromised } from '../../engine/checks/plain.js'
+import { isThenable } from '../../engine/checks/plain.js'
 
 interface PeerPosition {
-  /** Everything up to here was merged; -1 while that is not known. */
+  /** All batches up to this sequence are merged. It is -1 while that is unknown. */
   merged: number
-  /** The greatest sequence heard of. */
+  /** The greatest sequence that is known to be published. */
   heard: number
   /** The greatest sequence whose sender wants it confirmed; 0 for none. */
   wanted: number
-  /** While batches wait for cold shards: resolves once the last of them has been judged. */
+  /**
+   * Set while batches wait for cold shards. It resolves once the position reflects the last of
+   * them.
+   */
   judged?: Promise<void> | undefined
 }
 
-/** Hears of deltas that do not follow what a shard has. */
+/** Is notified of deltas that would leave a gap in a shard's log. */
 export interface GapListener {
   gap(peer: string, group: number, shard: number): void
 }
@@ -53,20 +56,23 @@ export interface InboxParts {
 }
 
 export type MissingBatches =
-  /** Every batch that was heard of is merged. */
+  /** Every known batch is merged. */
   | { readonly state: 'none' }
-  /** At most so many batches, from this sequence on. */
+  /** At most `batches` batches are missing, starting at `sequence`. */
   | { readonly state: 'from', readonly sequence: number, readonly batches: number }
-  /** The position is not known, so asking for batches would not do: a whole exchange is needed. */
+  /** The position is unknown, so requesting batches is not enough. A full exchange is needed. */
   | { readonly state: 'unknown' }
 
-/** `overdue`: the writer has waited for long (SPEC R43). */
+/** `overdue` means that a writer has been waiting for long (SPEC R43). */
 type ReceivedBatch = 'whole' | 'missing' | 'waited for' | 'overdue'
 
 export class Inbox {
   readonly #context: InboxContext
   readonly #parts: InboxParts
-  /** By peer, life and group: a late batch of an old life leaves the positions of the new one. */
+  /**
+   * Positions by peer, incarnation and group. A late batch of an old incarnation cannot affect the
+   * new one.
+   */
   readonly #peers = new Map<string, Map<number, Map<number, PeerPosition>>>()
   readonly #buffer: GapBuffer
 
@@ -77,12 +83,12 @@ export class Inbox {
   }
 
   #position (node: string, incarnation: number, group: number): PeerPosition {
-    let lives = this.#peers.get(node)
-    if (lives === undefined) {
-      this.#peers.set(node, lives = new Map<number, Map<number, PeerPosition>>())
+    let incarnations = this.#peers.get(node)
+    if (incarnations === undefined) {
+      this.#peers.set(node, incarnations = new Map<number, Map<number, PeerPosition>>())
     }
-    let groups = lives.get(incarnation)
-    if (groups === undefined) lives.set(incarnation, groups = new Map<number, PeerPosition>())
+    let groups = incarnations.get(incarnation)
+    if (groups === undefined) incarnations.set(incarnation, groups = new Map<number, PeerPosition>())
     let position = groups.get(group)
     if (position === undefined) {
       groups.set(group, position = { merged: -1, heard: 0, wanted: 0 })
@@ -90,7 +96,10 @@ export class Inbox {
     return position
   }
 
-  /** The batches of a group that a life of a peer has published and that are not merged here. */
+  /**
+   * The batches of a group that an incarnation of a peer has published and that are not merged
+   * here.
+   */
   missing (node: string, incarnation: number, group: number): MissingBatches {
     const { merged, heard } = this.#position(node, incarnation, group)
     if (merged === -1) return { state: 'unknown' }
@@ -100,8 +109,8 @@ export class Inbox {
   }
 
   /**
-   * Takes a batch as it came off the wire.
-   * @returns whether batches of the group are missing, and a writer waits until they are here
+   * Merges a live batch.
+   * @returns whether batches of the group are missing, and whether a writer waits for them
    */
   receive (node: string, group: number, batch: DeltaBatch): ReceivedBatch {
     if (!this.#parts.held.has(group)) return 'whole'
@@ -117,15 +126,16 @@ export class Inbox {
   }
 
   /**
-   * Merges a batch, live or asked for again.
-   * @returns a promise, which never rejects, where it waits for a cold shard
+   * Merges a live or resent batch.
+   * @returns a promise if the batch has to wait for a cold shard. It never rejects
    */
   merge (node: string, group: number, batch: DeltaBatch): Promise<void> | void {
     const { incarnation, cursors } = batch
     const { shards, held } = this.#parts
-    // One of shards that are not known here yet counts as lost: a heartbeat tells of them first.
+    // A batch from after a split or merge that is unknown here counts as lost. A heartbeat must
+    // announce that first.
     if (!held.has(group) || !shards.topology.history.startsWith(batch.history ?? '')) return
-    const deltas = wholeDeltas(batch, this.#context.limits)
+    const deltas = restoreHeads(batch, this.#context.limits)
     if (deltas === null) return this.#refuse(node, 'heads')
     if (batch.traces !== undefined) this.#parts.traces.keep(batch.traces)
     const position = this.#position(node, incarnation, group)
@@ -143,24 +153,25 @@ export class Inbox {
         if (isMember(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
       }
     })
-    if (position.judged === undefined && joined === undefined && !results.some(isPromised)) {
-      return this.#judge(node, group, batch, deltas, results as Outcomes)
+    if (position.judged === undefined && joined === undefined && !results.some(isThenable)) {
+      return this.#applyOutcomes(node, group, batch, deltas, results as Outcomes)
     }
-    // In order, or the next batch would pass for one behind a gap. A repair brings lost cursors.
+    // Keep the order, or the next batch would seem to follow a gap. Repair restores cursors that
+    // are lost here.
     const all = Promise.all(results.map(result => Promise.resolve(result)))
     const judged: Promise<void> = Promise.allSettled([all, joined, position.judged]).then(
       async () => {
         const outcomes = await all
         if (position.judged === judged) position.judged = undefined
         const isKept = this.#peers.get(node)?.get(incarnation)?.get(group) === position
-        if (isKept) this.#judge(node, group, batch, deltas, outcomes)
+        if (isKept) this.#applyOutcomes(node, group, batch, deltas, outcomes)
       }
     )
     return position.judged = judged
   }
 
-  /** Moves the position over a batch that was merged, or keeps what is left of the batch. */
-  #judge (
+  /** Advances the position over a fully merged batch, or buffers the unmerged rest of the batch. */
+  #applyOutcomes (
     node: string,
     group: number,
     batch: DeltaBatch,
@@ -185,29 +196,33 @@ export class Inbox {
     } else this.#buffer.keep(position, sequence, unmerged)
   }
 
-  /** While batches of the group wait for cold shards: they are not missing. It never rejects. */
+  /**
+   * Returns a promise while batches of the group wait for cold shards, and so are not missing. It
+   * never rejects.
+   */
   judged (node: string, incarnation: number, group: number): Promise<void> | undefined {
     return this.#position(node, incarnation, group).judged
   }
 
-  /** Whether the first batch that is missing of a group is here, and waits for mergeBuffered. */
+  /** Whether the first missing batch of a group is buffered, ready for mergeBuffered. */
   hasBuffered (node: string, incarnation: number, group: number): boolean {
     return this.#buffered(this.#position(node, incarnation, group)) !== undefined
   }
 
-  /** The size of what is left of that batch; 0 where it is not here. */
+  /** The size of the unmerged deltas of that batch, or 0 if it is not buffered. */
   bufferedBytes (node: string, incarnation: number, group: number): number {
     const deltas = this.#buffered(this.#position(node, incarnation, group)) ?? []
     return deltas.reduce((sum, [, delta]) => sum + delta.length, 0)
   }
 
-  /** Tries again what is left of that batch. @returns whether the position has moved */
+  /** Retries the unmerged deltas of that batch. @returns whether the position has advanced */
   mergeBuffered (node: string, incarnation: number, group: number): boolean {
     const position = this.#position(node, incarnation, group)
     const deltas = this.#buffered(position)
     if (deltas === undefined) return false
     const sequence = position.merged + 1
-    // Without a history its deltas of heirs would be refused. They were known when it came.
+    // Without a history, deltas of child shards would be refused. They were known when the batch
+    // arrived.
     const { history } = this.#parts.shards.topology
     const batch = { incarnation, sequence, ack: false, history, deltas, cursors: [] }
     void this.merge(node, group, batch)
@@ -231,7 +246,7 @@ export class Inbox {
     this.#confirm(node, incarnation, group, position)
   }
 
-  /** Confirms what its sender wants confirmed, once it is merged and stored. */
+  /** Confirms the batches that the sender asked about, once they are merged and stored. */
   #confirm (node: string, incarnation: number, group: number, position: PeerPosition): void {
     const { stored, held } = this.#parts
     const { merged, wanted } = position
@@ -243,8 +258,8 @@ export class Inbox {
   }
 
   /**
-   * After a whole exchange with a peer: everything it had published up to `sequence` is merged
-   * here.
+   * Call this after a full exchange with a peer: all that it had published up to `sequence` is
+   * merged here.
    */
   caughtUp (node: string, incarnation: number, group: number, sequence: number): void {
     const position = this.#position(node, incarnation, group)
@@ -255,20 +270,20 @@ export class Inbox {
   }
 
   /**
-   * Takes from a heartbeat what the peer published last, so that the loss of a last batch shows as
-   * well.
-   * @returns the groups of which batches are missing
+   * Reads the peer's last published sequences from its heartbeat, which reveals the loss of a final
+   * batch.
+   * @returns the groups that have missing batches
    */
   heard (member: Member): number[] {
     const held = member.caches[this.#context.cache]?.held ?? new Map<number, HeldGroup>()
-    const lives = this.#peers.get(member.id) ?? new Map<number, Map<number, PeerPosition>>()
-    for (const [life, groups] of lives) {
-      if (life === member.incarnation) continue
+    const incarnations = this.#peers.get(member.id) ?? new Map<number, Map<number, PeerPosition>>()
+    for (const [incarnation, groups] of incarnations) {
+      if (incarnation === member.incarnation) continue
       this.#forget(groups)
-      lives.delete(life)
+      incarnations.delete(incarnation)
     }
-    const known = lives.get(member.incarnation) ?? new Map<number, PeerPosition>()
-    // The batches of a group that the peer has given up are with the owners, who pass them on.
+    const known = incarnations.get(member.incarnation) ?? new Map<number, PeerPosition>()
+    // If the peer has dropped a group, the owners have its batches and pass them on.
     for (const [group, { merged, heard }] of known) {
       if (merged < heard && !held.has(group)) this.#forget(known, [group])
     }
@@ -283,9 +298,9 @@ export class Inbox {
     return missing
   }
 
-  /** Positions in a group no longer count: its shards are gone. */
+  /** Forgets the positions in a group whose shards were dropped. */
   forgetPlacementGroup (group: number): void {
-    for (const groups of this.#groupsOfLives()) this.#forget(groups, [group])
+    for (const groups of this.#groupsOfIncarnations()) this.#forget(groups, [group])
   }
 
   forgetPeer (node: string): void {
@@ -302,10 +317,10 @@ export class Inbox {
     }
   }
 
-  /** Batches heard of and not merged, over all peers: replication lag. */
+  /** The replication lag: the number of known batches that are not merged, over all peers. */
   get lag (): number {
     let lag = 0
-    for (const groups of this.#groupsOfLives()) {
+    for (const groups of this.#groupsOfIncarnations()) {
       for (const { merged, heard } of groups.values()) {
         lag += heard - Math.max(merged, 0)
       }
@@ -313,7 +328,7 @@ export class Inbox {
     return lag
   }
 
-  *#groupsOfLives (): IterableIterator<Map<number, PeerPosition>> {
-    for (const lives of this.#peers.values()) yield* lives.values()
+  *#groupsOfIncarnations (): IterableIterator<Map<number, PeerPosition>> {
+    for (const incarnations of this.#peers.values()) yield* incarnations.values()
   }
 }

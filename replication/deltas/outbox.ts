@@ -7,7 +7,7 @@
  * Each peer that holds the group, by its last heartbeat, is sent its own copy. So a node receives
  * only the deltas that it needs, on one subscription. The batches of a flush share a message.
  */
-import { packed } from '../../engine/base/pieces.js'
+import { packIntoBatches } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
 import { MOST_BYTES_PER_UNIT } from '../../engine/bytes/byte-writer.js'
 import type { CacheContext } from '../contexts.js'
@@ -20,9 +20,9 @@ export const DeltaBatch = v.object({
   sequence: v.count,
   /** Whether a writer waits for receivers to confirm that they have stored it. */
   ack: v.boolean(),
-  /** Whether a writer has waited for long: limits of repair give way then (SPEC R43). */
+  /** Whether a writer has been waiting for long. Repair then bypasses its limits (SPEC R43). */
   overdue: v.optional(v.boolean()),
-  /** The splits and merges of its sender. Left out for none. */
+  /** The sender's history of splits and merges. Absent if there are none. */
   history: v.optional(v.string()),
   deltas: v.array(v.tuple([v.count, v.bytes])),
   heads: v.optional(SharedHeads),
@@ -30,18 +30,18 @@ export const DeltaBatch = v.object({
   /** The contexts of traced writes. */
   traces: TraceNotes
 })
-/** All batches of one flush for one peer, each behind its placement group. */
+/** All batches of one flush for one peer, each with its placement group. */
 export const DeltaMessage = v.array(v.tuple([v.count, DeltaBatch]))
 export type DeltaMessage = v.InferOutput<typeof DeltaMessage>
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
 
-/** A batch of one group that gathers until the next flush. */
+/** The content of a group's next batch, which accumulates until the next flush. */
 interface WaitingBatch {
   deltas: Array<[shard: number, delta: Uint8Array]>
   cursors: Array<[shard: number, consumerGroup: string, cursor: Uint8Array]>
   ack: boolean
   overdue?: boolean | undefined
-  /** They go with the first batch: no delta is merged before its notes are there. */
+  /** These are sent with the first batch, so that no delta is merged before its notes arrive. */
   traces?: TraceNote[] | undefined
 }
 
@@ -51,26 +51,28 @@ interface SizedBatch {
   readonly bytes: number
 }
 
-/** About what a batch takes in a message beside its deltas and cursors, and each of these. */
+/** The approximate encoded overhead of a batch, and of each delta or cursor in it. */
 const BATCH_BYTES = 96
 const ITEM_BYTES = 16
 
-/** Writers wait until the batches of a group are confirmed. */
+/** A group whose writers wait for confirmations. */
 export interface WantedAck {
   readonly group: number
-  /** Whether receivers are asked now, by an empty batch where there is nothing to publish. */
+  /** Whether to ask the receivers now, with an empty batch if there is nothing to publish. */
   readonly isDue: boolean
-  /** Set where one has waited for intervals.minReminderMs. */
+  /** Set if a writer has waited for intervals.minReminderMs. */
   readonly isOverdue?: true
 }
 
 export class Outbox {
   readonly #context: CacheContext
   readonly #peers: Pick<CachePeers, 'all' | 'groupAt'>
-  /** A new one after each flush: the tables of an old Map would keep its deltas. */
+  /**
+   * Replaced after each flush, because the internal tables of a reused Map would retain its deltas.
+   */
   #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
-  /** Oldest first, over all groups. */
+  /** The batches that are kept for resending, oldest first across all groups. */
   readonly #kept = new Map<number, { batch: DeltaBatch, bytes: number }>()
   #keptBytes = 0
 
@@ -80,13 +82,13 @@ export class Outbox {
   }
 
   addDelta (shard: number, delta: Uint8Array, notes?: readonly TraceNote[]): void {
-    const waiting = this.#of(this.#context.topology.groupOf(shard))
+    const waiting = this.#pendingOf(this.#context.topology.groupOf(shard))
     waiting.deltas.push([shard, delta])
     if (notes !== undefined) waiting.traces = (waiting.traces ?? []).concat(notes)
   }
 
   addCursor (shard: number, consumerGroup: string, cursor: Uint8Array): void {
-    this.#of(this.#context.topology.groupOf(shard)).cursors.push([shard, consumerGroup, cursor])
+    this.#pendingOf(this.#context.topology.groupOf(shard)).cursors.push([shard, consumerGroup, cursor])
   }
 
   /** The last sequence published for a group; 0 before the first. */
@@ -98,12 +100,12 @@ export class Outbox {
     return this.#waiting.size === 0
   }
 
-  /** Batches kept to be asked for again, and their size. */
+  /** The number and size of the batches that are kept for resending. */
   get kept (): { readonly batches: number, readonly bytes: number } {
     return { batches: this.#kept.size, bytes: this.#keptBytes }
   }
 
-  #of (group: number): WaitingBatch {
+  #pendingOf (group: number): WaitingBatch {
     let waiting = this.#waiting.get(group)
     if (waiting === undefined) {
       this.#waiting.set(group, waiting = { deltas: [], cursors: [], ack: false })
@@ -112,39 +114,39 @@ export class Outbox {
   }
 
   /**
-   * Publishes everything that waits. Receivers notice a batch that the transport dropped, and one
-   * that it refused: its number was given out, and the next batch shows the gap. One that is too
-   * large to travel is reported, and not published a second time.
-   * @param wanted the groups whose receivers are to confirm
-   * @returns for each of these groups the last sequence published
+   * Publishes all pending batches. If the transport drops or refuses a batch, its sequence is still
+   * used, so receivers see the gap with the next one. A batch that is too large to send is
+   * reported, and not published again.
+   * @param wanted the groups whose receivers should confirm
+   * @returns the last published sequence of each of these groups
    */
   publish (wanted: readonly WantedAck[] = []): Map<number, number> {
     for (const { group, isDue, isOverdue } of wanted) {
-      const waiting = isDue ? this.#of(group) : this.#waiting.get(group)
+      const waiting = isDue ? this.#pendingOf(group) : this.#waiting.get(group)
       if (waiting === undefined) continue
       waiting.ack = true
       if (isOverdue) waiting.overdue = true
     }
     const { maxPartBytes, maxBatchOverheadBytes, maxCursorsPerCommit } = this.#context.limits
-    const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes, maxItems: Infinity }
-    const few = { maxBytes: room.maxBytes, maxItems: maxCursorsPerCommit }
+    const capacity = { maxBytes: maxPartBytes - maxBatchOverheadBytes, maxItems: Infinity }
+    const few = { maxBytes: capacity.maxBytes, maxItems: maxCursorsPerCommit }
     const unsent = new Map<string, SizedBatch[]>()
     const all = this.#waiting
     this.#waiting = new Map()
     for (const [group, waiting] of all) {
       const { deltas, cursors, ack, overdue } = waiting
-      if (deltas.length + cursors.length === 0) this.#number(group, waiting, 0, unsent)
-      for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
+      if (deltas.length + cursors.length === 0) this.#enqueue(group, waiting, 0, unsent)
+      for (const { items, bytes } of packIntoBatches(deltas, ([, delta]) => delta.length, capacity)) {
         const { traces } = waiting
-        this.#number(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes, unsent)
+        this.#enqueue(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes, unsent)
         if (traces !== undefined) waiting.traces = undefined
       }
-      for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
-        this.#number(group, { deltas: [], cursors: items, ack, overdue }, bytes, unsent)
+      for (const { items, bytes } of packIntoBatches(cursors, ([, , cursor]) => cursor.length, few)) {
+        this.#enqueue(group, { deltas: [], cursors: items, ack, overdue }, bytes, unsent)
       }
     }
     for (const [peer, batches] of unsent) {
-      for (const { items } of packed(batches, ({ bytes }) => bytes, room)) this.#send(peer, items)
+      for (const { items } of packIntoBatches(batches, ({ bytes }) => bytes, capacity)) this.#send(peer, items)
     }
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }
@@ -155,13 +157,14 @@ export class Outbox {
     try {
       messenger.send(subject, 'deltas', batches.map(({ group, batch }) => [group, batch]))
     } catch (error) {
-      // A server that came back with small messages must not end this process (SPEC B4).
+      // A server that has restarted with a smaller message limit must not crash this process (SPEC
+      // B4).
       onEvent({ type: 'handler-failed', subject, error })
     }
   }
 
-  /** Gives a batch its number, and adds it to what each of its receivers is to be sent. */
-  #number (
+  /** Assigns the next sequence to a batch, and queues the batch for each of its receivers. */
+  #enqueue (
     group: number,
     waiting: WaitingBatch,
     bytes: number,
@@ -176,7 +179,7 @@ export class Outbox {
     )
     const { deltas, heads } = receivers.length === 0 ? { deltas: whole } : shareHeads(whole)
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
-    // Not spread: V8 makes such an object in its runtime, name by name.
+    // Avoid object spread: V8 builds such an object on a slow path, one property at a time.
     if (this.#context.topology.history !== '') batch.history = this.#context.topology.history
     if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads
@@ -187,24 +190,24 @@ export class Outbox {
       unsent.getOrInsert(id, []).push({ group, batch, bytes: sentBytes })
     }
     const oldest = sequence - this.#context.limits.maxResendBatches
-    if (this.#kept.size > 0) this.#forget(this.#nameOf(group, oldest))
-    // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
+    if (this.#kept.size > 0) this.#forget(this.#keyOf(group, oldest))
+    // A node that joins later fetches the whole group, and its first heartbeat precedes that fetch.
     if (membership.members.size > 0) this.#keep(group, batch, bytes)
   }
 
   #keep (group: number, batch: DeltaBatch, ofDeltas: number): void {
     const bytes = ofDeltas + bytesOfNotes(batch.traces)
     const { maxResendBytes } = this.#context.limits
-    this.#kept.set(this.#nameOf(group, batch.sequence), { batch, bytes })
+    this.#kept.set(this.#keyOf(group, batch.sequence), { batch, bytes })
     this.#keptBytes += bytes
-    if (this.#keptBytes <= maxResendBytes) return // an iterator would pass all that was deleted
+    if (this.#keptBytes <= maxResendBytes) return // an iterator would walk over all deleted entries
     for (const name of this.#kept.keys()) {
       if (this.#keptBytes <= maxResendBytes) break
       this.#forget(name)
     }
   }
 
-  #nameOf (group: number, sequence: number): number {
+  #keyOf (group: number, sequence: number): number {
     return sequence * this.#context.topology.shape.groups + group
   }
 
@@ -213,11 +216,11 @@ export class Outbox {
     this.#kept.delete(name)
   }
 
-  /** The batches of a group from a sequence on; null when one of them is no longer kept. */
+  /** The batches of a group from a sequence on. Null if one of them is no longer kept. */
   batchesFrom (group: number, from: number): DeltaBatch[] | null {
     const batches: DeltaBatch[] = []
     for (let sequence = from; sequence <= this.sequence(group); sequence++) {
-      const kept = this.#kept.get(this.#nameOf(group, sequence))
+      const kept = this.#kept.get(this.#keyOf(group, sequence))
       if (kept === undefined) return null
       batches.push(kept.batch)
     }

@@ -1,17 +1,20 @@
-/** The deltas of a batch travel without their heads, and each head once (SPEC E27). */
+/**
+ * The deltas of a batch often begin with the same head, so each distinct head is sent once (SPEC
+ * E27).
+ */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { UpdateHeads } from '../../engine/log/update-heads.js'
 
 export const SharedHeads = v.object({
   all: v.array(v.bytes),
-  /** For each delta, which of them was cut off. */
+  /** For each delta, the index of its head in `all`. */
   numbers: v.array(v.count)
 })
 
 interface DeltasOfBatch {
   readonly deltas: Array<[shard: number, delta: Uint8Array]>
-  /** Absent where the deltas are whole. */
+  /** Absent if the deltas include their heads. */
   readonly heads?: v.InferOutput<typeof SharedHeads> | undefined
 }
 
@@ -28,15 +31,21 @@ export function shareHeads (deltas: DeltasOfBatch['deltas']): DeltasOfBatch {
   }
 }
 
-/** V8 keeps so many bytes inside their array, and makes a buffer for the first view of them. */
+/**
+ * V8 stores up to this many bytes inside a typed array, and allocates a buffer for the first view
+ * of them.
+ */
 const MOST_INNER_BYTES = 64
 
 function restOf (delta: Uint8Array, from = 0): Uint8Array {
   return delta.length <= MOST_INNER_BYTES ? delta.slice(from) : delta.subarray(from)
 }
 
-/** Null where no sender could have made them: it packs whole deltas, up to one part. */
-export function wholeDeltas (
+/**
+ * Restores the heads. Returns null for a batch that no sender could have built: an unknown head, or
+ * more bytes than fit into one message part.
+ */
+export function restoreHeads (
   { deltas, heads }: DeltasOfBatch,
   { maxPartBytes }: Limits
 ): DeltasOfBatch['deltas'] | null {

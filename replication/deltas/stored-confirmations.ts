@@ -1,18 +1,18 @@
 /**
- * Confirms to peers which of their batches the store of this node has. One wait for the store
- * serves all peers and placement groups that ask meanwhile:
+ * Confirms batches to their senders once this node's store has committed them. One wait for the
+ * store serves all peers and placement groups that ask meanwhile:
  *
- *   want --> wanted --the store has it all--> Confirmations
+ *   want --> wanted --the store has committed--> Confirmations
  *               ^            |
- *               +-- pause <--+ failed: it stays queued there, and is asked again
+ *               +-- pause <--+ the commit failed: the data stays queued, and the wait is retried
  */
 import type { Timer } from '../../engine/ports.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
 import type { Confirmations } from './confirmations.js'
 
-/** A placement group of a life of a peer, and up to which sequence it is to be confirmed. */
-interface Wanted {
+/** The sequence to confirm to one incarnation of a peer, for one placement group. */
+interface WantedConfirmation {
   readonly node: string
   readonly incarnation: number
   readonly group: number
@@ -23,10 +23,10 @@ export class StoredConfirmations {
   readonly #context: Pick<CacheContext, 'ports' | 'timing' | 'membership'>
   readonly #persister: Pick<Persister, 'synced'>
   readonly #confirmations: Pick<Confirmations, 'send'>
-  /** At most one of each placement group of a life of a peer. */
-  #wanted = new Map<string, Wanted>()
+  /** At most one entry for each incarnation of a peer and placement group. */
+  #wanted = new Map<string, WantedConfirmation>()
   #isWaiting = false
-  #again: Timer | undefined
+  #retryTimer: Timer | undefined
   #closed = false
 
   constructor (
@@ -45,7 +45,7 @@ export class StoredConfirmations {
    */
   want (node: string, incarnation: number, group: number, sequence: number): void {
     this.#wanted.set(`${node} ${incarnation} ${group}`, { node, incarnation, group, sequence })
-    if (!this.#isWaiting && this.#again === undefined) void this.#confirm()
+    if (!this.#isWaiting && this.#retryTimer === undefined) void this.#confirm()
   }
 
   /** Resolves when the store has all that it was given. */
@@ -61,7 +61,8 @@ export class StoredConfirmations {
       try {
         await this.stored()
       } catch {
-        // The persister reports it, and tries again. Of two sequences of a group the later counts.
+        // The persister reports the error and retries. If a group has two sequences, the later one
+        // wins.
         const left = [...wanted, ...this.#wanted].filter(([, { node, incarnation }]) =>
           !this.#isReplaced(node, incarnation)
         )
@@ -77,7 +78,10 @@ export class StoredConfirmations {
     this.#isWaiting = false
   }
 
-  /** A life that another one of its name has followed waits for nothing. */
+  /**
+   * An incarnation that was replaced by another with the same name no longer waits for
+   * confirmations.
+   */
   #isReplaced (node: string, incarnation: number): boolean {
     const member = this.#context.membership.members.get(node)
     return member !== undefined && member.incarnation !== incarnation
@@ -86,14 +90,14 @@ export class StoredConfirmations {
   #pause (): void {
     if (this.#closed) return
     const { ports, timing } = this.#context
-    this.#again = ports.timers.after(timing.heartbeatMs, () => {
-      this.#again = undefined
+    this.#retryTimer = ports.timers.after(timing.heartbeatMs, () => {
+      this.#retryTimer = undefined
       void this.#confirm()
     })
   }
 
   close (): void {
     this.#closed = true
-    this.#again?.cancel()
+    this.#retryTimer?.cancel()
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The write concerns: how far a write must get before its writer is told that it is done.
+ * The write concerns, which say how far a write must get before it is acknowledged.
  *
- * This file has their names and checks. acks.ts does the waiting.
+ * This file defines and validates them. acks.ts does the waiting.
  */
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -31,8 +31,8 @@ export type WriteConcern =
 export const DEFAULT_CONCERN = 'in-sync' satisfies WriteConcern
 
 /**
- * The time limit of a write whose caller gives none. It has to outlast the failure timeout, for
- * which a write waits when a replica dies.
+ * The default timeout of a write. It must exceed the failure timeout, because a write waits that
+ * long when a replica dies.
  */
 export function defaultWriteTimeoutMs ({ failureTimeoutMs }: Pick<Pace, 'failureTimeoutMs'>) {
   return failureTimeoutMs + intervals.writeTimeoutMs
@@ -40,8 +40,9 @@ export function defaultWriteTimeoutMs ({ failureTimeoutMs }: Pick<Pace, 'failure
 
 /**
  * The least number of replicas that must have a write.
- * @param most Infinity for a write that was taken: the cache may have fewer replicas since
- * @throws ConfigError if there is no such write concern, or the cache has fewer replicas
+ * @param most the upper bound. Pass Infinity for an accepted write, since the number of replicas
+ *   may have been lowered since
+ * @throws ConfigError if the write concern is invalid, or needs more replicas than the cache has
  */
 export function replicasNeeded (concern: WriteConcern, replicas: number, most = replicas): number {
   if (isNamed(concern)) return 1
@@ -53,7 +54,7 @@ export function replicasNeeded (concern: WriteConcern, replicas: number, most = 
     : count
   if (!Number.isInteger(needed) || needed < 1 || needed > most) {
     throw new ConfigError(
-      `write concern ${textOf(concern)} cannot be reached. Use 'in-sync', 'buffered', ` +
+      `write concern ${describeConcern(concern)} cannot be reached. Use 'in-sync', 'buffered', ` +
         `'durable', 'majority', 'all' or a number from 1 to ${replicas} (the cache's ` +
         'replicas), or one of the last three as { durable: 2 }'
     )
@@ -61,12 +62,12 @@ export function replicasNeeded (concern: WriteConcern, replicas: number, most = 
   return needed
 }
 
-/** Whether the node that takes a write may have to wait for other nodes. */
+/** Whether the node that accepts a write may have to wait for other nodes. */
 export function involvesPeers (concern: WriteConcern): boolean {
   return concern !== 'buffered' && concern !== 'durable'
 }
 
-/** Whether one replica can be enough, so that another holder may succeed if one is silent. */
+/** Whether one replica can be enough, so that another replica may succeed if one is silent. */
 export function mayTryElsewhere (concern: WriteConcern): boolean {
   return isNamed(concern)
 }
@@ -76,21 +77,22 @@ export function needsDisk (concern: WriteConcern): boolean {
 }
 
 /**
- * Copies an object, which its caller may change later. A count of one disk becomes 'durable'.
- * @throws ConfigError as replicasNeeded
+ * Validates and normalizes a write concern. An object is copied, because the caller may change it
+ * later. A count of one disk becomes 'durable'.
+ * @throws ConfigError as replicasNeeded does
  */
 export function checkConcern (concern: WriteConcern, replicas: number): WriteConcern {
   const own = isCountOfDisks(concern) ? { durable: concern.durable } : concern
   return replicasNeeded(own, replicas) === 1 && needsDisk(own) ? 'durable' : own
 }
 
-/** Both must have been checked. */
+/** Both arguments must come from checkConcern. */
 export function isSameConcern (a: WriteConcern, b: WriteConcern): boolean {
   return a === b || (typeof a === 'object' && typeof b === 'object' && a.durable === b.durable)
 }
 
 /** For errors, reports and names of batches: `2`, `majority`, `durable 2`. */
-export function textOf (concern: WriteConcern): string {
+export function describeConcern (concern: WriteConcern): string {
   if (isCountOfDisks(concern)) return `durable ${countText(concern.durable)}`
   return isNamed(concern) ? concern : countText(concern)
 }

@@ -2,14 +2,14 @@
  * The other members, as far as they run this cache with the settings it has here. A member with
  * other settings puts the same key into another shard, so nothing is taken from it.
  */
-import { goneByMs } from '../../engine/ports.js'
+import { elapsedWithSuspendMs } from '../../engine/ports.js'
 import type { CacheContext } from '../contexts.js'
-import { conflictBetween, sameShape } from '../membership/cache-shape.js'
+import { conflictBetween, isCompatibleConfig } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { Phase } from '../membership/phase-names.js'
 import { DRAINED_WEIGHT, type Place } from '../membership/placement.js'
-import { isPlaced } from '../places/nearness.js'
-import type { NodesWithout } from '../roster/roster-node.js'
+import { hasLocality } from '../places/nearness.js'
+import type { NodesWithoutCache } from '../roster/roster-node.js'
 
 export type CacheOfMember = Member['caches'][string]
 type PeersContext = Pick<CacheContext, 'cache' | 'shape' | 'self' | 'membership' | 'ports'>
@@ -27,8 +27,8 @@ export class CachePeers {
     )
   }
 
-  /** The members that run without this cache, or with other settings. */
-  without (): NodesWithout {
+  /** The members that run without this cache, or with another config. */
+  without (): NodesWithoutCache {
     const { cache, membership: { members } } = this.#context
     const others = [...members.values()].filter(member => this.cacheOf(member) === undefined)
     return new Map(
@@ -36,60 +36,69 @@ export class CachePeers {
     )
   }
 
-  /** The members that run this cache with other settings, each with the difference in words. */
+  /**
+   * The members that run this cache with another config, each with a description of the difference.
+   */
   conflicts (): Array<readonly [node: string, difference: string]> {
     const { cache, shape, membership: { members } } = this.#context
     return [...members.values()].flatMap(({ id, caches: { [cache]: theirs } }) =>
-      theirs === undefined || sameShape(theirs, shape)
+      theirs === undefined || isCompatibleConfig(theirs, shape)
         ? []
         : [[id, conflictBetween(shape, theirs)]]
     )
   }
 
-  /** The cache as the member's last heartbeat described it; undefined unless settings agree. */
+  /**
+   * The cache as the member's last heartbeat described it. Undefined unless its config is
+   * compatible.
+   */
   cacheOf (member: Member | undefined): CacheOfMember | undefined {
     const { cache, shape } = this.#context
     const theirs = member?.caches[cache]
-    return theirs && sameShape(theirs, shape) ? theirs : undefined
+    return theirs && isCompatibleConfig(theirs, shape) ? theirs : undefined
   }
 
-  /** Whether a node is such a member now. */
+  /** Whether a node is in view and runs this cache with a compatible config. */
   has (node: string): boolean {
     return this.cacheOf(this.#context.membership.members.get(node)) !== undefined
   }
 
   /**
-   * Whether a member that has come within the last heartbeat hears more nodes than this one does. A
-   * zone that was cut off has taken groups over, and learns from these nodes that it has them to
-   * give back (SPEC R41). Never so at a node without zone and host.
+   * Whether a member that joined within the last heartbeat interval sees more nodes than this one
+   * does. A zone that was cut off has taken over groups, and learns from those nodes that it has to
+   * give them back (SPEC R41). Always false on a node without a zone or host.
    */
   get areMoreComing (): boolean {
     const { self, membership: { members, pace }, ports } = this.#context
-    if (!isPlaced(self)) return false
-    const sinceMs = goneByMs(ports.clock) - pace.heartbeatMs
-    return [...members.values()].some(({ cameMs = -Infinity, heardNodes, isDeaf }) =>
-      cameMs > sinceMs && heardNodes + Number(isDeaf === true) > members.size
+    if (!hasLocality(self)) return false
+    const sinceMs = elapsedWithSuspendMs(ports.clock) - pace.heartbeatMs
+    return [...members.values()].some(({ cameMs = -Infinity, visibleNodes, isDeaf }) =>
+      cameMs > sinceMs && visibleNodes + Number(isDeaf === true) > members.size
     )
   }
 
-  /** A group as the member's last heartbeat described it; undefined when it does not hold it. */
+  /**
+   * A group as the member's last heartbeat described it. Undefined if the member does not hold it.
+   */
   groupAt (member: Member | undefined, group: number): HeldGroup | undefined {
     return this.cacheOf(member)?.held.get(group)
   }
 
-  /** Those that are proven in a group, by their last heartbeats: ready before leaving. */
-  provenAt (group: number, among: readonly Member[] = this.all()): Member[] {
+  /**
+   * The peers that are in sync in a group according to their last heartbeats, ready before leaving.
+   */
+  inSyncAt (group: number, among: readonly Member[] = this.all()): Member[] {
     const inPhase = (phase: Phase): Member[] =>
       among.filter(peer => this.groupAt(peer, group)?.phase === phase)
-    // A leaving node may have been out of touch with a new owner: a ready one knows better.
+    // A leaving node may have been out of contact with a new owner, so prefer a ready one.
     return [...inPhase('ready'), ...inPhase('leaving')]
   }
 
   /**
-   * Whether the member had any data of these groups, by its last heartbeat. One that starts again
-   * and again has none.
+   * Whether the member had any data of these groups at its last heartbeat. A node in a crash loop
+   * has none.
    */
-  hasSome (member: Member, groups: readonly number[]): boolean {
+  hasDataOf (member: Member, groups: readonly number[]): boolean {
     return groups.some(group => {
       const { phase = 'syncing', sequence = 0 } = this.groupAt(member, group) ?? {}
       return phase !== 'syncing' || sequence > 0

@@ -8,30 +8,30 @@ import type { Member } from '../membership/heartbeat.js'
 import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
-import { isLeavingOrStray, isProven, type Phase } from '../membership/phase-names.js'
-import { damageOf, lackOf } from './lack.js'
-import { after, type GroupEvent, type HeldState } from './phases.js'
+import { isLeavingOrStray, isInSync, type Phase } from '../membership/phase-names.js'
+import { describeDamage, describeWait } from './lack.js'
+import { nextState, type GroupEvent, type HeldState } from './phases.js'
 import { RestartGrace } from './restart-grace.js'
-import { Reunions } from './reunions.js'
+import { PendingResyncs } from './reunions.js'
 
-/** Hears of groups that come and go. */
+/** Is notified when this node takes a group, drops it, or gets in sync in it. */
 export interface GroupListener {
   /** The group is held as soon as this returns. */
   taken(group: number): void
-  /** The group is held no longer, and nothing of it is to be kept. */
+  /** The group is no longer held, and none of its data should be kept. */
   dropped(group: number): void
-  /** All that was acknowledged of the group is here as of now. */
+  /** This node now has every acknowledged write of the group. */
   proven(group: number): void
 }
 
 type GroupRoster = Pick<
   Roster,
-  'awaited' | 'damagedAt' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'
+  'awaited' | 'damagedAt' | 'isNew' | 'isOffline' | 'outlived' | 'migrated'
 >
 
 export class HeldGroups {
-  /** The holders that stale groups wait for. */
-  readonly reunions: Reunions
+  /** The replicas that stale groups wait for. */
+  readonly resyncs: PendingResyncs
   readonly #context: CacheContext
   readonly #peers: CachePeers
   readonly #roster: GroupRoster
@@ -43,7 +43,7 @@ export class HeldGroups {
   readonly #grace: RestartGrace
   #owners: string[][] = []
   #contactLosses = 0
-  /** Whether somebody was there who was not heard, when it was asked last. */
+  /** Whether the last presence probe found an undiscovered peer. */
   #hasSilent = false
   #hasReportedWait = false
 
@@ -51,20 +51,20 @@ export class HeldGroups {
     context: CacheContext,
     peers: CachePeers,
     roster: GroupRoster,
-    keepsBack: (group: number) => boolean = () => false
+    isRetained: (group: number) => boolean = () => false
   ) {
     this.#context = context
     this.#placement = new Placement(context.cache, context.shape)
     this.#grace = new RestartGrace(context, peers)
     this.#roster = roster
     this.#peers = peers
-    this.reunions = new Reunions(context, {
+    this.resyncs = new PendingResyncs(context, {
       peers,
       held: this.#held,
       tell: (group, event) => this.tell(group, event),
       isOwner: group => this.#isOwner(group),
-      // A group that the scrub keeps back has to be proven again: else it is never compared.
-      isWithItsOwners: group => this.isWithItsOwners(group) && !keepsBack(group),
+      // A group that the scrub retains has to get in sync again, or it would never be compared.
+      isWithItsOwners: group => this.isWithItsOwners(group) && !isRetained(group),
       missing: group => roster.awaited(group).map(({ id }) => id)
     })
   }
@@ -89,19 +89,25 @@ export class HeldGroups {
     return this.all.filter(group => this.phase(group) === phase)
   }
 
-  /** Whether any group is proven, or was until this node met another side of a partition. */
+  /** Whether any group is in sync, or was until this node met the other side of a partition. */
   get isServing (): boolean {
     return this.#held.values().some(state =>
-      state.phase === 'stale' ? state.outage === undefined : isProven(state.phase)
+      state.phase === 'stale' ? state.outage === undefined : isInSync(state.phase)
     )
   }
 
-  /** Whether the group began empty in this life, and was neither fetched whole nor proven since. */
+  /**
+   * Whether the group began empty in this incarnation, and has been neither fully fetched nor in
+   * sync since.
+   */
   isFragment (group: number): boolean {
     return this.#fragments.has(group)
   }
 
-  /** All that a proven holder had of the group is here. Its proof may come much later. */
+  /**
+   * Records that all that an in-sync replica had of the group is here. It may get in sync much
+   * later.
+   */
   fetchedWhole (group: number): void {
     this.#fragments.delete(group)
   }
@@ -116,10 +122,11 @@ export class HeldGroups {
   }
 
   /**
-   * Whether the group is not to be fetched yet. A node that was alone has taken every group, and
-   * hears its peers again one by one: it would fetch groups whole that the next one takes back.
-   * With two replicas only peers that others hear are waited for, and for a heartbeat at most: one
-   * peer that is dead leaves a single copy.
+   * Whether fetching the group should wait. A node that was alone has taken every group, and sees
+   * its peers return one by one. It would fully fetch groups that the next peer takes back.
+   *
+   * With two replicas, this waits only for peers that other nodes see, and for one heartbeat
+   * interval at most, because one dead peer leaves a single copy.
    */
   isDeferred (group: number): boolean {
     const { shape, membership } = this.#context
@@ -129,46 +136,49 @@ export class HeldGroups {
     return (phase === 'syncing' || phase === 'stale') && this.#peers.areMoreComing
   }
 
-  /** Whether each owner is a peer that is ready in the group, or will be after a reunion. */
+  /** Whether each owner is a peer that is ready in the group, or will be after a resync. */
   isWithItsOwners (group: number): boolean {
-    const holders = this.#peers.all().filter(peer => {
+    const replicas = this.#peers.all().filter(peer => {
       const phase = this.#peers.groupAt(peer, group)?.phase
       return this.owners(group).includes(peer.id) && (phase === 'ready' || phase === 'stale')
     })
-    return holders.length >= this.#context.shape.replicas
+    return replicas.length >= this.#context.shape.replicas
   }
 
-  /** As Reunions.passesOver. */
-  passesOver (group: number): boolean {
-    return this.reunions.passesOver(group)
+  /** See Reunions.skipsResync. */
+  skipsResync (group: number): boolean {
+    return this.resyncs.skipsResync(group)
   }
 
-  /** Whether the group is given up here once its owners have all of it. */
+  /** Whether this node will drop the group once its owners have all of it. */
   isGoing (group: number): boolean {
     const phase = this.phase(group)
     return isLeavingOrStray(phase) || (phase === 'stale' && !this.#isOwner(group))
   }
 
   /**
-   * Whether the group is given up in a moment, if its owners have all that is here by now: nothing
-   * more is taken or confirmed.
+   * Whether the group is about to be dropped, provided that its owners have all that is here. No
+   * more writes are accepted or confirmed for it.
    */
   isParting (group: number): boolean {
     return this.#parting.has(group)
   }
 
-  /** @param isParting whether that begins, or is over */
+  /** Starts or ends the last step of a hand-over (see isParting). */
   part (group: number, isParting: boolean): void {
     if (isParting) this.#parting.add(group)
     else this.#parting.delete(group)
   }
 
-  /** Does the long part of reconcile for members that are new, before this node takes part. */
-  foresee (): void {
+  /**
+   * Precomputes the placement for new members, the slow part of `reconcile`, before this node
+   * joins.
+   */
+  precomputePlacement (): void {
     this.#placement.among(this.#peers.places())
   }
 
-  /** Recomputes who owns what; call whenever the view changed. */
+  /** Recomputes the owners. Call this whenever the view has changed. */
   reconcile (): void {
     const { self } = this.#context
     this.#grace.placed()
@@ -178,12 +188,15 @@ export class HeldGroups {
     )
   }
 
-  /** Something happened to a group: the table of phases.ts says what becomes of it. */
+  /**
+   * Applies an event to a group, by the transition table in phases.ts, and announces a change of
+   * phase.
+   */
   tell (group: number, event: GroupEvent): void {
     const before = this.#held.get(group) ?? { phase: 'dropped' }
-    const now = after(before, event)
+    const now = nextState(before, event)
     if (now === before) return
-    const wasProven = isProven(this.phase(group))
+    const wasInSync = isInSync(this.phase(group))
     if (now.phase === 'dropped' || now.phase === 'ready') this.#fragments.delete(group)
     if (before.phase === 'dropped') {
       if (event === 'owned') this.#fragments.add(group)
@@ -196,7 +209,7 @@ export class HeldGroups {
       this.#held.delete(group)
       for (const listener of this.#listeners) listener.dropped(group)
     } else this.#held.set(group, now)
-    if (isProven(this.phase(group)) && !wasProven) {
+    if (isInSync(this.phase(group)) && !wasInSync) {
       for (const listener of this.#listeners) listener.proven(group)
     }
     const { cache, membership, onEvent } = this.#context
@@ -204,68 +217,76 @@ export class HeldGroups {
     membership.selfChanged()
   }
 
-  /** A shard of the group has lost entries. No fetch that is under way may prove the group. */
+  /**
+   * Call this when a shard of the group has lost entries. No running fetch may then mark the group
+   * in sync.
+   */
   damaged (group: number): void {
     this.#contactLosses++
     this.tell(group, 'damaged')
     if (!this.#isOwner(group)) this.tell(group, 'disowned')
   }
 
-  /** A peer was heard again for the first time in longer than the failure timeout. */
+  /** Handles the first heartbeat of a peer after a silence longer than the failure timeout. */
   met (peer: Member): void {
     this.lostContact(peer)
-    this.reunions.met(peer)
+    this.resyncs.met(peer)
   }
 
-  /** The last batches of a peer that has left, or is met again, may never have come here. */
+  /**
+   * Notes that the last batches of a peer that has left or returned may never have arrived here.
+   */
   lostContact (peer: Member): void {
-    if (this.#peers.hasSome(peer, this.all)) this.#contactLosses++
+    if (this.#peers.hasDataOf(peer, this.all)) this.#contactLosses++
   }
 
-  /** The network is back, and a peer was not heard since it was away. */
+  /** Handles a peer that has not been seen since this node's own network outage ended. */
   missed (peer: Member): void {
     this.#contactLosses++
-    this.reunions.missed(peer)
+    this.resyncs.missed(peer)
   }
 
-  /** Rises each time that peers may have published batches which were never heard of here. */
+  /** Grows each time that peers may have published batches that this node knows nothing about. */
   get contactLosses (): number {
     return this.#contactLosses
   }
 
-  /** The peer left: its silence undoes nothing, and it is met anew when it comes back. */
+  /**
+   * Handles a peer that has left. Its silence puts no group out of sync. If it returns, `met`
+   * handles it.
+   */
   left (peer: string): void {
-    this.reunions.left(peer)
-    this.askAgain()
+    this.resyncs.left(peer)
+    this.invalidateProbe()
     for (const state of this.#held.values()) {
-      if (state.phase === 'syncing') state.told.delete(peer) // it may know more when it is back
+      if (state.phase === 'syncing') state.told.delete(peer) // it may know more when it returns
     }
   }
 
   /**
-   * The network was away, and the peer is not there any more: it may have taken any group over.
-   * Where nobody else is proven, its store is waited for as after a restart.
+   * Handles a peer that did not reappear after this node's network outage. It may have taken over
+   * any group. If no other replica is in sync, its store is waited for as after a restart.
    */
   leftBehind (peer: Member): void {
     this.left(peer.id)
-    if (this.all.some(group => !isProven(this.phase(group)))) {
+    if (this.all.some(group => !isInSync(this.phase(group)))) {
       this.#roster.outlived(this.#peers.cacheOf(peer)?.store.id)
     }
   }
 
-  /** Why a group that is held here is not proven, in words. */
+  /** Explains why a group that is held here is not in sync. */
   lack (group: number): string {
     const state = this.#held.get(group)
     const missing = this.#roster.awaited(group)
-    return lackOf(this.#context, group, {
+    return describeWait(this.#context, group, {
       apart: state?.phase === 'stale' ? [...state.apart.keys()] : [],
-      away: missing.filter(store => !this.#roster.isShelved(store)),
-      shelved: missing.filter(store => this.#roster.isShelved(store)),
+      away: missing.filter(store => !this.#roster.isOffline(store)),
+      shelved: missing.filter(store => this.#roster.isOffline(store)),
       damaged: this.#damagedAt(group),
       expected: this.#expected(group),
       conflicts: this.#peers.conflicts(),
-      // With a proven holder in view nobody asks any more, and the last answer may be an old one.
-      hasSilent: this.#hasSilent && this.#peers.provenAt(group).length === 0
+      // Probing stops while an in-sync replica is in view, so the last result may be outdated.
+      hasSilent: this.#hasSilent && this.#peers.inSyncAt(group).length === 0
     })
   }
 
@@ -273,7 +294,7 @@ export class HeldGroups {
   #damagedAt (group: number): string[] {
     const nodes = this.#roster.damagedAt(group)
     const isServed = (): boolean =>
-      isProven(this.phase(group)) || this.#peers.provenAt(group).length > 0
+      isInSync(this.phase(group)) || this.#peers.inSyncAt(group).length > 0
     return nodes.length === 0 || isServed() ? [] : nodes
   }
 
@@ -283,10 +304,12 @@ export class HeldGroups {
     if (groups.length === 0) return undefined
     const nodes = new Set(groups.flatMap(group => this.#damagedAt(group)))
     const { cache, shape } = this.#context
-    return damageOf([...nodes], `${groups.length} of ${shape.groups} placement groups of ${cache}`)
+    return describeDamage([...nodes], `${groups.length} of ${shape.groups} placement groups of ${cache}`)
   }
 
-  /** Nodes that have to come before a group of which no store is known may begin anew. */
+  /**
+   * The number of nodes that must still join before a group without a known store may start empty.
+   */
   #expected (group: number): number {
     if (!this.#roster.isNew(group)) return 0
     const { expectNodes, migrated } = this.#context
@@ -297,55 +320,62 @@ export class HeldGroups {
     return this.#roster.migrated.size < migrated.leastGroups ? 1 : 0
   }
 
-  /** The groups that this node should hold and may lack something of. */
+  /** The groups that this node owns but is not in sync in. */
   lacking (): number[] {
     const { topology } = this.#context
-    // Also one that placement gave it a moment ago, and that it does not hold yet.
+    // This includes a group that placement has just assigned, and that is not held yet.
     return [...topology.allGroups()].filter(group =>
-      this.#isOwner(group) && !isProven(this.phase(group))
+      this.#isOwner(group) && !isInSync(this.phase(group))
     )
   }
 
   /**
-   * Whether nothing more of a group can come before nodes are restarted that are there: they run
-   * without the cache. To wait with that for this node would be to wait for ever (SPEC R24).
+   * Whether the group can progress only if running nodes are restarted, because they run without
+   * the cache. If those restarts waited for this node to be ready, they would wait forever (SPEC
+   * R24).
    */
   needsRestarts (group: number): boolean {
-    if (!this.allHeard(group) || this.#peers.provenAt(group).length > 0) return false
+    if (!this.allDiscovered(group) || this.#peers.inSyncAt(group).length > 0) return false
     const missing = this.#roster.awaited(group)
-    if (missing.length > 0) return missing.every(store => this.#roster.isShelved(store))
+    if (missing.length > 0) return missing.every(store => this.#roster.isOffline(store))
     const expected = this.#expected(group)
     return expected > 0 && expected <= this.#peers.without().size
   }
 
-  /** Whether a group needs stores, nodes or an operator before what is there can prove it. */
+  /**
+   * Whether a group needs more stores, more nodes or an operator before it can get in sync from the
+   * stores in view.
+   */
   waits (group: number): boolean {
     return this.#roster.awaited(group).length > 0 || this.#expected(group) > 0 ||
       this.#roster.damagedAt(group).length > 0
   }
 
-  /** Whether no holder in view is proven, or can be before such stores or nodes have come. */
+  /** Whether no replica in view is in sync, or can be until those stores or nodes arrive. */
   waitsEverywhere (group: number): boolean {
-    return this.waits(group) && this.#peers.provenAt(group).length === 0
+    return this.waits(group) && this.#peers.inSyncAt(group).length === 0
   }
 
-  /** A peer's heartbeat said what it holds. */
+  /** Handles a peer's heartbeat. */
   heard (peer: Member): void {
     for (const state of this.#held.values()) if (state.phase === 'syncing') state.heard.add(peer.id)
-    this.reunions.heard(peer)
+    this.resyncs.heard(peer)
   }
 
-  /** Notes for these groups whether every node that runs the cache is heard. */
-  asked (groups: readonly number[], allHeard: boolean): void {
-    this.#hasSilent = !allHeard
+  /**
+   * Records the result of a presence probe for these groups: whether all nodes that run the cache
+   * are in view.
+   */
+  asked (groups: readonly number[], allDiscovered: boolean): void {
+    this.#hasSilent = !allDiscovered
     for (const group of groups) {
       const state = this.#held.get(group)
-      if (state?.phase === 'syncing') state.allHeard = allHeard
+      if (state?.phase === 'syncing') state.allDiscovered = allDiscovered
     }
-    if (allHeard && !this.#hasReportedWait) this.#reportWait(groups)
+    if (allDiscovered && !this.#hasReportedWait) this.#reportWait(groups)
   }
 
-  /** Says once that a new cache needs more nodes: without a word, a single node seems to hang. */
+  /** Reports once that a new cache needs more nodes. Otherwise a single node would seem to hang. */
   #reportWait (groups: readonly number[]): void {
     const group = groups.find(it => this.#expected(it) > 0 && this.#roster.awaited(it).length === 0)
     if (group === undefined) return
@@ -354,34 +384,34 @@ export class HeldGroups {
     onEvent({ type: 'waiting-for-nodes', cache, reason: this.lack(group) })
   }
 
-  /** Somebody may have come since it was asked whether every node is heard. */
-  askAgain (): void {
-    for (const state of this.#held.values()) if (state.phase === 'syncing') state.allHeard = false
+  /** Invalidates the last presence probe, because a node may have connected since. */
+  invalidateProbe (): void {
+    for (const state of this.#held.values()) if (state.phase === 'syncing') state.allDiscovered = false
   }
 
-  /** Whether, since the group began to sync, every node was found to be heard. */
-  allHeard (group: number): boolean {
+  /** Whether a presence probe since the group began to sync found no undiscovered peer. */
+  allDiscovered (group: number): boolean {
     const state = this.#held.get(group)
-    return state?.phase === 'syncing' && state.allHeard
+    return state?.phase === 'syncing' && state.allDiscovered
   }
 
-  /** The groups that sync, and of which this peer has not said since they began who is gone. */
-  yetToSay (peer: string, groups: readonly number[]): number[] {
+  /** The syncing groups for which this peer has not sent its roster since they began to sync. */
+  groupsNeedingRoster (peer: string, groups: readonly number[]): number[] {
     return groups.filter(group => {
       const state = this.#held.get(group)
       return state?.phase === 'syncing' && !state.told.has(peer)
     })
   }
 
-  /** The peer has said of these groups who is gone. */
-  saidWhoIsGone (peer: string, groups: readonly number[]): void {
+  /** Records that the peer has sent its roster, and so which stores of these groups are gone. */
+  rosterReceived (peer: string, groups: readonly number[]): void {
     for (const group of groups) {
       const state = this.#held.get(group)
       if (state?.phase === 'syncing') state.told.add(peer)
     }
   }
 
-  /** Whether all of these peers were heard since the group began to sync. */
+  /** Whether all these peers have sent a heartbeat since the group began to sync. */
   hasHeard (group: number, peers: readonly Member[]): boolean {
     const state = this.#held.get(group)
     return state?.phase === 'syncing' && peers.every(({ id }) => state.heard.has(id))

@@ -1,31 +1,34 @@
-/** The reason why a placement group at a node is not proven, in words for those who run it. */
+/** Messages that explain to an operator why a placement group on a node is not in sync. */
 import type { CacheContext } from '../contexts.js'
 import type { NodeStore } from '../roster/node-stores.js'
 
-export interface Lack {
-  /** Holders that were met again, and have not been exchanged with since. */
+export interface WaitReasons {
+  /** Replicas that have returned, and that this node has not resynced with yet. */
   readonly apart: readonly string[]
-  /** Stores that had the group, and whose nodes are not there ... */
+  /** Stores that had the group, and whose nodes are absent. */
   readonly away: readonly NodeStore[]
-  /** ... and those whose nodes run without the cache. */
+  /** Stores that had the group, and whose nodes run without the cache. */
   readonly shelved: readonly NodeStore[]
   /** Nodes whose stores have lost records of the group that no replica in view has. */
   readonly damaged: readonly string[]
-  /** Nodes that have to come before the group may begin anew. */
+  /** The number of nodes that must still join before the group may start empty. */
   readonly expected: number
-  /** Nodes that began at the same moment with other settings, and how these differ. */
+  /** Nodes that started at the same time with another config, and how it differs. */
   readonly conflicts: ReadonlyArray<readonly [node: string, difference: string]>
-  /** Whether somebody listens who does not answer: a node, or one who hears everything. */
+  /**
+   * Whether some subscriber does not answer presence probes: a node, or a client that subscribes to
+   * everything.
+   */
   readonly hasSilent: boolean
 }
 
-export function lackOf (
+export function describeWait (
   { cache, self: { id }, expectNodes, membership, messenger, timing }: CacheContext,
   group: number,
-  { apart, away, shelved, damaged, expected, conflicts: [conflict], hasSilent }: Lack
+  { apart, away, shelved, damaged, expected, conflicts: [conflict], hasSilent }: WaitReasons
 ): string {
   const ofCache = `placement group ${group} of ${cache}`
-  // The others may be well: to give their stores up would be the wrong advice.
+  // The other nodes may be healthy, so it would be wrong to advise giving up their stores.
   if (!messenger.transport.connected) {
     return `${id} has no connection to NATS, so it cannot sync ${ofCache} with the other nodes`
   }
@@ -55,7 +58,7 @@ export function lackOf (
       'but was started without that cache. Restart each such node with the cache. ' +
       lastResort('its files are gone for good')
   }
-  if (damaged.length > 0) return damageOf(damaged, ofCache)
+  if (damaged.length > 0) return describeDamage(damaged, ofCache)
   if (expected > 0 && expectNodes === 1) {
     return `${id} is waiting for the other nodes of ${cache}, because its migrated store has ` +
       'only part of the cache. Start them. To give up their records instead, run this node and ' +
@@ -74,8 +77,8 @@ export function lackOf (
   return `${id} is still fetching ${ofCache}${silent}`
 }
 
-/** @param groups the placement groups, in words */
-export function damageOf (nodes: readonly string[], groups: string): string {
+/** @param groups a description of the placement groups */
+export function describeDamage (nodes: readonly string[], groups: string): string {
   return `the store of ${nodes.join(', ')} is damaged, and no running replica can repair ` +
     `${groups}. Restore a backup, or accept the loss with millpond node --salvage or ` +
     `millpond forget ${nodes[0]}`

@@ -16,12 +16,12 @@
  *             refused, for a record that is lacking here may exist. Operations are refused and
  *             passed on: their meaning depends on entries that may be lacking
  *   ready     proven: the node has all that was acknowledged before; everything works
- *   stale     was proven, and met a holder again of which it had not heard for longer than the
+ *   stale     was proven, and met a replica again of which it had not heard for longer than the
  *             failure timeout: each may have taken what the other lacks. As syncing, until the
- *             node has exchanged with that holder. Then it is ready, or leaving where it is no
+ *             node has exchanged with that replica. Then it is ready, or leaving where it is no
  *             owner any more. Such a one may be given up before, as a stray. Where the network
  *             was away, and no exchange proves it (reunions.ts), the group is syncing or stray
- *             (left-behind): it waits for the stores of the holders as after a restart
+ *             (left-behind): it waits for the stores of the replicas as after a restart
  *   leaving   proven, and no longer an owner. Everything still works; the group is given up when
  *             each of its owners has proved that it covers the state here, so the last copy is
  *             never dropped
@@ -32,17 +32,19 @@
  */
 import type { Phase } from '../membership/phase-names.js'
 
-/** A group at this node, with what its phase has to remember. */
+/** The phase of a group on this node, with the state that belongs to that phase. */
 export type GroupState =
   | { readonly phase: 'dropped' }
   | {
     readonly phase: 'syncing',
-    /** Peers heard since it began to sync: what they said before may be older than that. */
+    /**
+     * Peers that have sent a heartbeat since the sync began. Their earlier ones may be outdated.
+     */
     readonly heard: Set<string>,
-    /** Peers that said since then which stores had it and are gone. */
+    /** Peers that have reported since then which stores had the group and are gone. */
     readonly told: Set<string>,
-    /** Whether it was found since then that every node is heard. */
-    allHeard: boolean
+    /** Whether a presence probe since then found no undiscovered peer. */
+    allDiscovered: boolean
   }
   | { readonly phase: 'ready' }
   | StaleState
@@ -52,47 +54,50 @@ export type GroupState =
 export interface StaleState {
   readonly phase: 'stale'
   /**
-   * Holders that have yet to be exchanged with: until when each is waited for, on the monotonic
-   * clock, and what it may have of the group by its word. A stale holder has had a proof.
+   * The replicas that this node has yet to resync with. Each has a deadline on the monotonic clock,
+   * and what it may have according to its heartbeat. 'a proof' means that it is in sync, or is
+   * stale and so was.
    */
   readonly apart: Map<string, { readonly untilMs: number, has: 'nothing' | 'anything' | 'a proof' }>
-  /** Whether an exchange was left out, because the group was about to be given up. */
-  isPassedOver?: true
-  /** Set where this node has lost the network, or stood still, since it was proven. */
+  /** Whether a resync was skipped, because the group was about to be dropped. */
+  hasSkippedResync?: true
+  /** Set if this node has lost the network or was stalled since it was last in sync. */
   outage?: {
-    /** The stores of the group that were known to be absent when it came back, by id. */
+    /** The ids of the group's stores that were known to be absent when the outage ended. */
     readonly missing: readonly string[],
-    /** Whether it has exchanged since then with a holder that was proven. */
-    isVouchedFor: boolean
+    /** Whether this node has since resynced with a replica that was in sync. */
+    hasInSyncSource: boolean
   }
 }
 
 export type HeldState = Exclude<GroupState, { phase: 'dropped' }>
 
 export type GroupEvent =
-  /** The store of an earlier life of this node had something of the group. */
+  /** The store has data of the group from an earlier incarnation of this node. */
   | 'restored'
   /** Placement names this node among the owners. */
   | 'owned'
   /** Placement names other owners only. */
   | 'disowned'
-  /** All that was acknowledged is here. */
+  /** This node has every acknowledged write. */
   | 'proven'
   /**
-   * A holder was met again that had not been heard for longer than the failure timeout, and may
-   * have taken something.
+   * A replica has returned after a silence longer than the failure timeout, and may have accepted
+   * writes.
    */
   | 'cut-off'
-  /** This node lost its network, and the exchanges that would prove it will not come about. */
+  /**
+   * This node had a network outage, and the resyncs that would bring it in sync will not happen.
+   */
   | 'left-behind'
-  /** A cold shard has lost entries in the store: the group is as after a restart. */
+  /** A cold shard has lost entries in the store. The group is treated as after a restart. */
   | 'damaged'
-  /** Every owner proved that it has all that is here. */
+  /** Every owner has confirmed that it has all that is here. */
   | 'handed-over'
 
 type PhaseName = 'dropped' | Phase
 
-const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: PhaseName } } = {
+const TRANSITIONS: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: PhaseName } } = {
   dropped: {
     restored: 'stray',
     owned: 'syncing',
@@ -155,9 +160,9 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
   }
 }
 
-const BEGUN: { readonly [phase in PhaseName]: () => Extract<GroupState, { phase: phase }> } = {
+const INITIAL_STATES: { readonly [phase in PhaseName]: () => Extract<GroupState, { phase: phase }> } = {
   dropped: () => ({ phase: 'dropped' }),
-  syncing: () => ({ phase: 'syncing', heard: new Set(), told: new Set(), allHeard: false }),
+  syncing: () => ({ phase: 'syncing', heard: new Set(), told: new Set(), allDiscovered: false }),
   ready: () => ({ phase: 'ready' }),
   stale: () => ({ phase: 'stale', apart: new Map() }),
   leaving: () => ({ phase: 'leaving' }),
@@ -165,7 +170,7 @@ const BEGUN: { readonly [phase in PhaseName]: () => Extract<GroupState, { phase:
 }
 
 /** The state after the event; the same object when the event changes nothing. */
-export function after (state: GroupState, event: GroupEvent): GroupState {
-  const phase = AFTER[state.phase][event]
-  return phase === state.phase ? state : BEGUN[phase]()
+export function nextState (state: GroupState, event: GroupEvent): GroupState {
+  const phase = TRANSITIONS[state.phase][event]
+  return phase === state.phase ? state : INITIAL_STATES[phase]()
 }

@@ -1,43 +1,44 @@
 /**
- * The holders that a stale placement group waits for, and what becomes of it when a wait ends
- * (SPEC R19).
+ * Resyncs after a partition: which replicas a stale placement group waits for, and what happens
+ * when a wait ends (SPEC R19). There are two cases:
  *
- *   met      A holder is heard again. This node was proven, and had the network all the time. So
- *            it goes on with what it has where the holder goes before the exchange.
- *   missed   This node was away itself, or stood still, and is likely to lack something. Only
- *            exchanges prove it, and one of them must be with a holder that has been proven. That
- *            one may have been away as well. So every peer tells its roster, and none may know of
- *            an absent store that is news here. Any other end of a wait leaves the group behind: it
- *            needs a proof as after a restart (R20, R22).
+ * - `met`: a replica has returned. This node was in sync and connected throughout. So if the
+ *   replica leaves again before the resync, this node goes on with what it has.
+ * - `missed`: this node itself was disconnected or stalled, and probably lacks writes. Only resyncs
+ *   bring it in sync, and one of them must be with a replica that was in sync. That replica may
+ *   have been away too. So every peer sends its roster, and none may list an absent store that this
+ *   node did not know to be absent. If a wait ends in any other way, the group is left behind, and
+ *   has to sync as after a restart (R20, R22).
  *
- * A group that has gone back to its owners is passed over: they fetch from here, and then it is
- * given up. If a wait of such a group ends without an exchange, it is left behind (SPEC R41).
+ * A group that has gone back to its owners skips the resync: they fetch from this node, which then
+ * drops it. If a wait of such a group ends without a resync, it is left behind (SPEC R41).
  *
- * The doubt belongs to the group and not to a member: members join, start again and say goodbye.
+ * This state is kept for each group and not for each member, because members join, restart and
+ * leave.
  */
 import type { CacheContext } from '../contexts.js'
 import { wentOnWithout, type Member } from '../membership/heartbeat.js'
-import { isProven } from '../membership/phase-names.js'
+import { isInSync } from '../membership/phase-names.js'
 import type { CachePeers } from './cache-peers.js'
 import type { GroupEvent, HeldState, StaleState } from './phases.js'
 
-export interface ReunionsParts {
+export interface PendingResyncsParts {
   readonly peers: CachePeers
   readonly held: ReadonlyMap<number, HeldState>
   readonly tell: (group: number, event: GroupEvent) => void
   readonly isOwner: (group: number) => boolean
   readonly isWithItsOwners: (group: number) => boolean
-  /** The ids of the stores that may have something of a group, and are not there. */
+  /** The ids of the absent stores that may have data of a group. */
   readonly missing: (group: number) => readonly string[]
 }
 
-export class Reunions {
+export class PendingResyncs {
   readonly #context: CacheContext
-  readonly #parts: ReunionsParts
-  /** The peers that have told their rosters since this node was away. */
-  readonly #told = new Set<string>()
+  readonly #parts: PendingResyncsParts
+  /** The peers that have sent their rosters since this node's outage. */
+  readonly #sentRoster = new Set<string>()
 
-  constructor (context: CacheContext, parts: ReunionsParts) {
+  constructor (context: CacheContext, parts: PendingResyncsParts) {
     this.#context = context
     this.#parts = parts
   }
@@ -46,7 +47,7 @@ export class Reunions {
     return [...this.#parts.held.keys()].sort((a, b) => a - b)
   }
 
-  /** Asked at each heartbeat of each peer, and nearly always empty. */
+  /** This is read for every heartbeat of every peer, and is nearly always empty. */
   get #staleGroups (): number[] {
     const groups: number[] = []
     for (const [group, { phase }] of this.#parts.held) if (phase === 'stale') groups.push(group)
@@ -59,10 +60,12 @@ export class Reunions {
   }
 
   /**
-   * A peer was heard again for the first time in longer than the failure timeout. In groups that
-   * both hold it may have taken what is lacking here. A ready node waits for the exchange also
-   * where the peer is not proven, and has published something in this life, or went on without this
-   * node in its last one; but not for longer than the failure timeout.
+   * Handles the first heartbeat of a peer after a silence longer than the failure timeout. In
+   * groups that both nodes hold, the peer may have accepted writes that this node lacks.
+   *
+   * A ready node also waits for a peer that is not in sync, if that peer has published writes in
+   * this incarnation, or went on without this node in its previous one. That wait is limited to the
+   * failure timeout.
    */
   met (peer: Member): void {
     const { peers, isOwner } = this.#parts
@@ -72,30 +75,33 @@ export class Reunions {
       const theirs = peers.groupAt(peer, group)
       const { outage, apart } = this.#stale(group) ?? {}
       if (theirs === undefined) {
-        if (outage !== undefined && isOwner(group) && !this.#told.has(peer.id)) {
+        if (outage !== undefined && isOwner(group) && !this.#sentRoster.has(peer.id)) {
           apart?.set(peer.id, { untilMs: Infinity, has: 'nothing' })
         }
         continue
       }
-      const wasProven = theirs.phase === 'stale' || isProven(theirs.phase)
+      const wasInSync = theirs.phase === 'stale' || isInSync(theirs.phase)
       const isAwaited = outage !== undefined || apart?.has(peer.id) === true
-      if (!wasProven && !isAwaited && theirs.sequence === 0 && !wentOn) continue
-      const untilMs = wasProven ? Infinity : clock.monotonicMs() + pace.failureTimeoutMs
-      this.#cutOff(group)?.apart.set(peer.id, { untilMs, has: wasProven ? 'a proof' : 'anything' })
+      if (!wasInSync && !isAwaited && theirs.sequence === 0 && !wentOn) continue
+      const untilMs = wasInSync ? Infinity : clock.monotonicMs() + pace.failureTimeoutMs
+      this.#cutOff(group)?.apart.set(peer.id, { untilMs, has: wasInSync ? 'a proof' : 'anything' })
     }
   }
 
-  /** This node was away. A peer not heard since may have all groups, whatever it said last. */
+  /**
+   * Handles a peer that has not been seen since this node's outage. It may have any group, whatever
+   * it last reported.
+   */
   missed (peer: Member): void {
     const { peers, isOwner, missing } = this.#parts
-    this.#told.clear()
+    this.#sentRoster.clear()
     if (peers.cacheOf(peer) === undefined) return
     for (const group of this.#groups) {
       if (peers.groupAt(peer, group) === undefined && !isOwner(group)) continue
       const state = this.#cutOff(group)
       if (state === undefined) continue
       state.apart.set(peer.id, { untilMs: Infinity, has: 'anything' })
-      state.outage = { missing: state.outage?.missing ?? missing(group), isVouchedFor: false }
+      state.outage = { missing: state.outage?.missing ?? missing(group), hasInSyncSource: false }
     }
   }
 
@@ -105,17 +111,18 @@ export class Reunions {
   }
 
   /**
-   * By holder that is waited for: the groups to exchange with it before they are ready.
-   * @param busy holders that are being asked. They are left out, and their time does not run out
+   * For each awaited replica, the groups that must be resynced with it before they are ready.
+   * @param busy replicas with a request in progress. They are left out, and their waits do not
+   *   expire
    */
   apart (busy: ReadonlyMap<string, unknown>): Map<string, number[]> {
     const apart = new Map<string, number[]>()
     const nowMs = this.#context.ports.clock.monotonicMs()
     for (const group of this.#staleGroups) {
-      if (this.passesOver(group)) continue
+      if (this.skipsResync(group)) continue
       for (const [peer, { untilMs }] of [...this.#stale(group)?.apart ?? []]) {
         if (busy.has(peer)) continue
-        if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#lose(group, peer)
+        if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#abandonWait(group, peer)
       }
       for (const peer of this.#stale(group)?.apart.keys() ?? []) {
         if (!busy.has(peer)) apart.set(peer, [...apart.get(peer) ?? [], group])
@@ -124,52 +131,58 @@ export class Reunions {
     return apart
   }
 
-  /** Whether a stale group is not to be fetched now. The group remembers a yes. */
-  passesOver (group: number): boolean {
+  /** Whether a stale group should skip its resync for now. If so, that is recorded in its state. */
+  skipsResync (group: number): boolean {
     const { isOwner, isWithItsOwners } = this.#parts
     const state = this.#stale(group)
     if (state === undefined || isOwner(group) || !isWithItsOwners(group)) return false
-    return state.isPassedOver = true
+    return state.hasSkippedResync = true
   }
 
-  /** Left behind, the group would have to fetch from this very holder, and from all others anew. */
+  /**
+   * Whether giving up the wait gains nothing: the group would have to fetch from this same replica,
+   * and from all others again.
+   */
   #hasNoOtherWay (group: number): boolean {
     return this.#stale(group)?.outage !== undefined &&
-      this.#parts.peers.provenAt(group).length === 0
+      this.#parts.peers.inSyncAt(group).length === 0
   }
 
-  /** Whether the peer has to tell its roster before anything else counts for these groups. */
+  /** Whether this node needs the peer's roster before a resync of these groups counts. */
   needsRoster (peer: string, groups: readonly number[]): boolean {
-    return !this.#told.has(peer) && groups.some(group => this.#stale(group)?.outage !== undefined)
+    return !this.#sentRoster.has(peer) && groups.some(group => this.#stale(group)?.outage !== undefined)
   }
 
-  /** The roster of the peer is known here. */
+  /** Records that the peer's roster has been merged here. */
   told (peer: string): void {
-    this.#told.add(peer)
+    this.#sentRoster.add(peer)
     for (const group of this.#staleGroups) {
       if (this.#stale(group)?.apart.get(peer)?.has === 'nothing') this.#release(group, peer)
     }
   }
 
-  /** Those of the groups that still wait for the peer. */
+  /** The given groups that still wait for the peer. */
   waitingFor (peer: string, groups: readonly number[]): number[] {
     return groups.filter(group => this.#stale(group)?.apart.has(peer) === true)
   }
 
-  /** The holders that a group waits for, and that may have something of it. */
+  /** The replicas that a group waits for, and that may have data of it. */
   awaitedIn (group: number): string[] {
     return [...this.#stale(group)?.apart ?? []].filter(([, { has }]) => has !== 'nothing')
       .map(([peer]) => peer)
   }
 
-  /** All that the peer had of the group is here. */
+  /** Records that this node has fetched all that the peer had of the group. */
   exchanged (group: number, peer: string): void {
     const { outage, apart } = this.#stale(group) ?? {}
-    if (outage !== undefined && apart?.get(peer)?.has === 'a proof') outage.isVouchedFor = true
+    if (outage !== undefined && apart?.get(peer)?.has === 'a proof') outage.hasInSyncSource = true
     this.#release(group, peer)
   }
 
-  /** A group that a peer's heartbeat does not name is with the owners: they had all of it. */
+  /**
+   * Handles a peer's heartbeat. If it does not list a group, the peer has handed all of it over to
+   * the owners.
+   */
   heard (peer: Member): void {
     const { peers, isOwner } = this.#parts
     for (const group of this.#staleGroups) {
@@ -182,45 +195,51 @@ export class Reunions {
     }
   }
 
-  /** The peer is silent, has said goodbye, or has ended: there will be no exchange with it. */
+  /**
+   * Ends the waits for a peer that is silent, has said goodbye or was replaced. No resync will
+   * happen.
+   */
   left (peer: string): void {
-    this.#told.delete(peer)
-    for (const group of this.#staleGroups) this.#lose(group, peer)
+    this.#sentRoster.delete(peer)
+    for (const group of this.#staleGroups) this.#abandonWait(group, peer)
   }
 
   /**
-   * This node goes on with what it has. Either the network is away again before the peer was heard,
-   * which is then missed anew; or the peer is back without the cache, and no time would end a wait.
+   * Stops waiting for the peer, and goes on with the local data. There are two cases. The network
+   * was lost again before the peer was seen, and `missed` will handle it later. Or the peer has
+   * returned without the cache, and the wait would never end.
    */
   goOnWithout (peer: string): void {
     for (const group of this.#staleGroups) {
       if (!this.#endsLastWait(group, peer)) continue
-      const isLacking = this.#stale(group)?.isPassedOver === true || this.#hasNews(group)
+      const isLacking = this.#stale(group)?.hasSkippedResync === true || this.#hasNewlyAbsentStore(group)
       this.#end(group, isLacking ? 'left-behind' : 'proven')
     }
   }
 
-  #lose (group: number, peer: string): void {
+  #abandonWait (group: number, peer: string): void {
     const state = this.#stale(group)
-    const isInDoubt = state?.outage !== undefined || state?.isPassedOver === true
+    const isInDoubt = state?.outage !== undefined || state?.hasSkippedResync === true
     if (isInDoubt && state.apart.has(peer)) this.#end(group, 'left-behind')
     else this.#release(group, peer)
   }
 
-  /** Nothing more is to be learned of the group from this peer. */
+  /** Ends the wait for a peer that has nothing more to contribute to the group. */
   #release (group: number, peer: string): void {
     if (!this.#endsLastWait(group, peer)) return
-    const isLacking = this.#stale(group)?.outage?.isVouchedFor === false || this.#hasNews(group)
+    const isLacking = this.#stale(group)?.outage?.hasInSyncSource === false || this.#hasNewlyAbsentStore(group)
     this.#end(group, isLacking ? 'left-behind' : 'proven')
   }
 
-  /** Whether a store of the group is absent of which that was not known when this node was back. */
-  #hasNews (group: number): boolean {
+  /**
+   * Whether a store of the group is absent that was not known to be absent when the outage ended.
+   */
+  #hasNewlyAbsentStore (group: number): boolean {
     const known = this.#stale(group)?.outage?.missing
     return known !== undefined && this.#parts.missing(group).some(id => !known.includes(id))
   }
 
-  /** Ends the wait for a peer. @returns whether that was the last one of the group */
+  /** Ends the wait for a peer. @returns whether it was the last one that the group waited for */
   #endsLastWait (group: number, peer: string): boolean {
     const apart = this.#stale(group)?.apart
     return apart?.delete(peer) === true && apart.size === 0

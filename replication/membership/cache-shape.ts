@@ -1,44 +1,46 @@
 /**
- * The settings of a cache that all its nodes must share. With different shards, nodes would put a
- * key into different shards; with different placement groups, a shard into different ones; and with
- * different replicas, they would not agree on who holds a placement group. The replicas of a
- * running cache can change (moves/replica-changes.ts): read them at each use.
+ * The cache config that all nodes must share. With different `shards`, nodes would put a key into
+ * different shards. With different `groups`, they would put a shard into different placement
+ * groups. With different `replicas`, they would disagree on the owners of a placement group.
+ *
+ * `replicas` can change while a cache runs (moves/replica-changes.ts), so read it at each use.
  */
 import { firstShards, isSameTopology, type TopologyShape } from '../../engine/topology/topology.js'
 export interface CacheShape extends TopologyShape, ReplicaRevision {}
 
 export interface ReplicaRevision {
   readonly replicas: number
-  /** Of the last change of the replicas. Absent while they are those of the settings. */
+  /** The revision of the last change to `replicas`. Absent while the configured value applies. */
   readonly revision?: number | undefined
 }
 
-/** Of two changes with one revision, that to more replicas counts. */
-export function isLaterShape (a: ReplicaRevision, b: ReplicaRevision): boolean {
+/**
+ * Whether `a` has the newer `replicas`. If the revisions are equal, the higher number of replicas
+ * wins.
+ */
+export function hasNewerReplicas (a: ReplicaRevision, b: ReplicaRevision): boolean {
   if (a.revision === undefined) return false
   return a.revision === b.revision ? a.replicas > b.replicas : a.revision > (b.revision ?? -1)
 }
 
 /**
- * Whether two nodes can replicate: they have the same shape, or one of them is about to follow the
- * replicas or the splits of the other.
+ * Whether two nodes can replicate with each other: they have the same config, or one is about to
+ * adopt the other's number of replicas or splits.
  */
-export function sameShape (a: CacheShape, b: CacheShape): boolean {
+export function isCompatibleConfig (a: CacheShape, b: CacheShape): boolean {
   return isSameTopology(a, b) &&
     (a.replicas === b.replicas || (a.revision ?? b.revision) !== undefined)
 }
 
-/**
- * Placement groups by default: enough to spread over many nodes, few enough for small heartbeats.
- */
+/** Enough placement groups to spread over many nodes, and few enough to keep heartbeats small. */
 const DEFAULT_GROUPS = 64
 
-/** The placement groups of a cache whose settings name none: they follow from the shards. */
+/** The number of placement groups of a cache that does not configure it. */
 export function defaultGroups (shards: number): number {
   return Math.min(shards, DEFAULT_GROUPS)
 }
 
-/** The settings that differ between this node and another, in words. */
+/** Describes how the cache config of this node differs from that of another. */
 export function conflictBetween (here: CacheShape, there: CacheShape): string {
   const [mine, theirs] = [here, there]
     .map(it => ({ ...it, shards: firstShards(it) })) as [CacheShape, CacheShape]

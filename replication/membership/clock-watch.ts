@@ -1,7 +1,7 @@
 /**
- * Tells when this process's own wall clock is off from the time that the nodes agree on, and when
- * it is right again. Nothing goes by such a clock as long as most others are right; so nobody would
- * notice before a second one is wrong.
+ * Emits an event when the wall clock of this process differs from cluster time, and when it agrees
+ * again. One wrong clock has no effect while most others are right, so it would otherwise go
+ * unnoticed until a second one is wrong.
  */
 import type { SharedTime } from '../../engine/base/hlc.js'
 import type { Clock } from '../../engine/ports.js'
@@ -17,22 +17,25 @@ export interface ClockWatchOptions {
 export class ClockWatch {
   readonly #options: ClockWatchOptions
   #differs = false
-  #toldMs = -Infinity
+  #reportedMs = -Infinity
 
   constructor (options: ClockWatchOptions) {
     this.#options = options
   }
 
-  /** Call it now and then. A clock that goes to and fro is told of once in a while. */
+  /**
+   * Call this periodically. Events are rate-limited, in case the clock keeps crossing the
+   * threshold.
+   */
   look (): void {
     const { clock, time, onEvent } = this.#options
     const aheadMs = time.isShared ? Math.round(clock.wallMs() - time.nowMs()) : 0
     const { clockDiffersMs, clockAgreesMs, timingToldMs } = intervals
     const differs = Math.abs(aheadMs) > (this.#differs ? clockAgreesMs : clockDiffersMs)
     const nowMs = clock.monotonicMs()
-    if (differs === this.#differs || nowMs - this.#toldMs < timingToldMs) return
+    if (differs === this.#differs || nowMs - this.#reportedMs < timingToldMs) return
     this.#differs = differs
-    this.#toldMs = nowMs
+    this.#reportedMs = nowMs
     onEvent(
       differs
         ? { type: 'clock-differs', aheadMs, from: time.name }

@@ -1,15 +1,15 @@
 /**
- * The pace by which one process judges the silence of nodes (SPEC R13). Every heartbeat says what
- * its node is configured with, and the largest heartbeat interval and failure timeout in view count
- * for all: while a rolling change goes on, a node that beats slowly by intention is not taken for
- * gone by those that were not restarted yet. When the nodes agree again, their values count.
+ * The heartbeat interval and failure timeout that this process applies to other nodes (SPEC R13).
+ * Every heartbeat carries its node's configuration, and the largest values in view apply to all. So
+ * during a rolling change, nodes that have not restarted yet do not declare a node failed whose
+ * heartbeats are slower by design. Once the nodes agree again, their common values apply.
  *
- * A node counts its own configuration among the others. A client has none of its own to go by and
- * adopts the cluster's; a configuration of its own is only the least that it accepts.
+ * A node includes its own configuration. A client adopts the values of the cluster, and uses its
+ * own configuration only as a minimum.
  *
- * An event tells when nodes begin to differ, and when they agree again. A node that comes and goes
- * would cause such events without end. So there are only a few in a minute, and the state at the
- * end of that minute is told then.
+ * An event is emitted when the nodes begin to differ, and when they agree again. A flapping node
+ * would cause endless events, so only a few are emitted in a minute, and the final state is
+ * reported after that minute.
  */
 import type { Clock } from '../../engine/ports.js'
 import { intervals, slowerPace, type Pace } from '../../engine/timing.js'
@@ -17,10 +17,10 @@ import type { OnEvent, TimingOfNodes } from '../events.js'
 import type { Member } from './heartbeat.js'
 
 export interface ClusterPaceOptions {
-  /** As configured here. */
+  /** The configuration of this process. */
   readonly configured: Pace
-  /** The name of this node; on a client the least pace that it accepts. */
-  readonly self: { readonly id: string } | { readonly paceFloor: Pace }
+  /** The name of this node or, for a client, the smallest values that it accepts. */
+  readonly self: { readonly id: string } | { readonly minimumPace: Pace }
   readonly clock: Clock
   readonly onEvent: OnEvent
 }
@@ -30,10 +30,10 @@ const AGREED = 'agreed'
 export class ClusterPace {
   readonly #options: ClusterPaceOptions
   #pace: Pace
-  /** The last event as text: the pace of nodes that differ, or that all agree. */
-  #told = AGREED
-  /** When it was told, within the last timingToldMs. */
-  #toldAtMs: number[] = []
+  /** The last reported state: the values that apply while nodes differ, or AGREED. */
+  #reported = AGREED
+  /** The times of the events within the last timingToldMs. */
+  #reportedAtMs: number[] = []
 
   constructor (options: ClusterPaceOptions) {
     this.#options = options
@@ -45,37 +45,37 @@ export class ClusterPace {
   }
 
   /**
-   * Call it whenever a member joined, left, or changed its timing, and now and then besides: what
-   * could not be told at once is told then.
+   * Call this whenever a member joins, leaves or changes its timing. Also call it periodically, to
+   * emit an event that the rate limit has held back.
    */
   look (members: Iterable<Member>): void {
     const { configured, self } = this.#options
     const all = [...members]
-    const own = 'id' in self || all.length === 0 ? configured : self.paceFloor
+    const own = 'id' in self || all.length === 0 ? configured : self.minimumPace
     this.#pace = all.reduce((most, { pace }) => slowerPace(most, pace), own)
-    this.#tell(this.#timings(all))
+    this.#report(this.#timings(all))
   }
 
-  #tell (timings: readonly TimingOfNodes[]): void {
+  #report (timings: readonly TimingOfNodes[]): void {
     const { onEvent } = this.#options
     const { heartbeatMs, failureTimeoutMs } = this.#pace
     const differs = timings.length > 1
     const now = differs ? `${heartbeatMs} ${failureTimeoutMs}` : AGREED
-    if (now === this.#told || !this.#mayTell()) return
-    this.#told = now
+    if (now === this.#reported || !this.#mayReport()) return
+    this.#reported = now
     if (differs) onEvent({ type: 'timing-differs', heartbeatMs, failureTimeoutMs, timings })
     else onEvent({ type: 'timing-agrees', heartbeatMs, failureTimeoutMs })
   }
 
-  #mayTell (): boolean {
+  #mayReport (): boolean {
     const nowMs = this.#options.clock.monotonicMs()
-    this.#toldAtMs = this.#toldAtMs.filter(atMs => nowMs - atMs < intervals.timingToldMs)
-    if (this.#toldAtMs.length >= intervals.timingToldTimes) return false
-    this.#toldAtMs.push(nowMs)
+    this.#reportedAtMs = this.#reportedAtMs.filter(atMs => nowMs - atMs < intervals.timingToldMs)
+    if (this.#reportedAtMs.length >= intervals.timingToldTimes) return false
+    this.#reportedAtMs.push(nowMs)
     return true
   }
 
-  /** The configurations of the nodes in view, each once. */
+  /** The distinct configurations of the nodes in view. */
   #timings (members: readonly Member[]): TimingOfNodes[] {
     const { configured, self } = this.#options
     const nodes = members.map(({ id, pace }) => ({ id, pace }))

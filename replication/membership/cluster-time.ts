@@ -21,7 +21,7 @@
  *                         machine that comes back under ever new names has one vote
  */
 import type { SharedTime } from '../../engine/base/hlc.js'
-import { goneByMs, type Clock } from '../../engine/ports.js'
+import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import type { Limits } from '../../engine/limits.js'
 import { intervals, type Pace } from '../../engine/timing.js'
 import type { Heartbeat } from './heartbeat.js'
@@ -29,23 +29,29 @@ import type { Heartbeat } from './heartbeat.js'
 export interface ClusterTimeOptions {
   readonly clock: Clock
   readonly limits: Pick<Limits, 'maxMembers' | 'maxNodesNamed'>
-  /** The name of this node; a client has none, and its own clock does not count. */
+  /** The name of this node. Undefined for a client, whose own clock does not count. */
   readonly self: string | undefined
-  /** By which nodes are judged now. */
+  /** The heartbeat interval that currently applies. */
   readonly pace: () => Pick<Pace, 'heartbeatMs'>
 }
 
-interface HeardClock {
-  /** The time that each of its last heartbeats said, less the time that had gone by here. */
+interface PeerClock {
+  /**
+   * For each of its last heartbeats, the time that it carried minus the local elapsed time
+   * (elapsedWithSuspendMs).
+   */
   readonly offsetsMs: number[]
-  /** On the monotonic clock: a node that was heard before a suspension is not forgotten for it. */
+  /**
+   * The arrival of its last heartbeat. This uses the monotonic clock, so that a suspension of this
+   * machine does not expire the node.
+   */
   heardMs: number
 }
 
 export class ClusterTime implements SharedTime {
   readonly #options: ClusterTimeOptions
-  readonly #heard = new Map<string, HeardClock>()
-  /** From the time that has gone by here to that of the nodes; undefined where none was heard. */
+  readonly #heard = new Map<string, PeerClock>()
+  /** Cluster time minus local elapsed time. Undefined if no other node's clock is known. */
   #offsetMs: number | undefined
 
   constructor (options: ClusterTimeOptions) {
@@ -56,7 +62,7 @@ export class ClusterTime implements SharedTime {
     const { clock } = this.#options
     return this.#offsetMs === undefined
       ? clock.wallMs()
-      : goneByMs(this.#options.clock) + this.#offsetMs
+      : elapsedWithSuspendMs(this.#options.clock) + this.#offsetMs
   }
 
   get isShared (): boolean {
@@ -78,9 +84,10 @@ export class ClusterTime implements SharedTime {
   }
 
   /**
-   * A heartbeat of another node. It has no time if that node's clock shows an impossible one.
-   * @param waitedMs how long it may have waited while this process or its link stood still. There
-   *   may be hundreds of these, so none of them makes a clock look slower than it can be
+   * Takes the time from another node's heartbeat. It has none if that node's clock shows an
+   * impossible time.
+   * @param waitedMs how long the heartbeat may have been queued while this process or its link was
+   *   stalled. There may be hundreds of such heartbeats, and they must not make a clock appear slow
    */
   heard (
     id: string,
@@ -88,13 +95,13 @@ export class ClusterTime implements SharedTime {
     waitedMs = 0
   ): void {
     const { clock, self, limits: { maxMembers } } = this.#options
-    const saidMs = self === undefined ? timeMs ?? wallMs : wallMs
-    if (saidMs === undefined) return
+    const reportedMs = self === undefined ? timeMs ?? wallMs : wallMs
+    if (reportedMs === undefined) return
     const nowMs = clock.monotonicMs()
     const heard = this.#heard.get(id) ?? { offsetsMs: [], heardMs: nowMs }
-    const offsetMs = this.#offsetOf(id, saidMs - goneByMs(clock), waitedMs)
+    const offsetMs = this.#offsetOf(id, reportedMs - elapsedWithSuspendMs(clock), waitedMs)
     if (offsetMs === undefined) return
-    if (!this.#heard.has(id)) this.#forgetForerunner(offsetMs)
+    if (!this.#heard.has(id)) this.#forgetPredecessor(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
     heard.offsetsMs.push(offsetMs)
     if (heard.offsetsMs.length > intervals.clockBeats) heard.offsetsMs.shift()
@@ -103,35 +110,38 @@ export class ClusterTime implements SharedTime {
     this.look()
   }
 
-  /** The offset that counts of a heartbeat; undefined where its wait may be why it looks slow. */
-  #offsetOf (id: string, saidMs: number, waitedMs: number): number | undefined {
-    if (waitedMs === 0) return saidMs
+  /**
+   * The offset to use for a heartbeat. Undefined if it may only appear slow because it was queued.
+   */
+  #offsetOf (id: string, reportedMs: number, waitedMs: number): number | undefined {
+    if (waitedMs === 0) return reportedMs
     const leastMs = this.#leastOldOffsetMs(id)
-    if (saidMs >= leastMs) return saidMs
-    // No wait explains a day. A busy node would go by its own clock for as long as it is in doubt.
-    return !this.#heard.has(id) && saidMs + waitedMs < leastMs ? saidMs + waitedMs : undefined
+    if (reportedMs >= leastMs) return reportedMs
+    // A new clock that is slower than queueing can explain still counts. Otherwise a busy node
+    // would use its own clock for as long as its heartbeats may be stale.
+    return !this.#heard.has(id) && reportedMs + waitedMs < leastMs ? reportedMs + waitedMs : undefined
   }
 
   /**
-   * Below this offset a heartbeat that may be old does not count. Its node may have come and gone
-   * meanwhile, and then no new heartbeat puts it right. A client that has heard no node has no
-   * better time.
+   * The smallest offset that is accepted from a possibly stale heartbeat. Its node may have joined
+   * and left during the stall, and then no fresh heartbeat would correct a slow value. A client
+   * that knows no node's clock accepts any offset, since it has no better time.
    */
   #leastOldOffsetMs (id: string): number {
     const { clock, self } = this.#options
     const heard = this.#heard.get(id)
     if (heard !== undefined) return Math.max(...heard.offsetsMs)
     if (self === undefined && !this.isShared) return -Infinity
-    return this.nowMs() - goneByMs(clock) - intervals.clockAgreesMs
+    return this.nowMs() - elapsedWithSuspendMs(clock) - intervals.clockAgreesMs
   }
 
   /**
-   * Forgets the silent clock that is nearest to that of a newcomer, if it may be the same one: it
-   * shows the same time, or is nearer to the newcomer than to the others. A newcomer listens for
-   * longer than a heartbeat, so its last life has been silent for that long. A node that was only
-   * late counts again with its next heartbeat.
+   * Forgets the silent clock that is closest to a new node's clock, if both may be the same
+   * machine: it shows the same time, or is closer to the new clock than to cluster time. A joining
+   * node listens for longer than a heartbeat interval, so its previous incarnation has been silent
+   * for at least that long. A node that was merely late counts again with its next heartbeat.
    */
-  #forgetForerunner (offsetMs: number): void {
+  #forgetPredecessor (offsetMs: number): void {
     const { clock, pace } = this.#options
     const silentSinceMs = clock.monotonicMs() - pace().heartbeatMs
     let nearest: { readonly id: string, readonly apartMs: number } | undefined
@@ -147,7 +157,10 @@ export class ClusterTime implements SharedTime {
     if (nearest !== undefined) this.#heard.delete(nearest.id)
   }
 
-  /** Call it now and then: old clocks are forgotten, and this process's own may have been set. */
+  /**
+   * Recomputes the median. Call this periodically: silent clocks expire, and the local clock may
+   * have been set.
+   */
   look (): void {
     const { clock, self } = this.#options
     const nowMs = clock.monotonicMs()
@@ -160,7 +173,7 @@ export class ClusterTime implements SharedTime {
     }
     const heard = [...this.#heard.values()]
     const offsetsMs = heard.map(({ offsetsMs: last }) => Math.max(...last))
-    if (self !== undefined) offsetsMs.push(clock.wallMs() - goneByMs(this.#options.clock))
+    if (self !== undefined) offsetsMs.push(clock.wallMs() - elapsedWithSuspendMs(this.#options.clock))
     offsetsMs.sort((a, b) => a - b)
     this.#offsetMs = offsetsMs[(offsetsMs.length - 1) >>> 1]
   }

@@ -1,70 +1,72 @@
 /**
- * Everything that the network has told a process of others, until the process has taken it in.
+ * The queue of membership work, and the detection of stalls in this process.
  *
- * Heartbeats answer a hello, so those of hundreds of nodes arrive at one time, and many nodes fall
- * silent together where a network breaks. The work on them is shared out among turns of the event
- * loop. It has a budget of its own there: a node that is busy with reads must not take others for
- * gone (SPEC B6).
+ * Hundreds of heartbeats can arrive at once in reply to a hello, and many nodes fall silent
+ * together if the network breaks. So this work is spread over time slices. It has its own budget,
+ * because a node that is busy with reads must not declare others failed (SPEC B6).
  *
- * A process that stood still (suspended, collected, busy) wakes to timers that are long due and to
- * heartbeats that it has not read yet. So silence is judged only after everything that the network
- * had for this process has been read (SPEC R15): a flush is answered behind all of it.
+ * A process that was stalled (suspended, collecting garbage, or busy) wakes up with overdue timers
+ * and unread heartbeats. So silence is checked only after everything that the network had for this
+ * process has been read (SPEC R15). A flush ensures that, because its reply arrives behind all of
+ * it.
  *
- * Heartbeats that come after a time without any are in doubt until a flush is answered, whether the
- * process stood still or its link: the connection may have broken long ago, and they are then of
- * before that (SPEC R19). A node hears its own heartbeats, so no peer can cause such a time.
+ * Heartbeats that arrive after a gap are suspect until a flush completes, whether the process or
+ * its link was stalled. The connection may have broken long ago, and they may predate that (SPEC
+ * R19). A node receives its own heartbeats, so no peer can cause such a gap.
  */
-import { goneByMs, type Ports } from '../../engine/ports.js'
+import { elapsedWithSuspendMs, type Ports } from '../../engine/ports.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { heardLatelyMs, intervals, sweepIntervalMs, type Pace } from '../../engine/timing.js'
-import { Turns } from '../../engine/turns.js'
+import { recentlySeenMs, intervals, sweepIntervalMs, type Pace } from '../../engine/timing.js'
+import { TimeSlicer } from '../../engine/turns.js'
 import type { Transport } from '../transport/transport.js'
 
-export interface HearingOptions {
+export interface HeartbeatQueueOptions {
   readonly transport: Pick<Transport, 'flush'>
   readonly ports: Pick<Ports, 'clock' | 'timers'>
-  /** By which nodes are judged now. */
+  /** The heartbeat interval and failure timeout that currently apply. */
   readonly pace: () => Pace
-  /** Pieces of work that wait: one more is done at once. */
+  /** The most queued tasks. If the queue is full, a new task runs at once. */
   readonly maxWaiting: number
   /**
-   * Is told before the first heartbeat after none for longer than the failure timeout, and when the
-   * last one had arrived (goneByMs).
+   * Called before the first heartbeat after a gap longer than the failure timeout, with the time at
+   * which the last one arrived (elapsedWithSuspendMs).
    */
   readonly onWake: (sinceMs: number) => void
-  /** Is told what work or a call back threw. */
+  /** Receives exceptions thrown by tasks and callbacks. */
   readonly onFailure: (error: unknown) => void
 }
 
-export class Hearing {
-  readonly #options: HearingOptions
-  readonly #turns: Turns
-  /** The work that waits, in its order, and since when on the monotonic clock. */
+export class HeartbeatQueue {
+  readonly #options: HeartbeatQueueOptions
+  readonly #turns: TimeSlicer
+  /** The queued tasks in order, each with the time at which it was queued (monotonic clock). */
   readonly #waiting = new Map<() => void, number>()
-  /** How often the work that waited was dropped. */
+  /** Incremented to cancel all queued tasks. */
   #drops = 0
-  /** When the last heartbeat arrived, or the connection came back (goneByMs). */
+  /** When the last heartbeat arrived, or the connection came back (elapsedWithSuspendMs). */
   #arrivedMs: number
-  /** Since when none had arrived, until the network has answered after that. */
-  #doubt: { readonly sinceMs: number, isAsked: boolean } | undefined
-  /** Whether that was for longer than the failure timeout. */
+  /**
+   * Set after a gap in the heartbeats, until a flush completes. `sinceMs` is the start of the gap.
+   */
+  #gap: { readonly sinceMs: number, isAsked: boolean } | undefined
+  /** Whether that gap was longer than the failure timeout. */
   #hasWoken = false
-  /** The times without any heartbeat that are over. */
+  /** The total length of the past periods without any heartbeat. */
   #deafMs = 0
   #isCatchingUp = false
   #closed = false
 
-  constructor (options: HearingOptions) {
+  constructor (options: HeartbeatQueueOptions) {
     this.#options = options
-    this.#turns = new Turns(options.ports)
-    this.#arrivedMs = goneByMs(options.ports.clock)
+    this.#turns = new TimeSlicer(options.ports)
+    this.#arrivedMs = elapsedWithSuspendMs(options.ports.clock)
   }
 
-  /** A heartbeat has arrived: the work on it is taken as any other. */
+  /** Notes that a heartbeat has arrived, and queues the work for it. */
   arrived (work: () => void): void {
     const sinceMs = this.#arrivedMs
     const wasDeaf = this.isDeaf
-    this.#doubtIfLate()
+    this.#detectGap()
     if (wasDeaf) {
       this.#hasWoken = true
       this.#deafMs += this.#arrivedMs - sinceMs
@@ -74,11 +76,12 @@ export class Hearing {
   }
 
   /**
-   * For how long in all this node could hear nobody: it had no connection, or not even its own
-   * heartbeats came for longer than the failure timeout. That time is no absence (SPEC R22).
+   * The total time during which this node received nothing: it had no connection, or not even its
+   * own heartbeats arrived for longer than the failure timeout. This time does not count towards
+   * the absence of a store (SPEC R22).
    */
   get deafMs (): number {
-    return this.#deafMs + (this.isDeaf ? goneByMs(this.#options.ports.clock) - this.#arrivedMs : 0)
+    return this.#deafMs + (this.isDeaf ? elapsedWithSuspendMs(this.#options.ports.clock) - this.#arrivedMs : 0)
   }
 
   get arrivedMs (): number {
@@ -88,53 +91,56 @@ export class Hearing {
   /** Whether no heartbeat has come for longer than the failure timeout. */
   get isDeaf (): boolean {
     const { ports: { clock }, pace } = this.#options
-    return goneByMs(clock) - this.#arrivedMs > pace().failureTimeoutMs
+    return elapsedWithSuspendMs(clock) - this.#arrivedMs > pace().failureTimeoutMs
   }
 
-  /** Whether heartbeats that are read now may have waited for longer than the failure timeout. */
+  /**
+   * Whether the heartbeats being read now may have been queued for longer than the failure timeout.
+   */
   get isWaking (): boolean {
-    return this.#hasWoken && this.#doubt !== undefined
+    return this.#hasWoken && this.#gap !== undefined
   }
 
-  /** How long they may have waited then; else 0. */
+  /** How long those heartbeats may have been queued. 0 unless `isWaking`. */
   get waitedMs (): number {
-    const sinceMs = this.isWaking ? this.#doubt?.sinceMs : undefined
-    return sinceMs === undefined ? 0 : goneByMs(this.#options.ports.clock) - sinceMs
+    const sinceMs = this.isWaking ? this.#gap?.sinceMs : undefined
+    return sinceMs === undefined ? 0 : elapsedWithSuspendMs(this.#options.ports.clock) - sinceMs
   }
 
-  #doubtIfLate (): void {
+  #detectGap (): void {
     const pace = this.#options.pace()
-    const nowMs = goneByMs(this.#options.ports.clock)
-    if (nowMs - this.#arrivedMs > heardLatelyMs(pace)) {
+    const nowMs = elapsedWithSuspendMs(this.#options.ports.clock)
+    if (nowMs - this.#arrivedMs > recentlySeenMs(pace)) {
       this.#hasWoken = this.isWaking
-      this.#doubt = { sinceMs: this.#doubt?.sinceMs ?? this.#arrivedMs, isAsked: false }
+      this.#gap = { sinceMs: this.#gap?.sinceMs ?? this.#arrivedMs, isAsked: false }
     }
     this.#arrivedMs = nowMs
-    const doubt = this.#doubt
-    if (doubt === undefined || doubt.isAsked) return
-    doubt.isAsked = true
+    const gap = this.#gap
+    if (gap === undefined || gap.isAsked) return
+    gap.isAsked = true
     this.afterAll(sweepIntervalMs(pace), hasAnswered => {
-      doubt.isAsked = false
-      if (hasAnswered && this.#doubt === doubt) this.#doubt = undefined
+      gap.isAsked = false
+      if (hasAnswered && this.#gap === gap) this.#gap = undefined
     })
   }
 
   /**
-   * The connection had broken. Where anything is in doubt, the work that waits is not done:
-   * heartbeats may get lost, and the next sweep comes.
-   * @returns since when all that was heard may be old (goneByMs); Infinity where nothing is
+   * Call this after a reconnect. If heartbeats are suspect, the queued tasks are dropped. That is
+   * safe, because heartbeats may be lost anyway, and the next sweep repeats the rest.
+   * @returns the time since which all received heartbeats may be stale (elapsedWithSuspendMs);
+   *   Infinity if none is
    */
   dropDoubted (): number {
-    const { sinceMs = Infinity } = this.#doubt ?? {}
-    if (this.#doubt !== undefined) this.#drops++
-    this.#doubt = undefined
-    const nowMs = goneByMs(this.#options.ports.clock)
+    const { sinceMs = Infinity } = this.#gap ?? {}
+    if (this.#gap !== undefined) this.#drops++
+    this.#gap = undefined
+    const nowMs = elapsedWithSuspendMs(this.#options.ports.clock)
     this.#deafMs += nowMs - this.#arrivedMs
     this.#arrivedMs = nowMs
     return sinceMs
   }
 
-  /** Does a piece of work at once, or in the first turn that has room for it, in their order. */
+  /** Runs a task at once, or in order in the first time slice that has time left. */
   take (work: () => void): void {
     const { maxWaiting, ports: { clock }, onFailure } = this.#options
     if (this.#waiting.size >= maxWaiting) {
@@ -147,13 +153,16 @@ export class Hearing {
     }
     this.#waiting.set(once, clock.monotonicMs())
     void this.#turns.run(() => {
-      if (!this.#waiting.has(once)) return // it was overdue
+      if (!this.#waiting.has(once)) return // it was overdue, and has already run
       once()
       this.takeOverdue()
     }).catch(onFailure)
   }
 
-  /** A busy node may have fewer turns than heartbeats come, and time for one in each. */
+  /**
+   * Runs tasks that have waited for a heartbeat interval. On a busy node, heartbeats may arrive
+   * faster than time slices, and a slice may have time for only one.
+   */
   takeOverdue (): void {
     const { ports: { clock }, pace } = this.#options
     let left = intervals.overdueBeatsAtOnce
@@ -164,53 +173,53 @@ export class Hearing {
   }
 
   /**
-   * Calls back once what has arrived is read; where the network does not answer, after `patienceMs`
-   * all the same. While it waits, another call is dropped: the first one serves both.
-   * @param call is told whether the network answered
+   * Calls back once all that has arrived is processed, or after `timeoutMs` if the network does not
+   * reply. Further calls are ignored while one is pending.
+   * @param call receives whether the network replied
    */
-  caughtUp (patienceMs: number, call: (hasAnswered: boolean) => void): void {
+  caughtUp (timeoutMs: number, call: (hasAnswered: boolean) => void): void {
     if (this.#isCatchingUp) return
     this.#isCatchingUp = true
-    this.afterAll(patienceMs, hasAnswered => {
+    this.afterAll(timeoutMs, hasAnswered => {
       this.#isCatchingUp = false
       call(hasAnswered)
     })
   }
 
-  /** As caughtUp, for each call. */
-  afterAll (patienceMs: number, call: (hasAnswered: boolean) => void): void {
-    void this.readAll(patienceMs).then(hasAnswered => {
+  /** Like caughtUp, but no call is ignored. */
+  afterAll (timeoutMs: number, call: (hasAnswered: boolean) => void): void {
+    void this.readAll(timeoutMs).then(hasAnswered => {
       if (!this.#closed) call(hasAnswered)
     }).catch(this.#options.onFailure)
   }
 
   /**
-   * Resolves once everything that has arrived is read, or by then if the network does not answer
-   * within `patienceMs`. A wait that took twice as long begins anew: the process stood still in it,
+   * Resolves once all that has arrived is processed. It waits at most `timeoutMs` for the network
+   * to reply. If the wait took twice that long, it starts again, because the process was stalled
    * and more has arrived.
-   * @returns whether the network answered in that time
+   * @returns whether the network replied in time
    */
-  async readAll (patienceMs: number): Promise<boolean> {
+  async readAll (timeoutMs: number): Promise<boolean> {
     const { clock } = this.#options.ports
     for (let tries = 1;; tries++) {
-      const askedMs = goneByMs(clock)
-      const hasAnswered = await this.#readOnce(patienceMs)
-      const stoodStill = goneByMs(clock) - askedMs > 2 * patienceMs
-      if (!stoodStill || this.#closed || tries === intervals.hearingTries) return hasAnswered
+      const askedMs = elapsedWithSuspendMs(clock)
+      const hasAnswered = await this.#readOnce(timeoutMs)
+      const wasStalled = elapsedWithSuspendMs(clock) - askedMs > 2 * timeoutMs
+      if (!wasStalled || this.#closed || tries === intervals.hearingTries) return hasAnswered
     }
   }
 
-  async #readOnce (patienceMs: number): Promise<boolean> {
+  async #readOnce (timeoutMs: number): Promise<boolean> {
     const { transport, ports: { timers } } = this.#options
     let hasAnswered = false
     const flushed = async (): Promise<void> => {
       await transport.flush()
       hasAnswered = true
     }
-    await settledWithin(flushed(), timers, patienceMs)
-    // A later answer may follow heartbeats that wait behind this call.
+    await settledWithin(flushed(), timers, timeoutMs)
+    // Read this now: a later reply may follow heartbeats that are queued behind this call.
     const wasInTime = hasAnswered
-    await this.#turns.run(() => {}) // behind the work that waits
+    await this.#turns.run(() => {}) // waits for the queued tasks
     return wasInTime
   }
 

@@ -15,14 +15,14 @@ import { historyWithin } from '../../engine/topology/generations.js'
 const HeldTuple = v.tuple([v.number(), v.number(), v.string(), v.string(), v.picklist(PHASES)])
 
 /** A time that a wall clock can show, in milliseconds since 1970. */
-const ShownTime = v.pipe(v.number(), v.minValue(0), v.maxValue(8.64e15))
-const ClockTime = v.fallback(v.optional(ShownTime), undefined)
+const ValidTime = v.pipe(v.number(), v.minValue(0), v.maxValue(8.64e15))
+const ClockTime = v.fallback(v.optional(ValidTime), undefined)
 
 const Rate = v.pipe(v.number(), v.minValue(0), v.maxValue(Number.MAX_SAFE_INTEGER))
 
 /**
- * For dashboards only, which keep the history and the events of the cluster without asking for
- * them. The meanings are those of the status of a cache.
+ * Stats for dashboards only, so that they can keep the history and the events of the cluster
+ * without polling. The values mean the same as in the status of a cache.
  */
 export type CacheStats = [
   writesPerSecond: number,
@@ -33,35 +33,43 @@ export type CacheStats = [
 ]
 const CacheStats = v.tuple([Rate, Rate, v.count, v.boolean(), v.boolean()])
 
-/** The schema of a heartbeat under these bounds. */
+/** The schema of a heartbeat, for the given limits. */
 export function heartbeatSchema (limits: Limits) {
   const CacheState = v.object({
     shards: v.number(),
     groups: v.number(),
     replicas: v.number(),
-    /** As in CacheShape. */
+    /** See CacheShape. */
     revision: ClockTime,
-    /** As in TopologyShape. Left out for none. */
+    /** See TopologyShape. Absent if there was no split. */
     history: v.optional(historyWithin(limits)),
-    /** Its store begins no split after that history (merge-consent.ts). Left out for no. */
+    /**
+     * Whether its store will start no split after that history (merge-consent.ts). Absent means no.
+     */
     mayMerge: v.optional(v.boolean()),
-    /** Its last commit has failed, or hangs. Told of a shared cache only (regions/election.ts). */
+    /**
+     * Whether its last commit has failed or hangs. Sent only for a cache that regions share
+     * (regions/election.ts).
+     */
     isStoreFailing: v.optional(v.boolean()),
     stats: v.fallback(v.optional(CacheStats), undefined),
-    /** Where the node keeps the cache, and when it opened that. */
+    /** The node's store for this cache, and when the node opened it. */
     store: v.object({ id: v.string(), durable: v.boolean(), openedMs: ClockTime }),
     /** Whether the store has everything that this heartbeat reports. */
     isStored: v.boolean(),
-    /** Whether the store has what the node has fetched: before that it replaces no other store. */
+    /**
+     * Whether the store has committed what the node has fetched. Until then it replaces no other
+     * store.
+     */
     keepsFetched: v.boolean(),
-    /** How often consumers are to say that they run. Left out where it is intervals.maxAliveMs. */
+    /** How often consumers should send a keep-alive. Absent if it is intervals.maxAliveMs. */
     aliveMs: v.optional(v.pipe(v.count, v.minValue(1))),
     /**
-     * While the node has entries of its last life in groups that are not proven: the names of the
-     * stores that were out of view when that life ended, and may lack much of it. Left out where
-     * there is none.
+     * Set while the node has entries from its previous incarnation in groups that are not in sync.
+     * It lists the short ids of the stores that were out of view when that incarnation ended, and
+     * that may lack many of these entries. Absent if there is no such store.
      */
-    broughtWithout: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxRosterStores))),
+    broughtWithout: v.optional(v.pipe(v.bytes, v.maxLength(INCARNATION_BYTES * limits.maxRosterStores))),
     /**
      * [placement group, last published sequence, digest of the shards, digest of the committed
      * cursors, phase]
@@ -71,43 +79,43 @@ export function heartbeatSchema (limits: Limits) {
   return v.object({
     incarnation: v.number(),
     /**
-     * When this life of the node began, by its wall clock, or just after the life before it where
-     * that is later: of two processes under one name the later one has it.
+     * When this incarnation started, by its wall clock, or just after the previous incarnation if
+     * that is later. Of two processes with one name, the one that started later keeps the name.
      */
     beganMs: v.number(),
     /**
-     * When the last process of each name began that is about to join: it has to begin later. Left
-     * out if none is. Times that no clock shows count as left out.
+     * For each node that is about to join, when the previous process with its name started. The new
+     * one must announce a later start. Absent if no node is joining, or if a time is invalid.
      */
-    began: v.fallback(v.optional(v.record(v.string(), ShownTime)), undefined),
+    began: v.fallback(v.optional(v.record(v.string(), ValidTime)), undefined),
     /**
-     * How many this life of the node has sent: one that comes late does not take the place of a
-     * later one.
+     * The sequence number within this incarnation, so that a delayed heartbeat cannot replace a
+     * newer one.
      */
     count: v.count,
     leaving: v.boolean(),
-    /** The names of the process lives that the node hears. */
-    hears: v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers)),
+    /** The short ids of the incarnations whose heartbeats this node receives. */
+    hears: v.pipe(v.bytes, v.maxLength(INCARNATION_BYTES * limits.maxMembers)),
     zone: v.optional(v.string()),
     host: v.optional(v.string()),
     weight: v.number(),
-    /** Values out of range are brought into it. */
+    /** Values out of range are clamped. */
     timing: v.pipe(
       v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.number() }),
-      v.transform((said): Pace => boundedPace(said))
+      v.transform((reported): Pace => boundedPace(reported))
     ),
     /**
-     * The time on the wall clock of the node, in milliseconds since 1970. A time that no clock
-     * shows is read as undefined, so that a broken clock does not make its node look silent.
+     * The node's wall clock, in milliseconds since 1970. An impossible time is read as undefined,
+     * so that a broken clock does not make its node appear silent.
      */
     wallMs: ClockTime,
-    /** The time that all nodes agree on, as this one knows it. Read as wallMs is. */
+    /** Cluster time, as this node knows it. An impossible time is read as undefined. */
     timeMs: ClockTime,
     caches: v.record(v.string(), CacheState),
     /**
-     * The caches that the node runs without, and of which it has a store that nobody uses, each
-     * with the id of that store. Left out by nodes whose program opens the stores: they do not
-     * know.
+     * The caches that the node does not run but has an offline store of, each with the id of that
+     * store. Absent if the program opens the stores itself, because the node does not know them
+     * then.
      */
     shelved: v.fallback(
       v.optional(
@@ -120,11 +128,14 @@ export function heartbeatSchema (limits: Limits) {
 export type Heartbeat = v.InferOutput<ReturnType<typeof heartbeatSchema>>
 export type CacheState = Heartbeat['caches'][string]
 
-/** A node says its name, so that another process of that name hears of it; a client has none. */
+/**
+ * A node sends its name, so that another process with that name notices the conflict. A client has
+ * none.
+ */
 export const Hello = v.object({
   id: v.optional(v.string()),
   incarnation: v.optional(v.number()),
-  /** The nodes that are asked. Left out where all are. */
+  /** The nodes that should reply. Absent for all nodes. */
   of: v.optional(v.array(v.string()))
 })
 
@@ -135,49 +146,51 @@ export interface HeldGroup {
   readonly phase: Phase
 }
 
-/** One process life of a node. Under one name there may be two for a while. */
-export interface NodeLife {
+/** One incarnation of a node. Under one name there may be two for a while. */
+export interface NodeIncarnation {
   readonly id: string
   readonly incarnation: number
 }
 
-/** When a process began, among others of the same name. */
+/** The start of a process, which orders it among processes with the same name. */
 export interface NodeStart {
   readonly incarnation: number
   /** By its wall clock, or just after the process before it if that is later. */
   readonly beganMs: number
 }
 
-/** Whether `a` began after `b`, of two processes under one name (SPEC R17). */
+/** Whether `a` started after `b`, for two processes with the same name (SPEC R17). */
 export function beganLater (a: NodeStart, b: NodeStart): boolean {
   const laterMs = a.beganMs - b.beganMs
   return laterMs === 0 ? a.incarnation > b.incarnation : laterMs > 0
 }
 
 /** A node as its last heartbeat described it. */
-export interface Member extends NodeLife, NodeStart {
+export interface Member extends NodeIncarnation, NodeStart {
   readonly zone?: string | undefined
   readonly host?: string | undefined
   readonly weight: number
-  /** By the time that has gone by here (goneByMs). */
+  /** When its last heartbeat arrived, in local elapsed time (elapsedWithSuspendMs). */
   readonly lastHeardMs: number
-  /** When it came, or came back, as lastHeardMs. */
+  /** When it joined or returned (elapsedWithSuspendMs). */
   readonly cameMs?: number
   /**
-   * Whether it has come just now and does not hear all others that are in view: it may come from
-   * the other side of a cut, and say that it is ready because of that. Those that it does not hear
-   * after a heartbeat it does not hear at all.
+   * Whether it has just appeared and does not yet see all members of this view. It may come from
+   * the other side of a partition, and report itself ready only for that reason. This lasts for one
+   * heartbeat interval at most: a node that it has not seen by then is one that it cannot reach.
    */
   readonly isApart?: boolean
-  /** Whether it says that it does not hear the node which keeps this view. */
+  /** Whether it reports that it receives no heartbeats from this node. */
   readonly isDeaf?: boolean
-  /** How many nodes it says that it hears. */
-  readonly heardNodes: number
-  /** Of its heartbeats. */
+  /** The number of nodes whose heartbeats it reports receiving. */
+  readonly visibleNodes: number
+  /** The sequence number of its last heartbeat. */
   readonly count: number
   /** The timing it is configured with. */
   readonly pace: Pace
-  /** The caches that it has a store of and runs without, if it says so; each with that store. */
+  /**
+   * The caches that it has an offline store of, each with the id of that store, if it reports them.
+   */
   readonly shelved?: ReadonlyArray<readonly [cache: string, store: string]> | undefined
   readonly caches: Readonly<
     Record<string, Omit<CacheState, 'held'> & { readonly held: ReadonlyMap<number, HeldGroup> }>
@@ -189,21 +202,21 @@ export function cachesRunBy (nodes: Iterable<{ readonly caches: object }>): stri
   return [...new Set([...nodes].flatMap(({ caches }) => Object.keys(caches)))].sort()
 }
 
-/** @param nowMs when the heartbeat arrived (goneByMs) */
-export function memberOf (id: string, beat: Heartbeat, nowMs: number): Member {
+/** @param nowMs when the heartbeat arrived (elapsedWithSuspendMs) */
+export function memberOf (id: string, heartbeat: Heartbeat, nowMs: number): Member {
   return {
     id,
-    incarnation: beat.incarnation,
-    beganMs: beat.beganMs,
-    zone: beat.zone,
-    host: beat.host,
-    weight: beat.weight,
+    incarnation: heartbeat.incarnation,
+    beganMs: heartbeat.beganMs,
+    zone: heartbeat.zone,
+    host: heartbeat.host,
+    weight: heartbeat.weight,
     lastHeardMs: nowMs,
-    heardNodes: beat.hears.length / LIFE_BYTES,
-    count: beat.count,
-    pace: beat.timing,
-    shelved: beat.shelved,
-    caches: cachesOf(beat.caches)
+    visibleNodes: heartbeat.hears.length / INCARNATION_BYTES,
+    count: heartbeat.count,
+    pace: heartbeat.timing,
+    shelved: heartbeat.shelved,
+    caches: cachesOf(heartbeat.caches)
   }
 }
 
@@ -220,38 +233,46 @@ export function cachesOf (states: Heartbeat['caches']): Member['caches'] {
   return caches
 }
 
-/** Of a process life that a node hears, as its heartbeats say it. */
-const LIFE_BYTES = 2
+/** The size of the short id that stands for an incarnation in a heartbeat. */
+const INCARNATION_BYTES = 2
 
-/** Of 65,536 pairs of lives two have one name: then a node from the other side is asked early. */
-export function nameOfLife (incarnation: number): number {
-  return incarnation % 2 ** (8 * LIFE_BYTES)
+/**
+ * The short id of an incarnation. One pair in 65,536 collides, and a node from the other side of a
+ * partition may then be asked too early.
+ */
+export function shortIdOf (incarnation: number): number {
+  return incarnation % 2 ** (8 * INCARNATION_BYTES)
 }
 
-export function bytesOfLives (incarnations: Iterable<number>): Uint8Array {
-  return new Uint8Array([...incarnations].flatMap(life => {
-    const name = nameOfLife(life)
+export function bytesOfIncarnations (incarnations: Iterable<number>): Uint8Array {
+  return new Uint8Array([...incarnations].flatMap(incarnation => {
+    const name = shortIdOf(incarnation)
     return [name >> 8, name & 0xff]
   }))
 }
 
-export function namesOfLives (bytes: Uint8Array): number[] {
+export function decodeShortIds (bytes: Uint8Array): number[] {
   const names: number[] = []
-  for (let at = 0; at + LIFE_BYTES <= bytes.length; at += LIFE_BYTES) {
+  for (let at = 0; at + INCARNATION_BYTES <= bytes.length; at += INCARNATION_BYTES) {
     names.push((bytes[at] as number) << 8 | bytes[at + 1] as number)
   }
   return names
 }
 
-/** Stores are named as lives are: where two have one name, a node waits for an exchange in vain. */
+/**
+ * Stores get short ids as incarnations do. After a collision, a node waits for a needless exchange.
+ */
 export function bytesOfStores (ids: Iterable<string>): Uint8Array {
-  return bytesOfLives([...ids].map(hash53))
+  return bytesOfIncarnations([...ids].map(hash53))
 }
 
-/** Whether a node brings entries of a life that had ended out of touch with this store. */
+/**
+ * Whether a node has recovered entries from an incarnation that ended out of contact with this
+ * store.
+ */
 export function wentOnWithout (
   { broughtWithout }: Pick<CacheState, 'broughtWithout'>,
   store: string
 ): boolean {
-  return namesOfLives(broughtWithout ?? new Uint8Array()).includes(nameOfLife(hash53(store)))
+  return decodeShortIds(broughtWithout ?? new Uint8Array()).includes(shortIdOf(hash53(store)))
 }

@@ -1,84 +1,99 @@
 /**
- * The nodes that this process lost sight of because it lost the network, or stood still. They are
- * there all the while, and may have taken writes of which this process knows nothing. Once it hears
- * again, others may ask this process before it has heard any of them (SPEC R19).
+ * The nodes that left the view because this process lost the network or was stalled. They may have
+ * been alive throughout, and may have accepted writes that this process lacks. Once it reconnects,
+ * it may get requests before it has received a heartbeat from any of them (SPEC R19).
  *
- *   lost --the network is back--> awaited --not heard in time--> gone
+ *   lost --the network is back--> awaited --no heartbeat in time--> gone
  *                 ^                  |
- *                 '--it is away again, and comes back
+ *                 '--the network is lost again, and comes back
  */
 import type { Ports, Timer } from '../../engine/ports.js'
 import type { Subscription, Transport } from '../transport/transport.js'
 import type { Member } from './heartbeat.js'
 
-export interface LostTouchOptions {
+export interface OutageTrackerOptions {
   readonly transport: Pick<Transport, 'onConnection'>
   readonly ports: Pick<Ports, 'clock' | 'timers'>
-  /** How long others are waited for while the network is back. */
-  readonly patienceMs: () => number
+  /** How long to wait for a lost member. Only time with a connection counts. */
+  readonly timeoutMs: () => number
   /**
-   * Heartbeats that had waited while this process or its link stood still are to count for
-   * nothing: they are of before the connection broke, and that may be long ago.
+   * Discards the heartbeats that were queued while this process or its link was stalled. They
+   * predate the connection loss, which may be long ago.
    */
   readonly disregardLate: () => void
   /** The members in view that are silent for longer than the failure timeout. */
   readonly silent: () => readonly Member[]
-  /** Whether its heartbeats arrive and cannot be read yet: its time begins anew then. */
+  /**
+   * Whether the member's heartbeats arrive but cannot be decoded yet. Its timeout then restarts.
+   */
   readonly isUnread: (member: Member) => boolean
-  /** The network is back, and these were not heard since they were lost; at least one. */
+  /**
+   * Called when the network is back, with the lost members that are still silent. There is at least
+   * one.
+   */
   readonly onBack: (members: readonly Member[]) => void
-  /** Calls back once everything that has arrived is read: heartbeats may be among it. */
+  /**
+   * Calls back once everything that has arrived is processed, since that may include heartbeats.
+   */
   readonly afterAll: (call: () => void) => void
-  /** These were not heard in time ... */
+  /** Called with the members that sent no heartbeat in time. */
   readonly onGone: (members: readonly Member[]) => void
-  /** ... and these had not had their time when the network was away again. */
+  /** Called with the members that are still awaited when the network is lost again. */
   readonly onAlone: (members: readonly Member[]) => void
 }
 
 interface LostMember {
   readonly member: Member
-  /** How long it has had a chance to be heard. */
+  /** How long it has been awaited while there was a connection. */
   waitedMs: number
 }
 
-export class LostTouch {
-  readonly #options: LostTouchOptions
+export class OutageTracker {
+  readonly #options: OutageTrackerOptions
   readonly #lost = new Map<string, LostMember>()
   readonly #subscription: Subscription
-  /** Set while there is a connection, and somebody is waited for since `#sinceMs`. */
+  /**
+   * Set while there is a connection and a member is awaited. The current wait began at `#sinceMs`.
+   */
   #timer: Timer | undefined
   #sinceMs = 0
 
-  constructor (options: LostTouchOptions) {
+  constructor (options: OutageTrackerOptions) {
     this.#options = options
     this.#subscription = options.transport.onConnection(connected => {
-      if (connected) this.#isBack()
-      else this.#isAway()
+      if (connected) this.#onReconnect()
+      else this.#onDisconnect()
     })
   }
 
-  #isBack (): void {
+  #onReconnect (): void {
     this.#options.disregardLate()
     this.wakes()
   }
 
-  /** This process hears again: also after it, or its link, stood still on one connection. */
+  /**
+   * Call this when heartbeats arrive again, after a reconnect or after a stall on the same
+   * connection.
+   */
   wakes (): void {
     for (const member of this.#options.silent()) this.add(member)
     if (this.#lost.size === 0) return
     this.#countWait()
-    this.#waitOn()
+    this.#startWait()
     this.#options.onBack(this.#members())
   }
 
-  /** Alone again, this process goes on with what it has: silence says nothing now. */
-  #isAway (): void {
+  /**
+   * The connection is lost again. Silence means nothing now, so this process goes on with what it
+   * has.
+   */
+  #onDisconnect (): void {
     if (this.#timer === undefined) return
     this.#countWait()
     this.#options.onAlone(this.#members())
   }
 
-  /** Adds the time since the last count to what each had, and stops the clock. */
+  /** Stops the timer, and adds the elapsed time to the wait of each member. */
   #countWait (): void {
     if (this.#timer === undefined) return
     this.#timer.cancel()
@@ -87,13 +102,13 @@ export class LostTouch {
     for (const lost of this.#lost.values()) lost.waitedMs += waitedMs
   }
 
-  #waitOn (): void {
+  #startWait (): void {
     if (this.#lost.size === 0) return
-    const { ports: { clock, timers }, patienceMs } = this.#options
+    const { ports: { clock, timers }, timeoutMs } = this.#options
     const longestMs = Math.max(...[...this.#lost.values()].map(({ waitedMs }) => waitedMs))
     this.#sinceMs = clock.monotonicMs()
     const timer = timers.after(
-      Math.max(0, patienceMs() - longestMs),
+      Math.max(0, timeoutMs() - longestMs),
       () =>
         this.#options.afterAll(() => {
           if (this.#timer === timer) this.#giveUp()
@@ -108,10 +123,10 @@ export class LostTouch {
       if (this.#options.isUnread(lost.member)) lost.waitedMs = 0
     }
     const gone = [...this.#lost.values()].filter(({ waitedMs }) =>
-      waitedMs >= this.#options.patienceMs()
+      waitedMs >= this.#options.timeoutMs()
     )
     for (const { member } of gone) this.#lost.delete(member.id)
-    this.#waitOn()
+    this.#startWait()
     if (gone.length > 0) this.#options.onGone(gone.map(({ member }) => member))
   }
 
@@ -119,14 +134,14 @@ export class LostTouch {
     return [...this.#lost.values()].map(({ member }) => member)
   }
 
-  /** A member was taken for gone while the network did not answer. */
+  /** Records a member that was declared failed while the network did not reply. */
   add (member: Member): void {
     const known = this.#lost.get(member.id)
     this.#lost.set(member.id, { member, waitedMs: known?.waitedMs ?? 0 })
   }
 
   /**
-   * Whether there is a connection, and the member still has time to be heard.
+   * Whether there is a connection, and the member still has time to send a heartbeat.
    * @param id default: any member
    */
   isAwaited (id?: string): boolean {

@@ -6,36 +6,39 @@
  * Views may differ between processes for a while, which CRDTs make harmless. No view elects or
  * locks anything.
  */
-import { goneByMs, type Clock } from '../../engine/ports.js'
+import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import type { Pace } from '../../engine/timing.js'
 import type { OnEvent } from '../events.js'
-import { beganLater, memberOf, nameOfLife, namesOfLives, type Heartbeat,
+import { beganLater, memberOf, shortIdOf, decodeShortIds, type Heartbeat,
   type Member } from './heartbeat.js'
 import { isSamePlace } from './placement.js'
 
-export type LeftFor = 'goodbye' | 'silent' | 'replaced'
+export type LeaveReason = 'goodbye' | 'silent' | 'replaced'
 
 export interface MembersOptions {
   readonly clock: Clock
   readonly maxMembers: number
-  /** The process that keeps this view, where that is a node which others can hear. */
+  /** The incarnation of this process, if it is a node that sends heartbeats. */
   readonly self: () => number | undefined
-  /** By which members are judged now. */
+  /** The heartbeat interval and failure timeout that currently apply. */
   readonly pace: () => Pace
-  /** Whether its heartbeats arrive and cannot be read yet: it is not taken for gone then. */
+  /**
+   * Whether the member's heartbeats arrive but cannot be decoded yet. It is not declared failed
+   * then.
+   */
   readonly isUnread: (member: Member) => boolean
   readonly onEvent: OnEvent
-  /** Called when a member has joined, left or changed its timing, before listeners hear of it. */
+  /** Called when a member has joined, left or changed its timing, before the other listeners. */
   readonly onChanged: () => void
-  /** `silentMs` is since its last heartbeat, Infinity where it joins. */
-  readonly onBeat: (member: Member, silentMs: number) => void
-  readonly onLeft: (member: Member, why: LeftFor) => void
+  /** `silentMs` is the time since its previous heartbeat, or Infinity if it has just joined. */
+  readonly onHeartbeat: (member: Member, silentMs: number) => void
+  readonly onLeft: (member: Member, why: LeaveReason) => void
 }
 
 export class Members {
   readonly #options: MembersOptions
   readonly #members = new Map<string, Member>()
-  /** Lives that ended a moment ago, and when: heartbeats of them may still be under way. */
+  /** Incarnations that have just ended, and when. Their heartbeats may still be in flight. */
   readonly #ended = new Map<string, number>()
   #changes = 0
 
@@ -48,42 +51,44 @@ export class Members {
   }
 
   /**
-   * How often a member joined, left, changed its place, had heard all others, entered another phase
-   * of a placement group, or published its first writes in one.
+   * Grows when a member joins, leaves, changes its zone, host or weight, or has seen all other
+   * members. It also grows when a member changes the phase of a placement group, or publishes its
+   * first writes in one.
    */
   get changes (): number {
     return this.#changes
   }
 
-  /** Takes a heartbeat. @returns why it was refused, if it was */
-  heard (id: string, beat: Heartbeat): 'too-many-members' | undefined {
-    const { clock, maxMembers, onEvent, onChanged, onBeat } = this.#options
+  /** Processes a heartbeat. @returns the reason if it is refused */
+  heard (id: string, heartbeat: Heartbeat): 'too-many-members' | undefined {
+    const { clock, maxMembers, onEvent, onChanged, onHeartbeat } = this.#options
     const known = this.#members.get(id)
-    if (beat.leaving) {
-      if (known?.incarnation === beat.incarnation) this.#leave(known, 'goodbye')
+    if (heartbeat.leaving) {
+      if (known?.incarnation === heartbeat.incarnation) this.#leave(known, 'goodbye')
       return undefined
     }
-    if (this.#ended.has(`${id} ${beat.incarnation}`)) return undefined
-    if (known !== undefined && known.incarnation !== beat.incarnation) {
-      if (!beganLater(beat, known)) return undefined // it hears of the later one, and gives way
+    if (this.#ended.has(`${id} ${heartbeat.incarnation}`)) return undefined
+    if (known !== undefined && known.incarnation !== heartbeat.incarnation) {
+      // An older process: it will see the newer one and give up the name.
+      if (!beganLater(heartbeat, known)) return undefined
       this.#leave(known, 'replaced')
     }
     const before = this.#members.get(id)
-    if (before !== undefined && beat.count <= before.count) return undefined
+    if (before !== undefined && heartbeat.count <= before.count) return undefined
     const joined = before === undefined
     if (joined && this.#members.size >= maxMembers) return 'too-many-members'
-    const nowMs = goneByMs(clock)
-    const member = { ...memberOf(id, beat, nowMs), ...this.#contactOf(id, beat, before, nowMs) }
+    const nowMs = elapsedWithSuspendMs(clock)
+    const member = { ...memberOf(id, heartbeat, nowMs), ...this.#contactOf(id, heartbeat, before, nowMs) }
     this.#members.set(id, member)
     const isSame = !joined && before.isApart === member.isApart && isSamePlace(before, member)
     if (!isSame || !sameHoldings(before, member)) this.#changes++
     if (joined) onEvent({ type: 'member-joined', node: id, incarnation: member.incarnation })
     if (joined || !samePace(before, member)) onChanged()
-    onBeat(member, joined ? Infinity : member.lastHeardMs - before.lastHeardMs)
+    onHeartbeat(member, joined ? Infinity : member.lastHeardMs - before.lastHeardMs)
     return undefined
   }
 
-  /** @param before the member as it was heard last */
+  /** @param before the member as of its previous heartbeat */
   #contactOf (
     id: string,
     { hears }: Heartbeat,
@@ -95,20 +100,23 @@ export class Members {
     const isBack = before === undefined || nowMs - before.lastHeardMs > failureTimeoutMs
     const cameMs = isBack ? nowMs : before.cameMs ?? nowMs
     const own = self()
-    const isDeaf = own !== undefined && !namesOfLives(hears).includes(nameOfLife(own))
-    const isApart = nowMs - cameMs < heartbeatMs && (isDeaf || !this.#hearsAll(id, hears))
+    const isDeaf = own !== undefined && !decodeShortIds(hears).includes(shortIdOf(own))
+    const isApart = nowMs - cameMs < heartbeatMs && (isDeaf || !this.#seesAll(id, hears))
     return { cameMs, isApart, isDeaf }
   }
 
-  #hearsAll (id: string, hears: Uint8Array): boolean {
-    const heard = new Set(namesOfLives(hears))
+  #seesAll (id: string, hears: Uint8Array): boolean {
+    const heard = new Set(decodeShortIds(hears))
     return [...this.#members.values()].every(other =>
-      other.id === id || heard.has(nameOfLife(other.incarnation))
+      other.id === id || heard.has(shortIdOf(other.incarnation))
     )
   }
 
-  /** No member counts as heard since then (goneByMs), until its next heartbeat. */
-  unheardSince (sinceMs: number): void {
+  /**
+   * Disregards the heartbeats that arrived after `sinceMs` (elapsedWithSuspendMs): their members
+   * count as silent since then.
+   */
+  markSilentSince (sinceMs: number): void {
     for (const member of [...this.#members.values()]) {
       if (member.lastHeardMs > sinceMs) {
         this.#members.set(member.id, { ...member, lastHeardMs: sinceMs })
@@ -116,43 +124,43 @@ export class Members {
     }
   }
 
-  /** The process lives of the members that were heard so short a time ago. */
-  heardWithin (ms: number): number[] {
-    const now = goneByMs(this.#options.clock)
+  /** The incarnations of the members that sent a heartbeat within the last `ms`. */
+  seenWithin (ms: number): number[] {
+    const now = elapsedWithSuspendMs(this.#options.clock)
     return [...this.#members.values()].filter(({ lastHeardMs }) => now - lastHeardMs <= ms)
       .map(({ incarnation }) => incarnation)
   }
 
   /** The members that were silent for longer than the failure timeout. */
   silent (failureTimeoutMs: number): Member[] {
-    const now = goneByMs(this.#options.clock)
+    const now = elapsedWithSuspendMs(this.#options.clock)
     return [...this.#members.values()].filter(({ lastHeardMs }) =>
       now - lastHeardMs > failureTimeoutMs
     )
   }
 
   /**
-   * Takes members for gone that were silent for longer than the failure timeout.
-   * @param inTurn is given the work on each of them
+   * Removes the members that were silent for longer than the failure timeout.
+   * @param inTurn schedules the work for each of them
    */
   sweep (failureTimeoutMs: number, inTurn: (work: () => void) => void): void {
-    const now = goneByMs(this.#options.clock)
+    const now = elapsedWithSuspendMs(this.#options.clock)
     for (const member of this.silent(failureTimeoutMs)) {
       inTurn(() => {
         if (this.#members.get(member.id) !== member || this.#options.isUnread(member)) return
         this.#leave(member, 'silent')
       })
     }
-    for (const [life, endedMs] of this.#ended) {
-      if (now - endedMs > failureTimeoutMs) this.#ended.delete(life)
+    for (const [incarnation, endedMs] of this.#ended) {
+      if (now - endedMs > failureTimeoutMs) this.#ended.delete(incarnation)
     }
   }
 
-  #leave (member: Member, why: LeftFor): void {
+  #leave (member: Member, why: LeaveReason): void {
     const { clock, onEvent, onChanged, onLeft } = this.#options
     const { id, incarnation } = member
     this.#members.delete(id)
-    if (why !== 'silent') this.#ended.set(`${id} ${incarnation}`, goneByMs(clock))
+    if (why !== 'silent') this.#ended.set(`${id} ${incarnation}`, elapsedWithSuspendMs(clock))
     this.#changes++
     onEvent({ type: 'member-left', node: id, incarnation, why })
     onChanged()

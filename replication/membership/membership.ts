@@ -4,50 +4,53 @@
  * and all of them what time it is (cluster-time.ts). A client listens and sends no heartbeats.
  * Messages and timers come in here, and are passed to these parts.
  */
-import { everyStep } from '../../engine/base/every-step.js'
+import { runAllSteps } from '../../engine/base/every-step.js'
 import type { Timer } from '../../engine/ports.js'
-import { heardLatelyMs, reunionMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
-import type { BackListener, BeatListener, ClusterContext, LeftListener, View } from '../contexts.js'
-import { BeatWire } from './beats/beat-wire.js'
+import { recentlySeenMs, resyncMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
+import type { BackListener, HeartbeatListener, ClusterContext, LeftListener, View } from '../contexts.js'
+import { HeartbeatWire } from './beats/beat-wire.js'
 import { ClusterPace } from './cluster-pace.js'
 import { ClusterTime } from './cluster-time.js'
 import { ClockWatch } from './clock-watch.js'
-import { bytesOfLives, type Heartbeat, type Member, type NodeLife } from './heartbeat.js'
-import { Hearing } from './hearing.js'
-import { LostTouch } from './lost-touch.js'
+import { bytesOfIncarnations, type Heartbeat, type Member, type NodeIncarnation } from './heartbeat.js'
+import { HeartbeatQueue } from './hearing.js'
+import { OutageTracker } from './lost-touch.js'
 import { Members } from './members.js'
-import { beginsMs, NameStarts } from './name-starts.js'
-import { OwnBeats, type OwnClient, type OwnNode } from './own-beats.js'
-import { OwnName } from './own-name.js'
+import { startTimeOf, StartTimes } from './name-starts.js'
+import { OwnHeartbeats, type OwnClient, type OwnNode } from './own-beats.js'
+import { NameGuard } from './own-name.js'
 
 export class Membership implements View {
   /** The time that the nodes agree on. */
   readonly time: ClusterTime
   readonly #context: ClusterContext
   readonly #self: OwnNode | undefined
-  readonly #wire: BeatWire
+  readonly #wire: HeartbeatWire
   readonly #members: Members
-  readonly #starts: NameStarts
+  readonly #starts: StartTimes
   readonly #pace: ClusterPace
   readonly #ownClock: ClockWatch
-  readonly #beats: OwnBeats
-  #name: OwnName | undefined
-  /** When this node began. Until it counts this is 0, before the start of any other process. */
+  readonly #heartbeats: OwnHeartbeats
+  #name: NameGuard | undefined
+  /**
+   * When this node started. It is 0 until its first heartbeat, and so earlier than any other
+   * process.
+   */
   #beganMs = 0
-  /** When the last process of this node's name began, as far as was told. */
+  /** When the previous process with this node's name started, as reported by peers. */
   #lastBeganMs: number | undefined
-  readonly #hearing: Hearing
-  readonly #lostTouch: LostTouch
-  /** Whether this process was out of touch when silence was judged last. */
+  readonly #queue: HeartbeatQueue
+  readonly #outages: OutageTracker
+  /** Whether this process was cut off at the last check for silent members. */
   #isCutOff = false
-  readonly #beatListeners = new Set<BeatListener>()
+  readonly #heartbeatListeners = new Set<HeartbeatListener>()
   readonly #leftListeners = new Set<LeftListener>()
   readonly #backListeners = new Set<BackListener>()
   #sweepTimer: Timer | undefined
   /** When the next sweep is due, by the monotonic clock. */
   #sweepAtMs = Infinity
   #ownChanges = 0
-  #beatCount = 0
+  #heartbeatCount = 0
   #closed = false
 
   constructor (context: ClusterContext, self: OwnNode | OwnClient) {
@@ -55,38 +58,38 @@ export class Membership implements View {
     const { messenger, subjects, limits, timing, ports, onEvent } = context
     this.#self = 'id' in self ? self : undefined
     this.#name = this.#ownName()
-    this.#starts = new NameStarts({ clock: ports.clock, limits })
+    this.#starts = new StartTimes({ clock: ports.clock, limits })
     const pace = (): Pace => this.pace
-    const isUnread = (life: NodeLife): boolean => this.#wire.unread.has(life)
-    this.#hearing = new Hearing({
+    const isUnread = (incarnation: NodeIncarnation): boolean => this.#wire.unread.has(incarnation)
+    this.#queue = new HeartbeatQueue({
       transport: messenger.transport,
       ports,
       pace,
       maxWaiting: limits.maxMembers,
       onWake: sinceMs => {
-        if (!this.#beats.beating) return // a client has no heartbeats of its own
-        this.#members.unheardSince(sinceMs) // also by one that had waited for its turn
-        this.#lostTouch.wakes()
+        if (!this.#heartbeats.beating) return // a client has no heartbeats of its own
+        this.#members.markSilentSince(sinceMs) // even if a queued heartbeat was processed since
+        this.#outages.wakes()
       },
       onFailure: error => onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
     this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id, pace })
     this.#ownClock = new ClockWatch({ clock: ports.clock, time: this.time, onEvent })
     this.#pace = new ClusterPace({ configured: timing, self, clock: ports.clock, onEvent })
-    this.#beats = new OwnBeats({ ports, timing, send: leaving => this.#send(leaving) })
+    this.#heartbeats = new OwnHeartbeats({ ports, timing, send: leaving => this.#send(leaving) })
     // Node.js reads megabytes from a socket before it runs timers again, and handling them can take
     // longer than the failure timeout. So heartbeats are read and sent between messages too.
     messenger.onMessage = () => {
-      this.#hearing.takeOverdue()
-      this.#beats.sendIfOverdue()
+      this.#queue.takeOverdue()
+      this.#heartbeats.sendIfOverdue()
     }
-    const tell = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
+    const notify = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
       for (const listener of this.#backListeners) listener(members, how)
     }
     this.#members = new Members({
       clock: ports.clock,
       maxMembers: limits.maxMembers,
-      self: () => this.#beats.beating ? this.#self?.incarnation : undefined,
+      self: () => this.#heartbeats.beating ? this.#self?.incarnation : undefined,
       pace,
       isUnread,
       onEvent,
@@ -94,40 +97,40 @@ export class Membership implements View {
         this.#pace.look(this.members.values())
         this.#sweepWithin(sweepIntervalMs(this.pace))
       },
-      onBeat: (member, silentMs) => {
-        this.#lostTouch.heard(member.id)
+      onHeartbeat: (member, silentMs) => {
+        this.#outages.heard(member.id)
         const joined = silentMs === Infinity
         const wasAway = silentMs > this.pace.failureTimeoutMs
-        if (wasAway) this.#wire.wholeNext()
-        if (joined) this.#beats.soon() // so that the newcomer knows this node at once
-        if (joined && this.#hearing.isWaking) tell('back')([member]) // it came meanwhile
-        for (const listener of this.#beatListeners) listener(member, { joined, wasAway })
+        if (wasAway) this.#wire.sendFullNext()
+        if (joined) this.#heartbeats.soon() // so that the newcomer knows this node at once
+        if (joined && this.#queue.isWaking) notify('back')([member]) // it joined during the stall
+        for (const listener of this.#heartbeatListeners) listener(member, { joined, wasAway })
       },
       onLeft: (member, why) => {
         if (why === 'silent') this.#starts.fellSilent(member)
-        if (why === 'silent' && this.#isCutOff) this.#lostTouch.add(member)
+        if (why === 'silent' && this.#isCutOff) this.#outages.add(member)
         messenger.nodeLeft(member.id)
         for (const listener of this.#leftListeners) listener(member, why)
       }
     })
-    this.#lostTouch = new LostTouch({
+    this.#outages = new OutageTracker({
       transport: messenger.transport,
       ports,
-      patienceMs: () => reunionMs(timing, this.pace),
-      disregardLate: () => this.#members.unheardSince(this.#hearing.dropDoubted()),
+      timeoutMs: () => resyncMs(timing, this.pace),
+      disregardLate: () => this.#members.markSilentSince(this.#queue.dropDoubted()),
       silent: () => this.#members.silent(this.pace.failureTimeoutMs),
       isUnread,
-      afterAll: call => this.#hearing.afterAll(sweepIntervalMs(this.pace), call),
-      onBack: tell('back'),
-      onGone: tell('gone'),
-      onAlone: tell('alone')
+      afterAll: call => this.#queue.afterAll(sweepIntervalMs(this.pace), call),
+      onBack: notify('back'),
+      onGone: notify('gone'),
+      onAlone: notify('alone')
     })
-    this.#wire = new BeatWire(context, {
+    this.#wire = new HeartbeatWire(context, {
       self: this.#self,
       pace,
-      inTurn: work => this.#hearing.arrived(work),
-      onBeat: (id, beat) => this.#heard(id, beat),
-      onHello: from => this.#greeted(from)
+      inTurn: work => this.#queue.arrived(work),
+      onHeartbeat: (id, heartbeat) => this.#onHeartbeat(id, heartbeat),
+      onHello: from => this.#onHello(from)
     })
     this.#sweepWithin(sweepIntervalMs(this.pace))
   }
@@ -137,29 +140,32 @@ export class Membership implements View {
     return this.#members.byName
   }
 
-  /** As View.viewVersion. */
+  /** See View.viewVersion. */
   get viewVersion (): number {
     return this.#members.changes + this.#ownChanges
   }
 
-  /** The pace by which nodes are judged now. It changes: ask anew at each use. */
+  /**
+   * The heartbeat interval and failure timeout that currently apply. They change, so do not cache
+   * them.
+   */
   get pace (): Pace {
     return this.#pace.pace
   }
 
-  /** Set when another process was heard under this node's name. */
+  /** The incarnation of another process that uses this node's name, if one was seen. */
   get takenBy (): number | undefined {
     return this.#name?.takenBy
   }
 
-  /** Something that this node holds changed: tell the others soon. */
+  /** Call this when the state of this node has changed. It schedules a heartbeat. */
   selfChanged (): void {
     this.#ownChanges++
-    this.#beats.soon()
+    this.#heartbeats.soon()
   }
 
-  onBeat (listener: BeatListener): void {
-    this.#beatListeners.add(listener)
+  onHeartbeat (listener: HeartbeatListener): void {
+    this.#heartbeatListeners.add(listener)
   }
 
   onLeft (listener: LeftListener): void {
@@ -171,53 +177,60 @@ export class Membership implements View {
   }
 
   isAwaited (id?: string): boolean {
-    return this.#lostTouch.isAwaited(id)
+    return this.#outages.isAwaited(id)
   }
 
   /**
-   * Starts to send heartbeats: from here on this node counts. It has begun after every process of
-   * its name that it was told of, however far its own clock is behind (SPEC R17).
+   * Starts sending heartbeats, which makes this node a member. Its start time is later than that of
+   * every known process with its name, however far its own clock is behind (SPEC R17).
    */
   start (): void {
-    this.#beganMs = beginsMs(this.#context.ports.clock.wallMs(), this.#lastBeganMs)
+    this.#beganMs = startTimeOf(this.#context.ports.clock.wallMs(), this.#lastBeganMs)
     this.#name?.begins(this.#beganMs)
-    this.#beats.start()
+    this.#heartbeats.start()
   }
 
-  /** A heartbeat at once. */
-  beatNow (): void {
-    this.#beats.now()
+  heartbeatNow (): void {
+    this.#heartbeats.now()
   }
 
-  /** A heartbeat out of turn, because something worth telling changed. */
-  beatSoon (): void {
-    this.#beats.soon()
+  /** Schedules an extra heartbeat, to announce a change. */
+  heartbeatSoon (): void {
+    this.#heartbeats.soon()
   }
 
-  /** As Hearing.deafMs, and the time in which a node was there and could not be read. */
+  /**
+   * The total time during which this node received nothing, or could not decode a live node's
+   * heartbeats.
+   */
   get deafMs (): number {
-    return this.#hearing.deafMs + this.#wire.unread.unreadMs
+    return this.#queue.deafMs + this.#wire.unread.unreadMs
   }
 
-  /** Whether this node has no connection, or has not even heard its own heartbeats for long. */
+  /**
+   * Whether this node has no connection, or has not even received its own heartbeats for the
+   * failure timeout.
+   */
   get isCutOff (): boolean {
     return !this.#context.messenger.transport.connected ||
-      (this.#beats.beating && this.#hearing.isDeaf)
+      (this.#heartbeats.beating && this.#queue.isDeaf)
   }
 
-  /** As View.heardMs. */
+  /** See View.lastHeartbeatMs. */
   get heardMs (): number {
-    return this.#hearing.arrivedMs
+    return this.#queue.arrivedMs
   }
 
-  /** Whether a node is there of which a whole heartbeat has yet to come. */
-  get hasUnread (): boolean {
+  /** Whether a live node's heartbeats cannot be decoded until it sends a full one. */
+  get hasUndecoded (): boolean {
     return this.#wire.unread.isAny
   }
 
-  /** As Hearing.readAll. */
-  async readAll (patienceMs: number): Promise<void> {
-    await this.#hearing.readAll(patienceMs)
+  /**
+   * Resolves once all that has arrived is processed. It waits at most `timeoutMs` for the network.
+   */
+  async readAll (timeoutMs: number): Promise<void> {
+    await this.#queue.readAll(timeoutMs)
   }
 
   /** Asks every node to send a heartbeat now. */
@@ -225,10 +238,10 @@ export class Membership implements View {
     this.#wire.hello()
   }
 
-  #greeted (from: NodeLife | undefined): void {
+  #onHello (from: NodeIncarnation | undefined): void {
     if (from !== undefined) this.#starts.greeted(from, this.members)
-    if (from === undefined || this.#beats.beating || !this.#name?.is(from.id)) this.#beats.answer()
-    else if (this.#name.heardHello(from.incarnation)) this.hello()
+    if (from === undefined || this.#heartbeats.beating || !this.#name?.is(from.id)) this.#heartbeats.answer()
+    else if (this.#name.receiveHello(from.incarnation)) this.hello()
   }
 
   #send (leaving: boolean): void {
@@ -238,11 +251,11 @@ export class Membership implements View {
     const began = this.#starts.told(this.members, this.pace.failureTimeoutMs)
     this.#wire.send(self.id, {
       incarnation: self.incarnation,
-      count: ++this.#beatCount,
+      count: ++this.#heartbeatCount,
       beganMs: this.#beganMs,
       ...began === undefined ? {} : { began },
       leaving,
-      hears: bytesOfLives(this.#members.heardWithin(heardLatelyMs(this.pace))),
+      hears: bytesOfIncarnations(this.#members.seenWithin(recentlySeenMs(this.pace))),
       timing: { heartbeatMs, failureTimeoutMs },
       wallMs: ports.clock.wallMs(),
       timeMs: this.time.nowMs(),
@@ -250,36 +263,37 @@ export class Membership implements View {
     })
   }
 
-  #heard (id: string, beat: Heartbeat): void {
+  #onHeartbeat (id: string, heartbeat: Heartbeat): void {
     const { onEvent, subjects } = this.#context
     if (this.#name?.is(id) === true) {
-      if (!beat.leaving) this.#name.heardBeat(beat)
+      if (!heartbeat.leaving) this.#name.heardBeat(heartbeat)
       return
     }
-    // One of this very process, sent under the name that it gave up.
-    if (beat.incarnation === this.#self?.incarnation) return
-    this.#toldStart(beat)
-    // Before listeners hear of the node: they may go by the time.
-    this.time.heard(id, beat, this.#hearing.waitedMs)
-    const reason = this.#members.heard(id, beat)
+    // This process sent it, under a name that it has since given up.
+    if (heartbeat.incarnation === this.#self?.incarnation) return
+    this.#readPredecessorStart(heartbeat)
+    // Update cluster time first, because the listeners may use it.
+    this.time.heard(id, heartbeat, this.#queue.waitedMs)
+    const reason = this.#members.heard(id, heartbeat)
     if (reason !== undefined) {
       onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason })
     }
   }
 
   /**
-   * Takes from a heartbeat when the last process of this node's name began. That counts only until
-   * this node has said when it began itself: from then on peers may tell of this very process.
+   * Reads from a heartbeat when the previous process with this node's name started. This is ignored
+   * once this node has announced its own start, because peers may then be reporting this very
+   * process.
    */
-  #toldStart ({ began = {} }: Heartbeat): void {
+  #readPredecessorStart ({ began = {} }: Heartbeat): void {
     const self = this.#self
-    if (self === undefined || this.#beats.beating || !Object.hasOwn(began, self.id)) return
+    if (self === undefined || this.#heartbeats.beating || !Object.hasOwn(began, self.id)) return
     this.#lastBeganMs = Math.max(this.#lastBeganMs ?? 0, began[self.id] ?? 0)
   }
 
   /**
-   * Plans the next sweep, or brings it forward. It is never put off: a pace that changes more often
-   * than it comes would put it off for ever.
+   * Schedules the next sweep, or brings it forward. It never postpones one, or frequent timing
+   * changes could postpone it forever.
    */
   #sweepWithin (delayMs: number): void {
     const { clock, timers } = this.#context.ports
@@ -295,26 +309,26 @@ export class Membership implements View {
     this.time.look()
     this.#ownClock.look()
     if (this.#members.silent(this.pace.failureTimeoutMs).length > 0) {
-      this.#hearing.caughtUp(sweepIntervalMs(this.pace), hasAnswered => {
-        // A node that wakes may have this answer before its own next heartbeat.
-        this.#isCutOff = !hasAnswered || (this.#beats.beating && this.#hearing.isDeaf)
-        this.#judge()
+      this.#queue.caughtUp(sweepIntervalMs(this.pace), hasAnswered => {
+        // After a stall, this reply may arrive before the node's own next heartbeat.
+        this.#isCutOff = !hasAnswered || (this.#heartbeats.beating && this.#queue.isDeaf)
+        this.#removeSilent()
       })
-    } else this.#judge()
+    } else this.#removeSilent()
     this.#sweepWithin(sweepIntervalMs(this.pace))
   }
 
-  #judge (): void {
-    this.#members.sweep(this.pace.failureTimeoutMs, work => this.#hearing.take(work))
+  #removeSilent (): void {
+    this.#members.sweep(this.pace.failureTimeoutMs, work => this.#queue.take(work))
     this.#wire.sweep(this.members)
     this.#pace.look(this.members.values())
   }
 
-  #ownName (): OwnName | undefined {
+  #ownName (): NameGuard | undefined {
     const self = this.#self
     return self === undefined
       ? undefined
-      : new OwnName(
+      : new NameGuard(
         {
           id: self.id,
           incarnation: self.incarnation,
@@ -322,27 +336,30 @@ export class Membership implements View {
         },
         this.#context.onEvent,
         incarnation => {
-          // One that does not count yet does not join instead (SPEC R9).
-          if (this.#beats.beating) self.onNameLost?.(incarnation)
+          // A node that has not announced itself yet fails to join instead (SPEC R9).
+          if (this.#heartbeats.beating) self.onNameLost?.(incarnation)
         }
       )
   }
 
-  /** This node goes by another name from now on: whoever has the one before is another node. */
+  /**
+   * Call this after the node has changed its name. A process with the old name is then another
+   * node.
+   */
   renamed (): void {
     this.#name = this.#ownName()
     this.hello()
-    this.#beats.soon()
+    this.#heartbeats.soon()
   }
 
   /** Says goodbye and stops. */
   close (): void {
     this.#closed = true
-    this.#hearing.close()
+    this.#queue.close()
     this.#sweepTimer?.cancel()
-    everyStep([
-      () => this.#beats.close(),
-      () => this.#lostTouch.close(),
+    runAllSteps([
+      () => this.#heartbeats.close(),
+      () => this.#outages.close(),
       () => this.#wire.close()
     ])
   }

@@ -1,49 +1,53 @@
 /**
- * When the last process of each name began, as one process has heard. A replacement whose wall
- * clock is behind would seem to be the earlier one and give way; so a node that joins is told when
- * the process before it began, and says that it began later (SPEC R17).
+ * The start time of the last process with each name. A replacement whose wall clock is behind would
+ * appear to be the older process, and give up the name. So peers send a joining node the start time
+ * of its predecessor, and it announces a later one (SPEC R17):
  *
- *   node says hello under a name   its peers tell in their heartbeats when that name's last process
- *                                  began, for as long as a member may be silent
- *   node sends its first heartbeat it stamps itself: its own clock, or just after the last one told
+ * 1. The node sends a hello with its name. For one failure timeout, its peers include the
+ *    predecessor's start time in their heartbeats.
+ * 2. In its first heartbeat, the node announces its own wall clock time, or a time just after the
+ *    latest reported one.
  *
- * The last process may be in view still, as when it was stopped a moment ago, or silent for long.
+ * The predecessor may still be in view, if it has only just stopped, or it may have been silent for
+ * long.
  */
 import type { Clock } from '../../engine/ports.js'
 import type { Limits } from '../../engine/limits.js'
-import type { Member, NodeLife } from './heartbeat.js'
+import type { Member, NodeIncarnation } from './heartbeat.js'
 
-/** A stamp must be greater than the one that it follows. */
+/** A start time must be strictly greater than that of the predecessor. */
 const JUST_AFTER_MS = 1
 
-/** When a node begins: by its own clock, or after the last process of its name. */
-export function beginsMs (wallMs: number, lastMs: number | undefined): number {
+/**
+ * The start time of a node: its wall clock, or just after its predecessor's start if that is later.
+ */
+export function startTimeOf (wallMs: number, lastMs: number | undefined): number {
   return lastMs === undefined ? wallMs : Math.max(wallMs, lastMs + JUST_AFTER_MS)
 }
 
-export interface NameStartsOptions {
+export interface StartTimesOptions {
   readonly clock: Clock
   readonly limits: Pick<Limits, 'maxSilentNames' | 'maxNamesTold'>
 }
 
-export class NameStarts {
-  readonly #options: NameStartsOptions
+export class StartTimes {
+  readonly #options: StartTimesOptions
   /**
-   * By name, when its last process began, of processes that fell silent without a goodbye. The one
-   * that fell silent last stands last.
+   * By name, the start times of processes that fell silent without a goodbye. The most recent is
+   * last.
    */
   readonly #silent = new Map<string, number>()
   /** Newcomers that said hello, and when, by the monotonic clock. */
   readonly #asked = new Map<string, number>()
 
-  constructor (options: NameStartsOptions) {
+  constructor (options: StartTimesOptions) {
     this.#options = options
   }
 
-  /** A member left without a goodbye: its process may go on one day. */
+  /** Records a member that left without a goodbye. Its process may resume later. */
   fellSilent ({ id, beganMs }: Member): void {
     const lastMs = this.#silent.get(id)
-    keep(
+    setNewest(
       this.#silent,
       id,
       Math.max(beganMs, lastMs ?? beganMs),
@@ -52,31 +56,29 @@ export class NameStarts {
   }
 
   /**
-   * A node said hello. It is to be told when the last process of its name began, unless it is that
-   * process: then it has only connected anew.
+   * Records a hello. The node will be sent the start time of the last process with its name, unless
+   * it is that process and has only reconnected.
    */
-  greeted ({ id, incarnation }: NodeLife, members: ReadonlyMap<string, Member>): void {
+  greeted ({ id, incarnation }: NodeIncarnation, members: ReadonlyMap<string, Member>): void {
     const { clock, limits } = this.#options
     const member = members.get(id)
     if (member === undefined ? !this.#silent.has(id) : member.incarnation === incarnation) return
-    keep(this.#asked, id, clock.monotonicMs(), limits.maxNamesTold)
+    setNewest(this.#asked, id, clock.monotonicMs(), limits.maxNamesTold)
   }
 
-  /**
-   * The starts that a heartbeat tells to newcomers, by name; undefined where there is no newcomer.
-   */
+  /** The start times to include in a heartbeat, by name. Undefined if no node is joining. */
   told (
     members: ReadonlyMap<string, Member>,
     forMs: number
   ): Readonly<Record<string, number>> | undefined {
     const nowMs = this.#options.clock.monotonicMs()
-    const told: Array<[name: string, beganMs: number]> = []
+    const starts: Array<[name: string, beganMs: number]> = []
     for (const [id, askedMs] of this.#asked) {
       const beganMs = this.#lastOf(id, members)
       if (nowMs - askedMs > forMs) this.#asked.delete(id)
-      else if (beganMs !== undefined) told.push([id, beganMs])
+      else if (beganMs !== undefined) starts.push([id, beganMs])
     }
-    return told.length === 0 ? undefined : Object.fromEntries(told)
+    return starts.length === 0 ? undefined : Object.fromEntries(starts)
   }
 
   #lastOf (id: string, members: ReadonlyMap<string, Member>): number | undefined {
@@ -85,8 +87,8 @@ export class NameStarts {
   }
 }
 
-/** The entry is the youngest from now on; beyond the bound the oldest one goes. */
-function keep (entries: Map<string, number>, id: string, ms: number, max: number): void {
+/** Sets an entry as the newest one, and evicts the oldest if there are more than `max`. */
+function setNewest (entries: Map<string, number>, id: string, ms: number, max: number): void {
   entries.delete(id)
   entries.set(id, ms)
   const [oldest] = entries.keys()

@@ -1,18 +1,18 @@
 /**
- * A node's own heartbeats: one per interval, one soon where there is news, one as a goodbye. All
- * nodes and clients hear each of them. So those that say hello are answered together: after an
- * outage of the network thousands of clients do.
+ * Schedules a node's own heartbeats: one in each interval, an early one after a change, and a last
+ * one as a goodbye. Every node and client receives each of them. So hellos are answered together,
+ * since thousands of clients send one after a network outage.
  */
 import type { Ports, Timer } from '../../engine/ports.js'
-import { answerRestMs, beatSoonMs, heardLatelyMs, type Pace,
+import { helloLingerMs, heartbeatSoonMs, recentlySeenMs, type Pace,
   type Timing } from '../../engine/timing.js'
-import type { Heartbeat, NodeLife } from './heartbeat.js'
+import type { Heartbeat, NodeIncarnation } from './heartbeat.js'
 
-/** A node, as it tells others of itself. */
-export interface OwnNode extends NodeLife {
-  /** A process that began later runs under this name: this one is to give way. */
+/** What a node announces about itself. */
+export interface OwnNode extends NodeIncarnation {
+  /** Called if a newer process uses this name. This process must then give it up. */
   readonly onNameLost?: (incarnation: number) => void
-  /** The content of its heartbeats, beside name, timing and time. */
+  /** Returns the content of its heartbeats, apart from name, timing and time. */
   readonly describe: () => Pick<
     Heartbeat,
     'zone' | 'host' | 'weight' | 'caches' | 'shelved'
@@ -21,29 +21,29 @@ export interface OwnNode extends NodeLife {
 
 /** A client sends no heartbeats. */
 export interface OwnClient {
-  /** The pace that it insists on: 0 where it goes by the nodes alone. */
-  readonly paceFloor: Pace
+  /** The smallest timing values that it accepts. With 0, it uses those of the nodes. */
+  readonly minimumPace: Pace
 }
 
-export interface OwnBeatsOptions {
+export interface OwnHeartbeatsOptions {
   readonly ports: Pick<Ports, 'clock' | 'timers'>
   readonly timing: Timing
   readonly send: (leaving: boolean) => void
 }
 
-export class OwnBeats {
-  readonly #options: OwnBeatsOptions
+export class OwnHeartbeats {
+  readonly #options: OwnHeartbeatsOptions
   #next: Timer | undefined
   #soon: Timer | undefined
-  /** Until another hello is answered. */
-  #rest: Timer | undefined
-  /** Whether somebody said hello since the last heartbeat. */
+  /** Runs until the next hello may be answered. */
+  #cooldown: Timer | undefined
+  /** Whether a hello has arrived since the last heartbeat. */
   #isAsked = false
   #beating = false
   /** When the last heartbeat was sent, on the monotonic clock. */
   #sentMs = 0
 
-  constructor (options: OwnBeatsOptions) {
+  constructor (options: OwnHeartbeatsOptions) {
     this.#options = options
   }
 
@@ -53,60 +53,60 @@ export class OwnBeats {
 
   start (): void {
     this.#beating = true
-    this.#beat()
+    this.#heartbeat()
   }
 
-  /** A heartbeat out of turn, once it has begun; several reasons share one. */
+  /** Schedules an extra heartbeat, if heartbeats have started. Several calls share one. */
   soon (): void {
     if (!this.#beating || this.#soon !== undefined) return
     const { ports: { timers }, timing } = this.#options
-    this.#soon = timers.after(beatSoonMs(timing), () => {
+    this.#soon = timers.after(heartbeatSoonMs(timing), () => {
       this.#soon = undefined
-      this.#beat()
+      this.#heartbeat()
     })
   }
 
-  /** Somebody said hello, and waits for a heartbeat. */
+  /** Answers a hello with a heartbeat, at a limited rate. */
   answer (): void {
     if (!this.#beating) return
     this.#isAsked = true
-    if (this.#rest !== undefined) return
+    if (this.#cooldown !== undefined) return
     this.soon()
     const { ports: { timers }, timing } = this.#options
-    this.#rest = timers.after(answerRestMs(timing), () => {
-      this.#rest = undefined
+    this.#cooldown = timers.after(helloLingerMs(timing), () => {
+      this.#cooldown = undefined
       if (this.#isAsked) this.answer()
     })
   }
 
-  #beat (): void {
+  #heartbeat (): void {
     this.#isAsked = false
     this.#next?.cancel()
     if (!this.#beating) return
     const { ports: { clock, timers }, timing, send } = this.#options
     this.#sentMs = clock.monotonicMs()
     send(false)
-    this.#next = timers.after(timing.heartbeatMs, () => this.#beat())
+    this.#next = timers.after(timing.heartbeatMs, () => this.#heartbeat())
   }
 
-  /** A heartbeat now, if it ever said that it is there. */
+  /** Sends a heartbeat now, if heartbeats have started. */
   now (): void {
-    if (this.#beating) this.#beat()
+    if (this.#beating) this.#heartbeat()
   }
 
   /** Sends a heartbeat if its timer is a whole interval late. */
   sendIfOverdue (): void {
     const { ports: { clock }, timing } = this.#options
-    if (clock.monotonicMs() - this.#sentMs > heardLatelyMs(timing)) this.now()
+    if (clock.monotonicMs() - this.#sentMs > recentlySeenMs(timing)) this.now()
   }
 
-  /** Says goodbye, if it ever said that it is there, and stops. */
+  /** Stops, and sends a goodbye if heartbeats had started. */
   close (): void {
     const wasBeating = this.#beating
     this.#beating = false
     this.#next?.cancel()
     this.#soon?.cancel()
-    this.#rest?.cancel()
+    this.#cooldown?.cancel()
     if (wasBeating) this.#options.send(true)
   }
 }

@@ -1,27 +1,28 @@
 /**
- * A name belongs to one process. Of two that began under one name at the same time, neither heard a
- * heartbeat of the other: each hears the other's hello, and the greater incarnation gives way.
+ * Ensures that a name belongs to one process. If two start with the same name at the same time,
+ * neither has seen a heartbeat of the other. Each then receives the other's hello, and the greater
+ * incarnation gives up the name.
  *
- * Two may run all the same: one stood still, was replaced, and goes on. The one that began later
- * keeps the name, and peers go by that as well (SPEC R17). The other gives way once it has heard
- * two heartbeats of the later one: a single heartbeat may be a late one of a process that has
- * ended. Their clocks may differ: the later one begins after the one that it replaces
- * (name-starts.ts).
+ * Two may still run at once, if one was stalled, got replaced, and then resumed. The one that
+ * started later keeps the name, and peers apply the same rule (SPEC R17). The older one gives it up
+ * after two heartbeats of the newer one, because a single one may be a late message of a process
+ * that has ended. Their clocks may differ, since a replacement always announces a later start than
+ * its predecessor (name-starts.ts).
  */
 import { intervals } from '../../engine/timing.js'
 import type { OnEvent } from '../events.js'
 import { beganLater, type NodeStart } from './heartbeat.js'
 
-export class OwnName {
+export class NameGuard {
   readonly #id: string
   #own: NodeStart
   readonly #onEvent: OnEvent
   readonly #onLost: (incarnation: number) => void
   #takenBy: number | undefined
-  /** Heartbeats of the process that has the name now, as far as was heard. */
-  #beats = 0
+  /** The number of heartbeats received from the newer process with this name. */
+  #heartbeats = 0
 
-  /** @param onLost a process that began later runs under this name */
+  /** @param onLost called if a newer process uses this name */
   constructor (
     { id, ...own }: { readonly id: string } & NodeStart,
     onEvent: OnEvent,
@@ -33,12 +34,12 @@ export class OwnName {
     this.#onLost = onLost
   }
 
-  /** The incarnation of another process that was heard under this name. */
+  /** The incarnation of another process that uses this name, if one was seen. */
   get takenBy (): number | undefined {
     return this.#takenBy
   }
 
-  /** This process counts from now on, and says that it began then. */
+  /** Sets the start time that this process announces from now on. */
   begins (beganMs: number): void {
     this.#own = { ...this.#own, beganMs }
   }
@@ -47,20 +48,20 @@ export class OwnName {
     return id === this.#id
   }
 
-  /** A process with this name sent a heartbeat, and does not say goodbye. */
+  /** Handles a heartbeat with this name, other than a goodbye. */
   heardBeat (other: NodeStart): void {
     const { incarnation } = other
     if (incarnation === this.#own.incarnation) return
     this.#taken(incarnation)
-    if (!beganLater(other, this.#own) || ++this.#beats < intervals.beatsToGiveWay) return
+    if (!beganLater(other, this.#own) || ++this.#heartbeats < intervals.beatsToGiveWay) return
     this.#onLost(incarnation)
   }
 
   /**
-   * A process with this name said hello while this one did not beat yet.
-   * @returns whether this one should say hello again, for the other may not have been there before
+   * Handles a hello with this name that arrives before this process sends heartbeats.
+   * @returns whether to send a hello again, because the other process may have missed the first one
    */
-  heardHello (incarnation: number): boolean {
+  receiveHello (incarnation: number): boolean {
     if (incarnation > this.#own.incarnation) return true
     if (incarnation < this.#own.incarnation) this.#taken(incarnation)
     return false
@@ -70,7 +71,7 @@ export class OwnName {
   #taken (incarnation: number): void {
     if (this.#takenBy === incarnation) return
     this.#takenBy = incarnation
-    this.#beats = 0
+    this.#heartbeats = 0
     this.#onEvent({ type: 'name-taken', node: this.#id, incarnation })
   }
 }

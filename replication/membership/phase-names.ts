@@ -1,29 +1,28 @@
 /**
- * The phases in which a node holds a placement group, as heartbeats name them. The meaning of each,
- * and the events that lead from one to the next, stand in groups/phases.ts. Heartbeats carry
- * the index of a phase, so a change of this list needs a new envelope version.
+ * Heartbeats carry a phase as an index into PHASES, so changing that list needs a new envelope
+ * version.
  */
 export const PHASES = ['syncing', 'ready', 'stale', 'leaving', 'stray'] as const
 export type Phase = typeof PHASES[number]
 
 /**
- * Whether a replica in this phase has all that was acknowledged: only such a one may say "not
- * found", or take an operation, whose meaning depends on entries that another would lack.
+ * Whether a replica in this phase has every acknowledged write. Only such a replica may answer "not
+ * found", or accept an operation, whose meaning depends on the entries that it has seen.
  */
-export function isProven (phase: Phase | undefined): boolean {
+export function isInSync (phase: Phase | undefined): boolean {
   return phase === 'ready' || phase === 'leaving'
 }
 
 /**
- * Whether the program of this node reads its own replica, rather than ask another holder. A leaving
- * one has all that was acknowledged, but may have been out of touch with a new owner: a ready
- * holder knows better.
+ * Whether local reads use this node's own replica, instead of asking another one. A leaving replica
+ * has every acknowledged write, but may have been out of contact with a new owner, so a ready one
+ * is preferred.
  */
 export function isReadHere (phase: Phase | undefined): boolean {
   return phase === 'ready'
 }
 
-/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isGoing). */
+/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isRunning). */
 export function isLeavingOrStray (phase: Phase | undefined): boolean {
   return phase === 'leaving' || phase === 'stray'
 }

@@ -9,14 +9,14 @@
  * "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
  */
 import { hash32 } from '../../engine/base/hash.js'
-import { hostOf, zoneOf, type Whereabouts } from '../places/nearness.js'
+import { hostOf, zoneOf, type Locality } from '../places/nearness.js'
 import type { CacheShape } from './cache-shape.js'
 
-export interface Place extends Whereabouts {
+export interface Place extends Locality {
   readonly id: string
   /**
-   * Share of the placement groups, relative to other members; of 0, as of one that is about to
-   * leave, none at all. Default 1.
+   * Its share of the placement groups, relative to other members. With 0, as for a node that is
+   * about to leave, it gets none. Default: 1.
    */
   readonly weight?: number
   /** Whether it is chosen after all others, whatever its zone and host. */
@@ -24,8 +24,8 @@ export interface Place extends Whereabouts {
 }
 
 /**
- * The weight that a drained node tells (SPEC R45). It loses against every other one, and it is not
- * 0: the node stays, and takes what nobody else can.
+ * The weight that a drained node announces (SPEC R45). It loses against every other weight. It is
+ * not 0, because the node stays and takes the groups that no other node can.
  */
 export const DRAINED_WEIGHT = 2 ** -100
 
@@ -34,7 +34,9 @@ export function isSamePlace (a: Place | undefined, b: Place): boolean {
   return a !== undefined && a.weight === b.weight && a.zone === b.zone && a.host === b.host
 }
 
-/** The draw of a member for one placement group: the smaller, the better. It never changes. */
+/**
+ * A member's pseudo-random draw for one placement group. Smaller is better, and it never changes.
+ */
 function drawOf (cache: string, group: number, id: string): number {
   return -Math.log((hash32(`${cache}/${group}/${id}`) + 0.5) / 2 ** 32)
 }
@@ -58,10 +60,12 @@ interface Candidate {
 }
 
 /**
- * The owners of all placement groups of a cache, as members come and go. Of 200 members and 1,024
- * groups there are 200,000 draws. So those of a member are kept while it is there. Where all owners
- * of a group have stayed, only new members are compared with them: a member that lost against them
- * before loses now. That holds only because each host lies within one zone (hostOf).
+ * Computes the owners of all placement groups of a cache, incrementally as members join and leave.
+ *
+ * 200 members and 1,024 groups need 200,000 draws, so a member's draws are cached while it is in
+ * view. If all owners of a group have stayed, only new members are compared with them: a member
+ * that lost against them before still loses. That holds only because each host lies within one zone
+ * (hostOf).
  */
 export class Placement {
   readonly #cache: string
@@ -70,14 +74,17 @@ export class Placement {
   /** By placement group, best first. */
   #owners: ReadonlyArray<readonly Candidate[]>
 
-  /** @param shape its replicas may change */
+  /** @param shape its number of replicas may change later */
   constructor (cache: string, shape: Omit<CacheShape, 'shards'>) {
     this.#cache = cache
     this.#shape = shape
     this.#owners = Array.from({ length: shape.groups }, () => [])
   }
 
-  /** By placement group, the members that own it: as many as replicas, if there are, best first. */
+  /**
+   * For each placement group, its owners, best first. There are `replicas` of them if enough
+   * members exist.
+   */
   among (members: readonly Place[]): string[][] {
     const before = this.#candidates
     const { replicas } = this.#shape
@@ -85,7 +92,7 @@ export class Placement {
     const fresh = now.filter(each => before.get(each.id) !== each)
     this.#candidates = new Map(now.map(each => [each.id, each]))
     this.#owners = this.#owners.map((owners, group) => {
-      // Which of the last ones is best depends on the zones of all who come before.
+      // The best of the `isLast` members depends on the zones of all that are picked before it.
       const haveStayed = owners.length >= replicas &&
         owners.every(each => !each.isLast && this.#candidates.get(each.id) === each)
       return pick(haveStayed ? [...owners, ...fresh] : now, group, replicas)
@@ -93,7 +100,7 @@ export class Placement {
     return this.#owners.map(owners => owners.map(({ id }) => id))
   }
 
-  /** The same object as before where the member has not changed. */
+  /** Returns the same object as before if the member has not changed. */
   #candidate ({ id, weight = 1, zone: inZone, host: onHost, isLast = false }: Place): Candidate {
     const node = { id, zone: inZone, host: onHost }
     const [zone, host] = [zoneOf(node), hostOf(node)]
@@ -106,7 +113,10 @@ export class Placement {
   }
 }
 
-/** The best of each zone; where zones are too few, the best of each other host; then the others. */
+/**
+ * Picks the best of each zone. If zones run out, it picks the best of each unused host, and then
+ * the rest.
+ */
 function pick (candidates: readonly Candidate[], group: number, most: number): Candidate[] {
   const picked: Candidate[] = []
   const first = candidates.filter(({ isLast }) => !isLast)

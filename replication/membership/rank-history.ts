@@ -1,8 +1,8 @@
 /**
- * Tells since when this node has ranked first for a name, among the nodes that run its cache.
+ * Tracks since when this node has ranked first for a name, among the nodes that run its cache.
  *
- * Members of a consumer group send their heartbeats to the first node for the group's name. A node
- * that has been first for some time knows that no other node has members of that group.
+ * Members of a consumer group send their heartbeats to the first node for the group's name. So a
+ * node that has been first for some time knows that no other node has members of that group.
  */
 import type { CacheContext } from '../contexts.js'
 import { rank } from './placement.js'
@@ -30,7 +30,7 @@ export class RankHistory {
   /** Call it when the node announces itself. */
   start (): void {
     const { timing, ports: { clock } } = this.#context
-    // A node that joins without listening for others has no network.
+    // A node that joins without waiting for others has no network.
     this.#startedMs = timing.joinWaitMs === 0 ? -Infinity : clock.monotonicMs()
   }
 
@@ -48,7 +48,7 @@ export class RankHistory {
   }
 }
 
-/** The nodes in their order for a name. */
+/** Ranks the nodes for a name, best first. */
 export function rankFor (cache: string, name: string, nodes: readonly string[]): string[] {
   return rank(`${cache}/${name}`, 0, nodes.map(id => ({ id })))
 }

@@ -7,10 +7,10 @@ import { intervals, type Pace } from '../../engine/timing.js'
 import { firstShards, isSameTopology, Topology,
   type TopologyShape } from '../../engine/topology/topology.js'
 import type { Distances } from '../places/distances.js'
-import { DISTANCE, isPlaced, type Whereabouts } from '../places/nearness.js'
-import { isLaterShape, type CacheShape } from './cache-shape.js'
+import { DISTANCE, hasLocality, type Locality } from '../places/nearness.js'
+import { hasNewerReplicas, type CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
-import { isProven, type Phase } from './phase-names.js'
+import { isInSync, type Phase } from './phase-names.js'
 import type { Membership } from './membership.js'
 import { rank } from './placement.js'
 import { doublingsOf } from '../../engine/topology/generations.js'
@@ -23,7 +23,7 @@ const PREFERENCE: Readonly<Record<Phase, number>> = {
   stray: 4
 }
 
-/** The node that a router runs on, where that holds placement groups itself. */
+/** The node that a router runs on, if it holds placement groups itself. */
 export interface Self {
   readonly id: string
   readonly incarnation: number
@@ -37,28 +37,31 @@ export interface RouterOptions {
   readonly cache: string
   readonly shape?: CacheShape
   readonly self?: Self
-  /** Absent where this process was given neither zone nor host. */
+  /** Absent if this process has neither a zone nor a host. */
   readonly distances?: Distances | undefined
-  /** For the words of errors. Default: one that is connected. */
+  /** Used only for error messages. Default: treated as connected. */
   readonly transport?: { readonly connected: boolean }
 }
 
 const CUT_OFF = '; this process has lost its connection to NATS'
 
-/** The cache has these settings by now, and the reader goes by others. */
-export function begunAnew (cache: string, { shards, groups }: TopologyShape): UnavailableError {
+/**
+ * The error for a cache that was recreated with this config, while the reader still uses the old
+ * one.
+ */
+export function cacheRecreatedError (cache: string, { shards, groups }: TopologyShape): UnavailableError {
   return new UnavailableError(
     `${cache} was recreated with ${shards} shards in ${groups} placement groups after this ` +
       'process connected. Open a new connection'
   )
 }
 
-/** No node in view holds these placement groups, of which there is at least one. */
-export function noHolder (
+/** The error for placement groups that no node in view holds. The list must not be empty. */
+export function noReplica (
   { cache, newShape, isCutOff }: Pick<Router, 'cache' | 'newShape' | 'isCutOff'>,
   [first, ...others]: readonly number[]
 ): UnavailableError {
-  if (newShape !== undefined) return begunAnew(cache, newShape)
+  if (newShape !== undefined) return cacheRecreatedError(cache, newShape)
   const more = others.length === 0 ? '' : ` and ${others.length} others`
   return new UnavailableError(
     `no replica of placement group ${first}${more} of ${cache} is ` +
@@ -66,7 +69,7 @@ export function noHolder (
   )
 }
 
-/** The settings of a node, after these splits and merges. */
+/** A node's cache config as it would be after this history of splits and merges. */
 function shapeIn (theirs: CacheShape, history: string): CacheShape {
   const [{ groups, replicas }, shards] = [theirs, firstShards(theirs) * 2 ** doublingsOf(history)]
   return { shards, groups, replicas, ...history !== '' && { history } }
@@ -75,9 +78,12 @@ function shapeIn (theirs: CacheShape, history: string): CacheShape {
 export class Router {
   readonly cache: string
   readonly #options: RouterOptions
-  /** Holders per placement group, kept while the view stays as it is: every write asks for them. */
-  readonly #holders = new Map<number, readonly string[]>()
-  /** By placement group, the phases in which the other members hold it; kept as long. */
+  /**
+   * The ranked replicas of each placement group. Every write needs them, so they are cached until
+   * the view changes.
+   */
+  readonly #replicas = new Map<number, readonly string[]>()
+  /** For each placement group, its phase at each other member. Cached until the view changes. */
   #phases: ReadonlyMap<number, ReadonlyMap<string, Phase>> = new Map()
   #viewVersion = -1
   #distancesVersion: number | undefined
@@ -90,9 +96,9 @@ export class Router {
     this.#shape = options.shape
   }
 
-  /** Whether no node that runs the cache was heard of so far: nobody knows where its keys live. */
-  get isUnheard (): boolean {
-    this.#shape ??= this.#heardShape()
+  /** Whether no node that runs the cache has been seen yet, so that keys cannot be routed. */
+  get isUndiscovered (): boolean {
+    this.#shape ??= this.#discoverConfig()
     return this.#shape === undefined
   }
 
@@ -101,12 +107,12 @@ export class Router {
     return this.#options.membership.pace
   }
 
-  /** Whether this process could hear no node, however well they are. */
+  /** Whether this process has lost its connection, and so cannot reach even healthy nodes. */
   get isCutOff (): boolean {
     return this.#options.transport?.connected === false
   }
 
-  /** The error of a call that waited in vain for a node that runs the cache. */
+  /** The error for a call that found no node running the cache. */
   unheard (): UnavailableError {
     const { members } = this.#options.membership
     const run = cachesRunBy(members.values())
@@ -119,19 +125,19 @@ export class Router {
   }
 
   /**
-   * The cache's settings, as the first node heard of runs it, with the latest replicas.
-   * @throws UnavailableError when no node that runs the cache was heard of
+   * The cache config of the first node that was seen, with the latest number of replicas.
+   * @throws UnavailableError if no node that runs the cache has been seen
    */
   get shape (): CacheShape {
-    this.#shape ??= this.#heardShape()
-    if (this.#options.self === undefined) this.#look()
+    this.#shape ??= this.#discoverConfig()
+    if (this.#options.self === undefined) this.#refresh()
     if (this.#shape === undefined) throw this.unheard()
     return this.#shape
   }
 
   /**
-   * The settings of a cache that was removed everywhere and has begun anew with others: its keys
-   * live elsewhere by now. Undefined as long as a node runs it as it was.
+   * The new config of a cache that was removed everywhere and recreated with another one, so that
+   * its keys are now elsewhere. Undefined as long as some node still runs the old config.
    */
   get newShape (): CacheShape | undefined {
     const { membership: { members }, self } = this.#options
@@ -145,9 +151,9 @@ export class Router {
   }
 
   /**
-   * Where the cache's keys live: as at the replica on this node, or by the settings heard of. The
-   * object never changes. After a split or a merge there is another one.
-   * @throws UnavailableError when no node that runs the cache was heard of
+   * The mapping of keys to shards, from this node's replica or else from the config in heartbeats.
+   * The object is immutable, and is replaced after a split or a merge.
+   * @throws UnavailableError if no node that runs the cache has been seen
    */
   get topology (): Topology {
     const { shape } = this
@@ -155,36 +161,36 @@ export class Router {
     return this.#topology
   }
 
-  #heardShape (): CacheShape | undefined {
+  #discoverConfig (): CacheShape | undefined {
     for (const { caches } of this.#options.membership.members.values()) {
       const found = caches[this.cache]
-      if (found !== undefined) return shapeIn(found, '') // `look` finds the history
+      if (found !== undefined) return shapeIn(found, '') // `#refresh` fills in the history
     }
     return undefined
   }
 
   /**
-   * The nodes to ask about the placement group: ready ones first, among equals this one, then the
-   * nearest, then by placement. One that came from the other side of a cut is left out until it has
-   * heard the others.
+   * The nodes to ask about the placement group. Ready ones come first. Within a phase, this node
+   * comes first, then the nearest, then the placement order decides. A node from the other side of
+   * a partition is left out until it has seen the others.
    */
-  holders (group: number): readonly string[] {
-    this.#look()
-    let holders = this.#holders.get(group)
-    if (holders === undefined) this.#holders.set(group, holders = this.#rankHolders(group))
-    return holders
+  replicas (group: number): readonly string[] {
+    this.#refresh()
+    let replicas = this.#replicas.get(group)
+    if (replicas === undefined) this.#replicas.set(group, replicas = this.#rankReplicas(group))
+    return replicas
   }
 
-  /** Whether a node has all of a placement group, as last heard from that node. */
-  isProvenAt (node: string, group: number): boolean {
-    this.#look()
+  /** Whether a node is in sync in a placement group, according to its last heartbeat. */
+  isInSyncAt (node: string, group: number): boolean {
+    this.#refresh()
     const { self } = this.#options
-    return isProven(node === self?.id ? self.phase(group) : this.#phases.get(group)?.get(node))
+    return isInSync(node === self?.id ? self.phase(group) : this.#phases.get(group)?.get(node))
   }
 
   /** Whether a node is on the host or in the zone of this process, and nearer than another. */
   isNearer (node: string, than: string): boolean {
-    this.#look()
+    this.#refresh()
     return this.#distanceTo(node) < Math.min(this.#distanceTo(than), DISTANCE.far)
   }
 
@@ -195,32 +201,35 @@ export class Router {
 
   /** The placement groups that no node in view holds, ascending. */
   groupsWithoutHolder (): number[] {
-    this.#look()
+    this.#refresh()
     const { self } = this.#options
     return [...this.topology.allGroups()].filter(group =>
       !this.#phases.has(group) && self?.phase(group) === undefined
     )
   }
 
-  /** Takes the view as it is now. A thousand groups each looked for among all members take long. */
-  #look (): void {
+  /**
+   * Rebuilds the caches if the view has changed. Searching all members for each of a thousand
+   * groups would be slow.
+   */
+  #refresh (): void {
     const { viewVersion, members } = this.#options.membership
     const version = this.#options.distances?.version
-    if (version !== this.#distancesVersion) this.#holders.clear()
+    if (version !== this.#distancesVersion) this.#replicas.clear()
     this.#distancesVersion = version
     if (viewVersion === this.#viewVersion) return
     this.#viewVersion = viewVersion
-    this.#holders.clear()
+    this.#replicas.clear()
     const phases = new Map<number, Map<string, Phase>>()
     let latest: CacheShape | undefined
     const histories: string[] = []
-    this.#shape ??= this.#heardShape()
+    this.#shape ??= this.#discoverConfig()
     for (const { id, caches } of members.values()) {
       const theirs = caches[this.cache]
-      // A cluster that has begun anew with other settings has records in other places.
+      // A cache that was recreated with another config keeps its records elsewhere.
       if (theirs === undefined || !this.#isOurs(theirs)) continue
       histories.push(theirs.history ?? '')
-      if (latest === undefined || isLaterShape(theirs, latest)) latest = theirs
+      if (latest === undefined || hasNewerReplicas(theirs, latest)) latest = theirs
       for (const [group, { phase }] of theirs.held) {
         const holding = phases.get(group)
         if (holding === undefined) phases.set(group, new Map([[id, phase]]))
@@ -229,28 +238,29 @@ export class Router {
     }
     this.#phases = phases
     if (this.#options.self !== undefined || latest === undefined) return
-    // One node may split and be lost before another has heard of it, so most have to have followed.
+    // Follow a split only once most nodes have: one node may split and fail before any other knows.
     const ofMost = histories.sort((a, b) => b.length - a.length)[histories.length >> 1] ?? ''
-    // To go back ends consumers and imports. It is for stores that were lost with their history, so
-    // it waits until a node without that history answers for records.
-    const isGivenUp = [...phases.values()].some(it => [...it.values()].some(isProven))
+    // Going back to a shorter history ends consumers and imports. That is meant for stores that
+    // were lost with their history, so wait until a node without that history is in sync.
+    const isGivenUp = [...phases.values()].some(it => [...it.values()].some(isInSync))
     const kept = this.#shape?.history?.slice(0, isGivenUp ? histories[0]?.length : Infinity) ?? ''
     this.#shape = shapeIn(latest, kept.length > ofMost.length ? kept : ofMost)
   }
 
-  #rankHolders (group: number): string[] {
+  #rankReplicas (group: number): string[] {
     const { membership, self } = this.#options
     const holding = new Map<string, number>()
     const own = self?.phase(group)
     const phases = [...this.#phases.get(group) ?? []]
     const isApart = (id: string): boolean => membership.members.get(id)?.isApart === true
-    /** Whether the holder may have taken what one that was cut off from it lacks. */
+    /** Whether the replica may have accepted writes that a node cut off from it lacks. */
     const mayKnowMore = ([id, phase]: readonly [string, Phase]): boolean =>
-      !isApart(id) && (isProven(phase) || phase === 'stale' || this.#hasTaken(id, group))
+      !isApart(id) && (isInSync(phase) || phase === 'stale' || this.#hasAcceptedWrites(id, group))
     const areOthers = own !== undefined || phases.some(mayKnowMore)
     for (const [id, phase] of phases) {
-      // It may say so because it has not heard the others yet, and would answer without them.
-      if (areOthers && isProven(phase) && isApart(id)) continue
+      // It may report being in sync only because it has not seen the others yet, and would miss
+      // their writes.
+      if (areOthers && isInSync(phase) && isApart(id)) continue
       holding.set(id, PREFERENCE[phase])
     }
     if (self !== undefined && own !== undefined) holding.set(self.id, PREFERENCE[own] - 0.5)
@@ -264,13 +274,13 @@ export class Router {
     )
   }
 
-  /** Whether the node took writes in this life, or may have in its last one. */
-  #hasTaken (node: string, group: number): boolean {
+  /** Whether the node has accepted writes in this incarnation, or may have in its previous one. */
+  #hasAcceptedWrites (node: string, group: number): boolean {
     const theirs = this.#options.membership.members.get(node)?.caches[this.cache]
     return (theirs?.held.get(group)?.sequence ?? 0) > 0 || theirs?.broughtWithout !== undefined
   }
 
-  /** The node that this router runs on, where that holds placement groups itself. */
+  /** The node that this router runs on, if it holds placement groups itself. */
   get here (): string | undefined {
     return this.#options.self?.id
   }
@@ -285,41 +295,42 @@ export class Router {
   }
 
   /**
-   * The placement groups that have a holder in this process; else on a host; else in a zone.
-   * @param given where it names neither, the host and zone of this process count
+   * The placement groups with a replica in this process, or failing that on the host, or failing
+   * that in the zone.
+   * @param given the host and zone. If it has neither, those of this process are used
    */
-  groupsNear (given: Whereabouts): number[] {
+  groupsNear (given: Locality): number[] {
     const { membership: { members }, self, distances } = this.#options
-    const place = isPlaced(given) ? given : distances?.from ?? {}
+    const place = hasLocality(given) ? given : distances?.from ?? {}
     const isOn = (part: 'host' | 'zone') => (id: string): boolean =>
       place[part] !== undefined && members.get(id)?.[part] === place[part]
     for (const isNear of [(id: string) => id === self?.id, isOn('host'), isOn('zone')]) {
-      const near = [...this.topology.allGroups()].filter(group => this.holders(group).some(isNear))
+      const near = [...this.topology.allGroups()].filter(group => this.replicas(group).some(isNear))
       if (near.length > 0) return near
     }
     return []
   }
 
-  /** The process life that runs under this name, as last heard. */
+  /** The incarnation of a node, according to its last heartbeat. */
   incarnationOf (node: string): number | undefined {
     const { membership, self } = this.#options
     return node === self?.id ? self.incarnation : membership.members.get(node)?.incarnation
   }
 
-  /** How often consumers are to say that they run: as the most impatient node wants it. */
+  /** How often consumers should send a keep-alive: the shortest interval that any node asks for. */
   get aliveMs (): number {
     const { membership: { members }, self } = this.#options
     const nodes = [self, ...[...members.values()].map(({ caches }) => caches[this.cache])]
     return Math.min(...nodes.map(node => node?.aliveMs ?? intervals.maxAliveMs))
   }
 
-  /** Whether this node is known to run the cache, with whatever settings. */
+  /** Whether the given node is known to run the cache, with any config. */
   knows (node: string): boolean {
     const { membership, self } = this.#options
     return node === self?.id || membership.members.get(node)?.caches[this.cache] !== undefined
   }
 
-  /** The digest of a placement group's shards at a node, as last heard from that node. */
+  /** The digest of a placement group's shards at a node, according to its last heartbeat. */
   rootAt (node: string, group: number): string | undefined {
     const { membership, self } = this.#options
     if (node === self?.id) return self.phase(group) === undefined ? undefined : self.root(group)

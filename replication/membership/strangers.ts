@@ -1,7 +1,7 @@
 /**
- * Finds out whether a node runs this cache that has not been discovered. A node that is stopped,
- * slow or new sends no heartbeat, and may hold data that nobody else has. But it is connected, and
- * the network reports at once when a request has no subscriber.
+ * Presence probes, which find out whether an undiscovered node runs this cache. A node that is
+ * paused, slow or new sends no heartbeat, and may hold data that no other node has. But it is
+ * connected, and the network reports at once when a request has no subscriber.
  *
  * A probe must reach undiscovered nodes only, because any subscriber, including the prober, hides
  * that report. The known incarnations are the leaves of a binary tree, and any other incarnation
@@ -22,7 +22,7 @@
  * needed because nodes seem absent while they reconnect after a server has died or restarted.
  */
 import { pause } from '../../engine/base/pause.js'
-import { listOf, piecesOf } from '../../engine/base/pieces.js'
+import { listOf, chunksOf } from '../../engine/base/pieces.js'
 import { NobodyListensError, TimeoutError } from '../../engine/errors.js'
 import type { CacheAccess } from '../contexts.js'
 import type { Subscription } from '../transport/transport.js'
@@ -30,7 +30,10 @@ import type { Subscription } from '../transport/transport.js'
 /** Bits of an incarnation. */
 const BITS = 32
 
-/** Who listens beside the known nodes: `silent` where some do, and none of them answers. */
+/**
+ * Whether there are subscribers besides the known nodes. `silent` means that there are, but none
+ * replies.
+ */
 export type Presence = 'nobody' | 'silent' | 'somebody'
 
 interface Prefix {
@@ -54,8 +57,8 @@ function probeTokens ({ bits, value }: Prefix): string {
   }).join('.')
 }
 
-/** The branches that the tree of these incarnations lacks; there is at least one incarnation. */
-function branchesBeside (known: readonly number[]): Prefix[] {
+/** The prefixes that none of these incarnations has. The list must not be empty. */
+function missingBranches (known: readonly number[]): Prefix[] {
   const missing: Prefix[] = []
   let parents: ReadonlySet<number> = new Set([0])
   for (let bits = 1; bits <= BITS; bits++) {
@@ -70,12 +73,12 @@ function branchesBeside (known: readonly number[]): Prefix[] {
   return missing
 }
 
-/** Whether further questions would change nothing for the one who asks. */
+/** Whether further probes cannot change the result for the caller. */
 function isEnough (found: Presence, pastSilent: boolean): boolean {
   return found === 'somebody' || (found === 'silent' && !pastSilent)
 }
 
-export class Strangers {
+export class UndiscoveredPeers {
   readonly #context: CacheAccess
   readonly #incarnation: number
   readonly #subscriptions: Subscription[]
@@ -94,11 +97,11 @@ export class Strangers {
   }
 
   /**
-   * Who runs the cache beside this node and those of the known incarnations. Where the connection
-   * broke meanwhile, that may be somebody.
-   * @param once to ask once instead of twice: enough where nobody but this node can have anything
-   * @param pastSilent to go on after one that is silent, which takes a request's time each
-   * @throws ConnectionError, ClosedError, BusyError when it could not be found out
+   * Probes for nodes that run the cache, other than this node and the known incarnations. If the
+   * connection was lost meanwhile, the result is 'somebody', to be safe.
+   * @param once probes once instead of twice, which is enough if only this node can have data
+   * @param pastSilent goes on after a silent subscriber. Each one costs a request timeout
+   * @throws ConnectionError, ClosedError or BusyError if the probe could not be made
    */
   async find (
     known: readonly number[],
@@ -107,19 +110,19 @@ export class Strangers {
     const { messenger: { transport }, ports, timing } = this.#context
     const losses = this.#losses
     await transport.flush()
-    let found = await this.#askAll(known, pastSilent)
+    let found = await this.#probeAll(known, pastSilent)
     if (!isEnough(found, pastSilent) && transport.isWhole !== true && !once) {
       await pause(ports.timers, timing.settleMs)
-      found = await this.#askAll(known, pastSilent)
+      found = await this.#probeAll(known, pastSilent)
     }
     return transport.connected && this.#losses === losses ? found : 'somebody'
   }
 
-  async #askAll (known: readonly number[], pastSilent: boolean): Promise<Presence> {
-    const branches = branchesBeside([this.#incarnation, ...known])
+  async #probeAll (known: readonly number[], pastSilent: boolean): Promise<Presence> {
+    const branches = missingBranches([this.#incarnation, ...known])
     let found: Presence = 'nobody'
-    for (const piece of piecesOf(branches, this.#context.limits.maxPresenceQuestions)) {
-      const each = await Promise.all(piece.map(branch => this.#ask(branch)))
+    for (const chunk of chunksOf(branches, this.#context.limits.maxPresenceQuestions)) {
+      const each = await Promise.all(chunk.map(branch => this.#probe(branch)))
       if (each.includes('somebody')) found = 'somebody'
       else if (each.includes('silent')) found = 'silent'
       if (isEnough(found, pastSilent)) break
@@ -127,7 +130,7 @@ export class Strangers {
     return found
   }
 
-  async #ask (prefix: Prefix): Promise<Presence> {
+  async #probe (prefix: Prefix): Promise<Presence> {
     const { cache, messenger, subjects, timing } = this.#context
     try {
       const subject = subjects.presence(cache, probeTokens(prefix))

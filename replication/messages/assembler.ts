@@ -1,18 +1,18 @@
 /**
- * Puts the parts of messages together again. Unfinished messages are bounded in number and bytes:
- * the oldest is given up for a new one.
+ * Reassembles messages from their parts. Incomplete messages are bounded in number and in bytes,
+ * and the oldest one is dropped first.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Part } from './envelope.js'
 
-interface Unfinished {
+interface PartialMessage {
   readonly parts: Array<Uint8Array | undefined>
   missing: number
   bytes: number
 }
 
 export class Assembler {
-  readonly #unfinished = new Map<string, Unfinished>()
+  readonly #unfinished = new Map<string, PartialMessage>()
   readonly #limits: Limits
   #bytes = 0
 
@@ -20,13 +20,14 @@ export class Assembler {
     this.#limits = limits
   }
 
-  /** How many messages lack parts. */
+  /** The number of incomplete messages. */
   get unfinished (): number {
     return this.#unfinished.size
   }
 
   /**
-   * @param name the same for all parts of one message, beside their id
+   * Adds one part.
+   * @param name identifies the message, together with the id in its parts
    * @returns the whole content, or null while parts are missing
    */
   add (name: string, { id, part, parts, content }: Part): Uint8Array | null {
@@ -37,29 +38,28 @@ export class Assembler {
     message.bytes += content.length
     this.#bytes += content.length
     if (--message.missing > 0) {
-      this.#makeRoom()
+      this.#freeCapacity()
       return null
     }
     this.#forget(`${name} ${id}`)
     const whole = Buffer.concat(message.parts as Uint8Array[])
-    // Byte values in it must not turn into Buffers.
+    // Return a plain Uint8Array, or byte values in the content would be decoded as Buffers.
     return new Uint8Array(whole.buffer, whole.byteOffset, whole.length)
   }
 
-  /** Gives up the unfinished messages of this name. */
+  /** Drops the incomplete messages with this name. */
   forget (name: string): void {
     for (const each of this.#unfinished.keys()) {
       if (each.startsWith(`${name} `)) this.#forget(each)
     }
   }
 
-  /** Gives up all unfinished messages. */
   clear (): void {
     this.#unfinished.clear()
     this.#bytes = 0
   }
 
-  #message (name: string, parts: number): Unfinished {
+  #message (name: string, parts: number): PartialMessage {
     const known = this.#unfinished.get(name)
     if (known?.parts.length === parts) return known
     this.#forget(name)
@@ -72,7 +72,7 @@ export class Assembler {
     return message
   }
 
-  #makeRoom (): void {
+  #freeCapacity (): void {
     const { maxPartialMessages, maxPartialBytes } = this.#limits
     for (const oldest of this.#unfinished.keys()) {
       if (this.#unfinished.size <= maxPartialMessages && this.#bytes <= maxPartialBytes) return

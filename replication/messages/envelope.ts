@@ -30,11 +30,11 @@ export const MESSAGE_KINDS = {
 } as const
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
-/** Raise it with any change of a message that a process of the last release would misread. */
+/** Raise this with any message change that a process of the last release would misread. */
 const VERSION = 7
 /**
- * The checksums of earlier formats leave the version out. The first release has format 1, and its
- * nodes must be recognised as such, not taken for damaged messages.
+ * Earlier formats leave the version out of the checksum. The first release has format 1, and its
+ * messages must be recognised as another release, not as corrupt.
  */
 const FIRST_CHECKED_VERSION = 3
 const HEADER_BYTES = 16
@@ -51,9 +51,9 @@ export interface Part {
 }
 
 /**
- * The message as one or more parts of at most `maxBytes` each, to be sent on `subject` and nowhere
- * else.
- * @throws EnvelopeError when it has more bytes, or needs more parts, than are allowed
+ * Encodes a message as one or more parts of at most `maxBytes` each. They are valid only on
+ * `subject`.
+ * @throws EnvelopeError if it has too many bytes or needs too many parts
  */
 export function encodeParts (
   kind: MessageKind,
@@ -63,9 +63,9 @@ export function encodeParts (
   subject: string,
   limits: Limits
 ): Uint8Array[] {
-  const ofSubject = hash32(subject)
-  const room = Math.min(maxBytes, limits.maxPartBytes) - HEADER_BYTES
-  const parts = Math.max(1, Math.ceil(content.length / room))
+  const subjectHash = hash32(subject)
+  const capacity = Math.min(maxBytes, limits.maxPartBytes) - HEADER_BYTES
+  const parts = Math.max(1, Math.ceil(content.length / capacity))
   if (content.length > limits.maxWholeMessageBytes) {
     throw new EnvelopeError(
       'too-large',
@@ -79,8 +79,9 @@ export function encodeParts (
     )
   }
   return listOf(parts, part => {
-    const slice = content.subarray(part * room, (part + 1) * room)
-    // Every byte is written below. Not of Node's pool: an adapter that clones would send it all.
+    const slice = content.subarray(part * capacity, (part + 1) * capacity)
+    // Every byte is written below. Avoid Node's buffer pool: an adapter that clones the buffer
+    // would send the whole pool.
     const bytes = Buffer.allocUnsafeSlow(HEADER_BYTES + slice.length)
     bytes[0] = 0x4d
     bytes[1] = 0x50
@@ -90,14 +91,13 @@ export function encodeParts (
     bytes.writeUInt16BE(part, 12)
     bytes.writeUInt16BE(parts, 14)
     bytes.set(slice, HEADER_BYTES)
-    bytes.writeUInt32BE(checksumOf(bytes, ofSubject), 4)
+    bytes.writeUInt32BE(checksumOf(bytes, subjectHash), 4)
     return new Uint8Array(bytes.buffer, 0, bytes.length)
   })
 }
 
 /**
- * @throws EnvelopeError when the bytes are not a whole part, of a format known here, that was sent
- *   on this subject
+ * @throws EnvelopeError unless the bytes are an intact part in this format, sent on this subject
  */
 export function decodePart (bytes: Uint8Array, subject: string, limits: Limits): Part {
   if (bytes.length < HEADER_BYTES || bytes[0] !== 0x4d || bytes[1] !== 0x50) {
@@ -122,8 +122,10 @@ export function decodePart (bytes: Uint8Array, subject: string, limits: Limits):
   return { kind, id: numberAt(bytes, 8, 4), part, parts, content: bytes.subarray(HEADER_BYTES) }
 }
 
-/** A copy of a part, as a release of another format would have sealed it: for tests of faults. */
-export function inFormat (version: number, part: Uint8Array, subject: string): Uint8Array {
+/**
+ * Copies a part as if a release with another format version had sent it. Used for fault injection.
+ */
+export function withFormatVersion (version: number, part: Uint8Array, subject: string): Uint8Array {
   const copy = Buffer.from(part)
   copy[2] = version
   if (copy.length >= HEADER_BYTES) copy.writeUInt32BE(checksumOf(copy, hash32(subject)), 4)
@@ -131,16 +133,16 @@ export function inFormat (version: number, part: Uint8Array, subject: string): U
 }
 
 /**
- * Version, kind and subject are mixed into the checksum of what follows. Later formats keep this
- * checksum: it tells another release from a damaged byte.
+ * Mixes version, kind and subject into the checksum of the remaining bytes. Later formats must keep
+ * this checksum, because it distinguishes another release from a corrupt version byte.
  */
-function checksumOf (bytes: Uint8Array, ofSubject: number): number {
+function checksumOf (bytes: Uint8Array, subjectHash: number): number {
   const version = bytes[2] ?? 0
   const head = (version < FIRST_CHECKED_VERSION ? 0 : version << 8) | (bytes[3] ?? 0)
-  return (checksum32(bytes.subarray(8)) ^ Math.imul(head, 0x9e3779b1) ^ ofSubject) >>> 0
+  return (checksum32(bytes.subarray(8)) ^ Math.imul(head, 0x9e3779b1) ^ subjectHash) >>> 0
 }
 
-/** High bytes first. To make a DataView takes longer than to read a header. */
+/** Reads a big-endian number. Creating a DataView would take longer than reading the header. */
 function numberAt (bytes: Uint8Array, from: number, length: number): number {
   let number = 0
   for (let i = 0; i < length; i++) number = number << 8 | bytes[from + i] as number

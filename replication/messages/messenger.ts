@@ -1,6 +1,6 @@
 /**
  * Messages instead of bytes: values in checked envelopes over a Transport, either one way (`send`,
- * `on`) or as a question with one answer (`request`, `serve`). Large values are cut into parts and
+ * `on`) or as a request with one answer (`request`, `serve`). Large values are cut into parts and
  * put together again.
  *
  * A request that gets no answer in time is rejected. Whether it was carried out is then unknown,
@@ -8,9 +8,9 @@
  * with one exception: a batch of writes may hold increments, and the WriteServer takes it once.
  */
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
-import { isPromised } from '../../engine/checks/plain.js'
+import { isThenable } from '../../engine/checks/plain.js'
 import * as v from '../../engine/checks/schema.js'
-import { everyStep } from '../../engine/base/every-step.js'
+import { runAllSteps } from '../../engine/base/every-step.js'
 import { asError } from '../../engine/base/thrown.js'
 import { ClosedError, EnvelopeError, MillpondError, UnavailableError,
   type PermissionError } from '../../engine/errors.js'
@@ -21,13 +21,12 @@ import type { IncomingMessage, Subscription, Transport } from '../transport/tran
 import { Assembler } from './assembler.js'
 import { decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { PendingRequests, type RequestKind } from './pending-requests.js'
-import { ReplyLane } from './reply-lane.js'
-import { ANSWER_WAITS, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
+import { ReplyQueue } from './reply-lane.js'
+import { REPLY_NOT_SENT, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
 import { mayAnswerOn } from './subjects.js'
 
 /**
- * A message is nested as deep as a value, and as far as the values lie inside it: reply, page,
- * change, fields, with room.
+ * The nesting that a message may add around a value (reply, page, change, fields), with a margin.
  */
 const DEPTH_AROUND_VALUES = 16
 
@@ -43,22 +42,26 @@ export interface MessengerOptions {
 
 export class Messenger {
   readonly transport: Transport
-  /** The first subject that the server has denied. No node or client starts after that. */
+  /**
+   * The first permission error from the server. Once it is set, a node or client fails to start.
+   */
   denial: PermissionError | undefined
-  /** Is called when a message arrives, before it is handled. */
+  /** Called when a message arrives, before it is handled. */
   onMessage: () => void = () => {}
   readonly #limits: Limits
   readonly #onEvent: OnEvent
   readonly #assembler: Assembler
   readonly #pending: PendingRequests
-  readonly #lane: ReplyLane
+  readonly #replyQueue: ReplyQueue
   readonly #replies: Subscription
   readonly #losses: Subscription
   readonly #clock: Ports['clock']
   #otherRelease: { readonly words: string, readonly atMs: number } | undefined
   #nextId: number
   #requests = 0
-  /** Each listener puts parts together by itself: two on one subject both get the whole message. */
+  /**
+   * Each listener reassembles parts separately, so two on one subject both get the whole message.
+   */
   #nextListener = REPLIES + 1
   #closed = false
 
@@ -69,15 +72,15 @@ export class Messenger {
     this.#onEvent = onEvent
     this.#assembler = new Assembler(limits)
     this.#pending = new PendingRequests(ports.timers, limits)
-    this.#lane = new ReplyLane({
+    this.#replyQueue = new ReplyQueue({
       transport,
       limits,
       clock: ports.clock,
       onGivenUp: (subject, error) => {
         if (error !== undefined) this.#reportFailure(subject, error)
-        this.#tryTo(
+        this.#tryPublish(
           subject,
-          () => this.#refuseTo(subject, ANSWER_WAITS, 'too many replies are waiting to be sent')
+          () => this.#replyWithError(subject, REPLY_NOT_SENT, 'too many replies are waiting to be sent')
         )
       }
     })
@@ -89,38 +92,43 @@ export class Messenger {
     this.#losses = transport.onConnection(connected => {
       if (connected) return
       this.#pending.connectionLost()
-      this.#assembler.clear() // the other parts were sent to nobody
+      this.#assembler.clear() // the remaining parts were lost with the connection
     })
   }
 
-  /** Requests on that subject fail at once, and not by their time (SPEC N6). */
+  /**
+   * Fails the pending requests on a denied subject at once, without waiting for a timeout (SPEC
+   * N6).
+   */
   denied (error: PermissionError): void {
     this.denial ??= error
     if (error.operation === 'publish') this.#pending.denied(error)
   }
 
-  /** In words, where a heartbeat of another format came within so long (SPEC R29). */
+  /**
+   * Describes the conflict if a heartbeat in another format arrived within `withinMs` (SPEC R29).
+   */
   otherRelease (withinMs = Infinity): string | undefined {
     const heard = this.#otherRelease
     return heard && this.#clock.monotonicMs() - heard.atMs <= withinMs ? heard.words : undefined
   }
 
   /**
-   * Sends a value to all who listen. A transport that fails drops it: most of these messages are
-   * sent from timers, where there is no caller to tell.
-   * @returns false when the transport dropped it at once
-   * @throws EnvelopeError when it is too large to travel
+   * Sends a value to all subscribers. If the transport fails, the message is dropped, because most
+   * of these messages are sent from timers, which have no caller to throw to.
+   * @returns false if the transport dropped it at once
+   * @throws EnvelopeError if it is too large
    */
   send (subject: string, kind: MessageKind, value: unknown): boolean {
     if (this.#closed) return false
     const parts = this.#partsOf(subject, kind, value)
-    return this.#tryTo(subject, () => this.#publishParts(subject, parts))
+    return this.#tryPublish(subject, () => this.#publishParts(subject, parts))
   }
 
   /**
-   * Calls `handle` with every value of this kind sent to a matching subject.
-   * @param inTurn is given the work on each message, and may put it off or drop it.
-   *   Default: it is done at once
+   * Calls `handle` with every value of this kind that is sent to a matching subject.
+   * @param inTurn receives the work for each message, and may defer or drop it. Default: it runs at
+   *   once
    */
   on (
     pattern: string,
@@ -130,7 +138,7 @@ export class Messenger {
   ): Subscription {
     const listener = this.#nextListener++
     const take = (message: IncomingMessage): void => {
-      const value = this.#open(message, kind, listener)
+      const value = this.#decode(message, kind, listener)
       if (value === undefined) return
       try {
         handle(value, message.subject)
@@ -145,11 +153,12 @@ export class Messenger {
   }
 
   /**
-   * Asks one question. Where it has reminders, they are sent while no answer comes.
-   * @throws TimeoutError, UnavailableError (nobody listens there), BusyError, ClosedError, or the
-   *   error that the other side answered, as a RemoteError; code UNAVAILABLE, perhaps changed where
-   *   the request changes something, when the node left or the connection was lost before an
-   *   answer, or when nobody listens to a reminder
+   * Sends a request and waits for its reply. If `kind` has `retryMessage`, reminders are sent
+   * meanwhile.
+   * @throws TimeoutError; UnavailableError if there is no subscriber; BusyError; ClosedError;
+   *   RemoteError with the error that the other side replied; an error with code UNAVAILABLE if the
+   *   node left, the connection was lost, or a reminder found no subscriber. In those last cases, a
+   *   request that changes something may have taken effect
    */
   async request (
     subject: string,
@@ -157,13 +166,13 @@ export class Messenger {
     timeoutMs: number,
     kind: RequestKind
   ): Promise<unknown> {
-    this.#pending.assertRoom(kind)
+    this.#pending.assertCapacity(kind)
     const token = (this.#requests++).toString(36)
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
       this.#publish(subject, message, replyTo, kind.traceparent)
     const answer = this.#pending.wait(token, subject, kind, timeoutMs, message => {
-      this.#tryTo(subject, () => publish(message))
+      this.#tryPublish(subject, () => publish(message))
     })
     try {
       if (!publish(value)) {
@@ -183,8 +192,9 @@ export class Messenger {
   }
 
   /**
-   * Answers questions sent to a matching subject. An error that `handle` throws is answered as an
-   * error, NO_ANSWER not at all, and MISSING has the request sent again.
+   * Answers requests that are sent to a matching subject. If `handle` throws, the error is the
+   * reply. If it returns NO_ANSWER, there is no reply. If it returns MISSING, the client sends the
+   * request again.
    */
   serve (
     pattern: string,
@@ -193,7 +203,7 @@ export class Messenger {
     const listener = this.#nextListener++
     return this.#subscribe(pattern, message => {
       const { replyTo, subject } = message
-      const value = this.#open(message, 'request', listener)
+      const value = this.#decode(message, 'request', listener)
       if (value === undefined || replyTo === undefined || !mayAnswerOn(replyTo, subject)) return
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
@@ -212,13 +222,15 @@ export class Messenger {
     })
   }
 
-  /** An answer that is there leaves before the next question is looked at: its reader can begin. */
+  /**
+   * A synchronous result is sent before the next request is handled, so that its client can go on.
+   */
   async #answer (subject: string, replyTo: string, handle: () => unknown): Promise<void> {
-    await Promise.resolve() // not within the transport's call
+    await Promise.resolve() // do not run inside the transport's callback
     let reply: RequestReply
     try {
       const given = handle()
-      const answer: unknown = isPromised(given) ? await given : given
+      const answer: unknown = isThenable(given) ? await given : given
       if (answer === NO_ANSWER) return
       reply = replyOf(answer)
     } catch (error) {
@@ -228,30 +240,29 @@ export class Messenger {
     this.#reply(replyTo, reply)
   }
 
-  /** An answer that is too large to travel is refused, so that nobody waits for it. */
+  /** A reply that is too large is replaced by an error, so that the client does not wait for it. */
   #reply (replyTo: string, reply: RequestReply): void {
     if (this.#closed) return
     try {
-      this.#lane.send(replyTo, this.#partsOf(replyTo, 'reply', reply))
+      this.#replyQueue.send(replyTo, this.#partsOf(replyTo, 'reply', reply))
     } catch (error) {
-      if (error instanceof EnvelopeError) this.#refuseTo(replyTo, 'LIMIT_EXCEEDED', error.message)
+      if (error instanceof EnvelopeError) this.#replyWithError(replyTo, 'LIMIT_EXCEEDED', error.message)
       throw error
     }
   }
 
-  /** The question has been carried out, as far as is known here. */
-  #refuseTo (replyTo: string, code: string, message: string): boolean {
-    const error = { code, message, changed: 'maybe', retryable: code === ANSWER_WAITS } as const
+  /** Sends an error in place of a reply that cannot be sent. The request may have taken effect. */
+  #replyWithError (replyTo: string, code: string, message: string): boolean {
+    const error = { code, message, changed: 'maybe', retryable: code === REPLY_NOT_SENT } as const
     const [refusal] = this.#partsOf(replyTo, 'reply', { error })
     return refusal !== undefined && this.transport.publish(replyTo, refusal)
   }
 
-  /** A node left: no answer of it is waited for any more. */
+  /** Fails the pending requests to a node that has left. */
   nodeLeft (node: string): void {
     this.#pending.nodeLeft(node)
   }
 
-  /** Requests without an answer so far. */
   get requestsWaiting (): number {
     return this.#pending.size
   }
@@ -264,11 +275,11 @@ export class Messenger {
   close (): void {
     if (this.#closed) return
     this.#closed = true
-    everyStep([
+    runAllSteps([
       () => this.#losses.close(),
       () => this.#replies.close(),
       () => this.#pending.close(),
-      () => this.#lane.clear()
+      () => this.#replyQueue.clear()
     ])
   }
 
@@ -281,12 +292,12 @@ export class Messenger {
     return parts.every(part => this.transport.publish(subject, part))
   }
 
-  /** Publishes a message that no caller waits for: a failure is reported. */
-  #tryTo (subject: string, publish: () => boolean): boolean {
+  /** Publishes a message that no caller waits for, and reports a failure as an event. */
+  #tryPublish (subject: string, publish: () => boolean): boolean {
     try {
       return publish()
     } catch (error) {
-      // A connection that the program closed under its node takes no messages, as a lost one.
+      // If the program has closed the connection under its node, treat that as a lost connection.
       if (!(error instanceof ClosedError)) this.#reportFailure(subject, error)
       return false
     }
@@ -303,8 +314,10 @@ export class Messenger {
     )
   }
 
-  /** The value of a message; undefined when it is refused, of another kind, or not complete yet. */
-  #open (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
+  /**
+   * Decodes a message. Returns undefined if it is invalid, of another kind, or still incomplete.
+   */
+  #decode (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
     try {
       const part = decodePart(message.bytes, message.subject, this.#limits)
       if (part.kind !== kind) return undefined
@@ -331,11 +344,11 @@ export class Messenger {
   #receiveReply (message: IncomingMessage): void {
     const token = message.subject.slice(this.transport.inbox.length + 1)
     if (message.noResponders === true) {
-      this.#pending.nobodyListens(token)
+      this.#pending.failNoResponders(token)
       return
     }
     if (!this.#pending.waitsFor(token)) return // too late
-    const value = this.#open(message, 'reply', REPLIES)
+    const value = this.#decode(message, 'reply', REPLIES)
     if (value === undefined) {
       this.#pending.progressed(token)
       return

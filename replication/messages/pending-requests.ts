@@ -1,37 +1,37 @@
 /**
- * Requests that wait. Each is settled once: by its answer, when its time is up, or as soon as it is
- * known that no answer can come, because its node left or the connection was lost (SPEC K2).
+ * Pending requests. Each is settled once: by its reply, by its timeout, or as soon as it is clear
+ * that no reply can come, because its node has left or the connection was lost (SPEC K2).
  */
-import { besides } from '../../engine/calls/all-of.js'
-import { PassingMap } from '../../engine/calls/passing-map.js'
+import { asPartialFailure } from '../../engine/calls/all-of.js'
+import { TransientValueMap } from '../../engine/calls/passing-map.js'
 import { BusyError, ClosedError, MillpondError, NobodyListensError, PermissionError, RemoteError,
   TimeoutError, type Changed } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { reminderMs } from '../../engine/timing.js'
-import { ANSWER_WAITS, type Refusal } from './request-reply.js'
+import { REPLY_NOT_SENT, type Refusal } from './request-reply.js'
 
-/** A request, as far as waiting for its answer goes. */
+/** Describes how to wait for the reply to a request. */
 export interface RequestKind {
-  /** The request, for error messages: what is asked, and of whom. */
+  /** Names the request and its receiver in error messages. */
   readonly what: string
-  /** Whether carrying it out may change something there. */
+  /** Whether the request may change something at its receiver. */
   readonly changes: boolean
-  /** The node that answers, where it is one: when it leaves, the request fails at once. */
+  /** The node that replies, if known. The request fails at once if that node leaves. */
   readonly node?: string
   /**
-   * Makes the next message where the request or its answer may be lost: a reminder when no answer
-   * has come for a while, the request as a whole when the other side says that it is missing.
-   * Undefined ends the request. Default: nothing is sent again. Who gives this bounds the number of
-   * such requests.
+   * Builds the next message, for a request that has to survive message loss. That is a reminder if
+   * no reply has come for a while, and the whole request if the receiver says that it is missing.
+   * Returning undefined fails the request. A caller that sets this must bound the number of such
+   * requests itself. Default: nothing is sent again.
    */
-  readonly messageAgain?: (isMissing: boolean) => unknown
+  readonly retryMessage?: (isMissing: boolean) => unknown
   /**
-   * Whether its time begins anew with each part of the answer: for one that may be large, on a link
-   * that may be slow. Default false: the answer has to be whole in time.
+   * Whether each part of the reply restarts the timeout, for large replies on slow links. Default:
+   * false, so the whole reply must arrive in time.
    */
-  readonly isPatient?: boolean
-  /** For the header of its messages. Default: they have none. */
+  readonly extendsTimeout?: boolean
+  /** The `traceparent` header of its messages. Default: none. */
   readonly traceparent?: string | undefined
 }
 
@@ -41,7 +41,7 @@ interface PendingRequest {
   readonly resolve: (value: unknown) => void
   readonly reject: (error: Error) => void
   timer: Timer
-  /** Starts the time anew. */
+  /** Starts a new timeout. */
   readonly wait: () => Timer
   readonly send: (message: unknown) => void
   reminderTimer?: Timer
@@ -53,7 +53,7 @@ interface PendingRequest {
 export class PendingRequests {
   readonly #timers: Timers
   readonly #limits: Limits
-  readonly #pending = new PassingMap<string, PendingRequest>()
+  readonly #pending = new TransientValueMap<string, PendingRequest>()
   #withoutReminders = 0
   #closed = false
 
@@ -62,7 +62,6 @@ export class PendingRequests {
     this.#limits = limits
   }
 
-  /** Whether somebody waits for the answer to this request. */
   waitsFor (token: string): boolean {
     return this.#pending.get(token) !== undefined
   }
@@ -72,14 +71,14 @@ export class PendingRequests {
   }
 
   /**
-   * Requests with reminders do not count: they are bounded where they are made. Batches of writes
-   * among them may wait for replicas that are away, and must not keep reads from going.
-   * @throws ClosedError, BusyError when no further request can wait
+   * Requests with reminders do not count, because their callers bound them. They include write
+   * batches, which may wait for absent replicas and must not block reads meanwhile.
+   * @throws ClosedError; BusyError if too many requests are pending
    */
-  assertRoom ({ messageAgain }: RequestKind): void {
+  assertCapacity ({ retryMessage }: RequestKind): void {
     if (this.#closed) throw new ClosedError('connection')
     const waiting = this.#withoutReminders
-    if (messageAgain === undefined && waiting >= this.#limits.maxRequestsInFlight) {
+    if (retryMessage === undefined && waiting >= this.#limits.maxRequestsInFlight) {
       throw new BusyError(
         `${waiting} requests are already waiting for a reply. Make fewer calls at a time`
       )
@@ -87,9 +86,9 @@ export class PendingRequests {
   }
 
   /**
-   * Waits for the answer to a request of this token.
-   * @param send publishes a further message of it
-   * @throws TimeoutError when none came in time, or the error that it is settled with
+   * Waits for the reply to the request with this token.
+   * @param send publishes a reminder, or the request again
+   * @throws TimeoutError, or the error that the request is rejected with
    */
   wait (
     token: string,
@@ -110,7 +109,7 @@ export class PendingRequests {
     return new Promise((resolve, reject) => {
       const pending = { subject, kind, resolve, reject, timer: wait(), wait, send }
       this.#pending.set(token, pending)
-      if (kind.messageAgain === undefined) this.#withoutReminders++
+      if (kind.retryMessage === undefined) this.#withoutReminders++
       else this.#scheduleReminder(token, pending, 1)
     })
   }
@@ -122,8 +121,8 @@ export class PendingRequests {
   }
 
   /**
-   * The other side was reminded of a request that it has not got. That is sent once for each
-   * reminder, whatever a broken node says to the request itself.
+   * The receiver has replied to a reminder that it never got the request. The request is resent at
+   * most once for each reminder, so that a faulty node cannot cause a loop.
    */
   missing (token: string): void {
     const pending = this.#pending.get(token)
@@ -132,7 +131,7 @@ export class PendingRequests {
 
   /** @returns whether the request still waits */
   #sendAgain (token: string, pending: PendingRequest, isMissing: boolean): boolean {
-    const message = pending.kind.messageAgain?.(isMissing)
+    const message = pending.kind.retryMessage?.(isMissing)
     if (message === undefined) {
       this.#lost(token, 'got no reply, and stopped retrying')
       return false
@@ -143,10 +142,10 @@ export class PendingRequests {
     return true
   }
 
-  /** A part of the answer came. */
+  /** Call this when a part of the reply has arrived. */
   progressed (token: string): void {
     const pending = this.#pending.get(token)
-    if (pending?.kind.isPatient !== true) return
+    if (pending?.kind.extendsTimeout !== true) return
     pending.timer.cancel()
     pending.timer = pending.wait()
     if (pending.reminderTimer === undefined) return
@@ -158,38 +157,42 @@ export class PendingRequests {
     this.#take(token)?.resolve(value)
   }
 
-  /** @param errorOf makes the error from what the request was, and may have changed */
+  /**
+   * @param errorOf builds the error from the request, and from whether it may have changed
+   *   something
+   */
   reject (token: string, errorOf: (request: RequestKind, changed: Changed) => Error): void {
     const pending = this.#take(token)
     pending?.reject(errorOf(pending.kind, pending.kind.changes ? 'maybe' : 'no'))
   }
 
   /**
-   * The other side refused the request, or a reminder. Where only its answer could not be sent, and
-   * it is reminded, that goes on: it still has the answer.
+   * The receiver has replied with an error. If it only failed to send its reply and the request has
+   * reminders, the request stays pending, because the receiver still has that reply.
    */
   refused (token: string, { code, message, changed, retryable }: Refusal): void {
     const pending = this.#pending.get(token)
-    const isAnswered = code === ANSWER_WAITS && changed === 'maybe' // else it was not taken
-    if (pending === undefined || (isAnswered && pending.kind.messageAgain !== undefined)) return
+    // otherwise it was not accepted
+    const isAnswered = code === REPLY_NOT_SENT && changed === 'maybe'
+    if (pending === undefined || (isAnswered && pending.kind.retryMessage !== undefined)) return
     const error = new RemoteError(code, message, {
       changed: pending.kind.changes ? changed : 'no',
       retryable
     })
-    const mayStand = pending.isRepeated === true && pending.kind.changes
-    const outcome = mayStand ? besides(error, 'an earlier message may have taken effect') : error
+    const mayHaveApplied = pending.isRepeated === true && pending.kind.changes
+    const outcome = mayHaveApplied ? asPartialFailure(error, 'an earlier message may have taken effect') : error
     this.reject(token, () => outcome)
   }
 
-  /** The network found no listener, for the request itself or for the last reminder. */
-  nobodyListens (token: string): void {
+  /** The network found no subscriber for the request, or for its last reminder. */
+  failNoResponders (token: string): void {
     const why = 'the node is not listening'
     const { isRepeated = false } = this.#pending.get(token) ?? {}
     if (!isRepeated) this.reject(token, ({ what }) => new NobodyListensError(`${what}: ${why}`))
     else this.#lost(token, `${why} any more`)
   }
 
-  /** The node left: what it was asked is not answered any more. */
+  /** Fails the requests to a node that has left. */
   nodeLeft (node: string): void {
     for (const token of [...this.#pending.keys()]) {
       if (this.#pending.get(token)?.kind.node !== node) continue
@@ -197,7 +200,10 @@ export class PendingRequests {
     }
   }
 
-  /** The server does not say which message it has denied: an earlier one may have passed. */
+  /**
+   * Fails the requests on a denied subject. The server does not say which message it has denied, so
+   * an earlier one may have got through.
+   */
   denied ({ operation, subject }: PermissionError): void {
     for (const token of [...this.#pending.keys()]) {
       if (this.#pending.get(token)?.subject !== subject) continue
@@ -205,7 +211,7 @@ export class PendingRequests {
     }
   }
 
-  /** The connection was lost: an answer, or the request itself, may have been lost with it. */
+  /** Fails all requests: each of them, or its reply, may have been lost with the connection. */
   connectionLost (): void {
     for (const token of [...this.#pending.keys()]) {
       this.#lost(token, 'the connection was lost before the reply arrived')
@@ -220,13 +226,13 @@ export class PendingRequests {
     )
   }
 
-  /** Undefined when the request was answered twice, or too late. */
+  /** Removes a request. Returns undefined for a duplicate or late reply. */
   #take (token: string): PendingRequest | undefined {
     const pending = this.#pending.get(token)
     this.#pending.delete(token)
     pending?.timer.cancel()
     pending?.reminderTimer?.cancel()
-    if (pending !== undefined && pending.kind.messageAgain === undefined) this.#withoutReminders--
+    if (pending !== undefined && pending.kind.retryMessage === undefined) this.#withoutReminders--
     return pending
   }
 

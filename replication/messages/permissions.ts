@@ -1,6 +1,6 @@
 /**
- * The subjects that each role needs at a NATS server, and no others (SPEC N5). The table is made of
- * the functions that name the subjects, so a subject cannot be renamed past it.
+ * The NATS permissions that each role needs, and no others (SPEC N5). The table is built from the
+ * functions that name the subjects, so it follows when a subject is renamed.
  */
 import { regionSubjectsOf, subjectsOf, tokenOfGroup, type Subjects } from './subjects.js'
 
@@ -61,20 +61,20 @@ export function permissionsOf (
   }
 }
 
-const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
+const ADMIN_OPS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
   'merge', 'replay', 'purge']
 
-/** They name a consumer group and change nothing of it. */
-const OF_OBSERVERS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors', 'deadLetters']
+/** These operations name a consumer group, but do not change it. */
+const OBSERVER_OPS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors', 'deadLetters']
 
 /**
- * The subject that shows a NATS server which permission a request needs. A node refuses the request
- * on any other subject.
+ * Chooses the subject of a request, so that a NATS server can check the permission that it needs. A
+ * node refuses the request on any other subject.
  */
 export function subjectOfRequest (subjects: Subjects, node: string, request: unknown): string {
   const { op, mayEndPause, consumerGroup, isStart } = Object(request) as Record<string, unknown>
-  if (OF_ADMINS.includes(op) || mayEndPause !== undefined) return subjects.administration(node)
-  const observes = OF_OBSERVERS.includes(op) && isStart !== true
+  if (ADMIN_OPS.includes(op) || mayEndPause !== undefined) return subjects.administration(node)
+  const observes = OBSERVER_OPS.includes(op) && isStart !== true
   if (typeof consumerGroup !== 'string' || observes) return subjects.requests(node)
   return subjects.groupRequests(node, tokenOfGroup(consumerGroup))
 }

@@ -1,16 +1,15 @@
 /**
- * Sends answers so that they leave whole. A connection takes so many bytes that wait to leave, and
- * drops what comes on top; of a large answer, one dropped part is the loss of all. So large answers
- * are handed over one after the other, and only as fast as they leave. That also keeps room for
- * heartbeats, deltas and confirmations, which are dropped where there is none, and which would wait
- * behind the answers on a slow link.
+ * Flow control for replies. A connection buffers a limited number of bytes and drops the rest, and
+ * one dropped part loses a whole large reply. So large replies are published one at a time, and
+ * only as fast as they drain. That also leaves buffer space for heartbeats, deltas and
+ * confirmations, which would otherwise be dropped, or wait behind the replies on a slow link.
  *
- *   small   handed over at once; waits like a large one where there is no room
- *   large   waits for those before it, and for a flush after each maxReplyAheadBytes
+ *   small   published at once; queued like a large one if the buffer is full
+ *   large   waits for earlier replies, and for a flush after each maxReplyAheadBytes
  *
- * An answer that waited for longer than replyWaitMs is not sent: whoever asked has given up by
- * then, and those behind it would come too late as well. Nor is a second one to the same question.
- * The bytes that wait are bounded by maxWaitingReplyBytes.
+ * A reply that has waited longer than replyWaitMs is not sent: its client has given up by then, and
+ * sending it would make the following ones late too. A second reply to the same request is not
+ * queued. The queue is bounded by maxWaitingReplyBytes.
  */
 import { BusyError, ClosedError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -18,38 +17,40 @@ import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { Transport } from '../transport/transport.js'
 
-interface Reply {
+interface QueuedReply {
   readonly subject: string
   readonly parts: readonly Uint8Array[]
   readonly bytes: number
   readonly sinceMs: number
 }
 
-export interface ReplyLaneOptions {
+export interface ReplyQueueOptions {
   readonly transport: Pick<Transport, 'publish' | 'flush' | 'connected'>
   readonly clock: Pick<Clock, 'monotonicMs'>
   readonly limits: Pick<
     Limits,
     'maxSmallReplyBytes' | 'maxReplyAheadBytes' | 'maxWaitingReplyBytes' | 'maxReplyTries'
   >
-  /** An answer is not sent, although the connection is there. The error says why, if one came. */
+  /**
+   * Called if a reply is dropped although the connection is up, with the error if there was one.
+   */
   readonly onGivenUp: (subject: string, error?: unknown) => void
 }
 
-export class ReplyLane {
-  readonly #options: ReplyLaneOptions
-  readonly #waiting: Reply[] = []
+export class ReplyQueue {
+  readonly #options: ReplyQueueOptions
+  readonly #waiting: QueuedReply[] = []
   readonly #subjects = new Set<string>()
   #waitingBytes = 0
-  /** Bytes of large answers that no flush has confirmed. */
+  /** Bytes of large replies that no flush has confirmed. */
   #aheadBytes = 0
   #isSending = false
 
-  constructor (options: ReplyLaneOptions) {
+  constructor (options: ReplyQueueOptions) {
     this.#options = options
   }
 
-  /** @throws as Transport.publish does, for a small answer */
+  /** @throws what Transport.publish throws, for a small reply */
   send (subject: string, parts: readonly Uint8Array[]): void {
     const { transport, limits, clock, onGivenUp } = this.#options
     const bytes = parts.reduce((sum, part) => sum + part.length, 0)
@@ -75,12 +76,12 @@ export class ReplyLane {
         if (clock.monotonicMs() - reply.sinceMs > intervals.replyWaitMs) onGivenUp(reply.subject)
         else await this.#sendOne(reply)
       } catch (error) {
-        // A lost connection has events of its own, and the next answers may find it again.
+        // A lost connection is reported elsewhere, and may be back for the next reply.
         if (!(error instanceof ConnectionError) && !(error instanceof ClosedError)) {
           onGivenUp(reply.subject, error)
         }
       }
-      if (this.#waiting[0] !== reply) break // all were dropped meanwhile
+      if (this.#waiting[0] !== reply) break // the queue was cleared meanwhile
       this.#waiting.shift()
       this.#subjects.delete(reply.subject)
       this.#waitingBytes -= reply.bytes
@@ -89,7 +90,7 @@ export class ReplyLane {
   }
 
   /** @throws BusyError, or as Transport.publish and Transport.flush do */
-  async #sendOne ({ subject, parts }: Reply): Promise<void> {
+  async #sendOne ({ subject, parts }: QueuedReply): Promise<void> {
     const { transport, limits } = this.#options
     for (const part of parts) {
       const ahead = this.#aheadBytes
@@ -98,7 +99,7 @@ export class ReplyLane {
         if (tries > limits.maxReplyTries) {
           throw new BusyError('the send buffer of the connection is full')
         }
-        await this.#flush() // then there is room, unless others have filled it again
+        await this.#flush() // this frees the buffer, unless others fill it again
       }
       this.#aheadBytes += part.length
     }

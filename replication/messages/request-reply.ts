@@ -1,12 +1,12 @@
 /**
- * The reply to a request: its answer, an error with its code and whether anything changed, or to a
- * reminder that the request has not arrived.
+ * The format of a reply. It holds a result, or an error with its code and whether anything changed.
+ * The reply to a reminder may instead say that the request never arrived.
  */
 import * as v from '../../engine/checks/schema.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
 
-/** An error as it travels. */
+/** The wire form of an error. */
 export const Refusal = v.object({
   code: v.string(),
   message: v.string(),
@@ -15,22 +15,22 @@ export const Refusal = v.object({
 })
 export type Refusal = v.InferOutput<typeof Refusal>
 
-/** The code of a refusal that stands for an answer which could not be sent in time. */
-export const ANSWER_WAITS = 'TOO_BUSY'
+/** The error code that replaces a reply which could not be sent in time. */
+export const REPLY_NOT_SENT = 'TOO_BUSY'
 
 /**
- * Returned by a handler that leaves a request unanswered: it is for another process life, its first
- * copy will be answered, or nobody waits for the answer any more.
+ * A handler returns this to send no reply: the request is for another incarnation, its first copy
+ * will be answered, or its client has stopped waiting.
  */
 export const NO_ANSWER = Symbol('no answer')
 
 /**
- * Returned by a handler for the reminder of a request that has not arrived: that is sent again at
+ * A handler returns this for a reminder whose request never arrived. The client then resends it at
  * once.
  */
 export const MISSING = Symbol('missing')
 
-/** Without an error it is an answer, which may be nothing at all. */
+/** A reply without `error` or `missing` is a success, even if it has no value. */
 export const RequestReply = v.object({
   ok: v.optional(v.unknown()),
   error: v.optional(Refusal),
@@ -43,7 +43,7 @@ export function replyOf (answer: unknown): RequestReply {
   return answer === undefined ? {} : { ok: answer }
 }
 
-/** An error that is none of ours may have come after a change. */
+/** An error that is no MillpondError may have been thrown after a change. */
 export function refusalOf (error: unknown): Refusal {
   if (error instanceof MillpondError) {
     const { code, message, changed, retryable } = error

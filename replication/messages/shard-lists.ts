@@ -1,48 +1,47 @@
 /**
- * Lists of shards that name something of each: a committed cursor, or a state vector. A cache may
- * have millions of such things, and each may have many kilobytes, because it lists process lives.
- * So a message takes a bounded number of them and a bounded number of bytes: it must also fit where
- * the network takes small messages only.
+ * Paging for lists that have a committed cursor or a state vector for each shard. A cache may have
+ * millions of these, and each may take many kilobytes, because it lists incarnations. So a message
+ * is bounded both in items and in bytes, and fits even if the network accepts only small messages.
  */
-import { packed } from '../../engine/base/pieces.js'
+import { packIntoBatches } from '../../engine/base/pieces.js'
 import type { Limits } from '../../engine/limits.js'
 
-/** The last part is what is named. */
-type Named = readonly [...unknown[], Uint8Array]
+/** The last element is the encoded cursor or state vector. */
+type ShardItem = readonly [...unknown[], Uint8Array]
 
-type Room = Pick<Limits, 'maxItemsPerRequest' | 'maxDiffReplyBytes'>
+type PageLimits = Pick<Limits, 'maxItemsPerRequest' | 'maxDiffReplyBytes'>
 
-function bytesOf (item: Named): number {
+function bytesOf (item: ShardItem): number {
   return (item[item.length - 1] as Uint8Array).length
 }
 
 /**
- * The list in as many questions as it takes.
- * @param maxItems of one question. Default: limits.maxItemsPerRequest
+ * Splits the list into as many requests as needed.
+ * @param maxItems the most items in one request. Default: limits.maxItemsPerRequest
  */
-export function questionsOf<T extends Named> (
+export function splitIntoRequests<T extends ShardItem> (
   list: readonly T[],
-  room: Room,
-  maxItems = room.maxItemsPerRequest
+  capacity: PageLimits,
+  maxItems = capacity.maxItemsPerRequest
 ): T[][] {
-  return packed(list, bytesOf, { maxItems, maxBytes: room.maxDiffReplyBytes })
+  return packIntoBatches(list, bytesOf, { maxItems, maxBytes: capacity.maxDiffReplyBytes })
     .map(({ items }) => items)
 }
 
-/** The beginning of the list, as much as fits into one message. */
-export function asManyAsFit<T extends Named> (list: Iterable<T>, room: Room): T[] {
+/** The first items of the list, as many as fit into one message. */
+export function asManyAsFit<T extends ShardItem> (list: Iterable<T>, capacity: PageLimits): T[] {
   const answer: T[] = []
   let bytes = 0
   for (const item of list) {
-    if (answer.length >= room.maxItemsPerRequest || bytes >= room.maxDiffReplyBytes) break
+    if (answer.length >= capacity.maxItemsPerRequest || bytes >= capacity.maxDiffReplyBytes) break
     answer.push(item)
     bytes += bytesOf(item)
   }
   return answer
 }
 
-/** Whether the list goes on behind an answer, as far as the asker can know: it asks again. */
-export function mayGoOn (answer: readonly Named[], room: Room): boolean {
-  return answer.length >= room.maxItemsPerRequest ||
-    answer.reduce((sum, item) => sum + bytesOf(item), 0) >= room.maxDiffReplyBytes
+/** Whether a reply is a full page, so that the client has to ask for more. */
+export function mayHaveMore (answer: readonly ShardItem[], capacity: PageLimits): boolean {
+  return answer.length >= capacity.maxItemsPerRequest ||
+    answer.reduce((sum, item) => sum + bytesOf(item), 0) >= capacity.maxDiffReplyBytes
 }

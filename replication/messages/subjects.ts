@@ -7,7 +7,7 @@ import { isToken, MAX_NAME_CHARS } from '../../engine/checks/names.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 
-/** @throws ConfigError when the name cannot be a subject token */
+/** @throws ConfigError if the name is not a valid subject token */
 export function checkToken (what: string, name: string): string {
   if (!isToken(name)) {
     throw new ConfigError(
@@ -31,7 +31,7 @@ export function subjectsOf (cluster: string) {
     presence: (cache: string, tokens: string) => `${p}.${cache}.there.${tokens}`,
     hints: (cache: string, node: string) => `${p}.${cache}.n.${node}`,
     hintsOfCache: (cache: string) => `${p}.${cache}.n.*`,
-    /** Replication between nodes: questions to `to`, asked by `from`. */
+    /** Requests between nodes, sent by `from` to `to`. */
     peer: (to: string, from: string) => `${p}.ae.${to}.${from}`,
     peerAll: (to: string) => `${p}.ae.${to}.*`,
     acks: (to: string, from: string) => `${p}.ack.${to}.${from}`,
@@ -42,12 +42,17 @@ export function subjectsOf (cluster: string) {
     groupRequests: (to: string, token: string) => `${p}.q.${to}.group.${token}`,
     /** The requests that a reader must not make. */
     administration: (to: string) => `${p}.adm.${to}`,
-    /** Answers to a node or client lie below it. One token would have no wildcard for them all. */
+    /**
+     * The prefix of the replies to a node or client. The name is a separate token, so that one
+     * wildcard can match all inboxes.
+     */
     inbox: (name: string) => `_INBOX_mp.${cluster}.${name}`
   }
 }
 
-/** The name of a consumer group, which is any text, as one token: `a.b` becomes `a%2Eb`. */
+/**
+ * Escapes the name of a consumer group, which may be any text, as one token: `a.b` becomes `a%2Eb`.
+ */
 export function tokenOfGroup (name: string): string {
   return name.replace(
     /[^\w-]+/g,
@@ -58,23 +63,24 @@ export function tokenOfGroup (name: string): string {
 export type Subjects = ReturnType<typeof subjectsOf>
 
 /**
- * The subjects on which one region sends to another. No subject of a cluster begins so: a link
- * between their servers needs to carry nothing else (SPEC R57).
+ * The subjects on which one region sends to another. No subject within a cluster has this prefix,
+ * so the link between two regions needs to carry nothing else (SPEC R57).
  */
 export function regionSubjectsOf (from: string, to: string) {
   const p = `mpr.${to}.${from}`
   return {
     all: `${p}.>`,
     offers: (cache: string) => `${p}.o.${cache}`,
-    questions: (cache: string, life: number) => `${p}.q.${cache}.${life.toString(36)}`,
-    /** Answers lie below it. */
-    answers: (cache: string, life: number) => `${p}.a.${cache}.${life.toString(36)}`
+    requests: (cache: string, incarnation: number) => `${p}.q.${cache}.${incarnation.toString(36)}`,
+    /** The prefix of the reply subjects. */
+    answers: (cache: string, incarnation: number) => `${p}.a.${cache}.${incarnation.toString(36)}`
   }
 }
 
 /**
- * Whether a request may have its answer sent there. An asker must not have a node publish on a
- * subject that the asker is denied. So another region is answered on its own link only.
+ * Whether the reply to a request may be sent to `replyTo`. A client must not be able to make a node
+ * publish on a subject that the client is denied. For the same reason, another region gets replies
+ * only on its own link.
  */
 export function mayAnswerOn (replyTo: string, subject: string): boolean {
   if (!subject.startsWith('mpr.')) return !replyTo.startsWith('mp.') && !replyTo.startsWith('mpr.')
@@ -88,7 +94,9 @@ export function tokenFromEnd (subject: string, n: number): string {
   return tokens[tokens.length - 1 - n] ?? ''
 }
 
-/** Whether a pattern is `hintsOfCache`. A consumer that is denied its hints only becomes slow. */
-export function isOfHints (pattern: string): boolean {
+/**
+ * Whether a pattern is `hintsOfCache`. A consumer that is denied its hints still works, but slowly.
+ */
+export function isHintPattern (pattern: string): boolean {
   return /^(?:[^.]+\.){3}n\.\*$/.test(pattern)
 }

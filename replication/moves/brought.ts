@@ -1,97 +1,98 @@
 /**
- * Everything that the last life of this node left in its store. The holder that a placement group
- * is fetched from may lack some of it: it began anew while this node was away, or goes on from an
- * old copy of its own store. A proven holder fetches nothing by itself, so the group is not ready
- * here before that holder has it as well (SPEC R25).
+ * Everything that the last life of this node left in its store. The replica that a placement group
+ * is fetched from may lack some of it: it began again while this node was away, or goes on from an
+ * old copy of its own store. A proven replica fetches nothing by itself, so the group is not ready
+ * here before that replica has it as well (SPEC R25).
  *
- *   fetched --> does the holder have what was brought? --yes--> forgotten, the group is proven
- *                    ^                | no: the holder fetches it
+ *   fetched --> does the replica have what was brought? --yes--> forgotten, the group is proven
+ *                    ^                | no: the replica fetches it
  *                    +-- next step ---+
  *
  * A round comes first: only shards that differ are offered with their state vectors.
  *
- * Holders that are not proven fetch from each other, and nobody is asked.
+ * Replicas that are not proven fetch from each other, and nobody is asked.
  *
- * A holder may be unable to take it. Where it answers, and has taken nothing more of any group for
- * `broughtPatienceMs`, the groups wait no longer, and that is told. The time does not count in
+ * A replica may be unable to take it. Where it answers, and has taken nothing more of any group for
+ * `recoveryTimeoutMs`, the groups wait no longer, and that is told. The time does not count in
  * which it is fetching: over a slow link, or under a limit of repair, one shard takes minutes.
  */
 import { EMPTY_VECTOR, encodeStateVector, join,
   type StateVector } from '../../engine/base/state-vector.js'
-import { broughtPatienceMs } from '../../engine/timing.js'
-import { questionsOf } from '../messages/shard-lists.js'
+import { recoveryTimeoutMs } from '../../engine/timing.js'
+import { splitIntoRequests } from '../messages/shard-lists.js'
 import type { CacheContext } from '../contexts.js'
 import type { KnownByShard } from '../../storage/residency/residency.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
-import type { SketchTrips } from '../rounds/sketch-trips.js'
+import type { SketchRoundTrips } from '../rounds/sketch-trips.js'
 import { shiftedVector } from '../../engine/split/shifting.js'
 
-interface BroughtGroup {
+interface RecoveredGroup {
   /** By shard, the state vector that the store had. */
   readonly shards: KnownByShard
-  /** The holder that was asked last ... */
-  holder?: NodeLife
-  /** ... those of `shards` that it has yet to take ... */
+  /** The replica that was asked last. */
+  replica?: NodeIncarnation
+  /** The shards that this replica has yet to fetch. */
   lacking: KnownByShard
-  /** ... for how long it has answered and taken nothing more ... */
+  /** How long it has been replying without fetching anything more. */
   idleMs: number
-  /** ... and when it answered last, on the monotonic clock. */
+  /** When it last replied, on the monotonic clock. */
   answeredMs: number
 }
 
-interface HolderProgress {
-  /** Something of any group, since it was asked last: it gets to the others then. */
+interface ReplicaProgress {
+  /** It has fetched something of any group since the last request, so it will get to the others. */
   hasTaken: boolean
-  /** This only stops the clock: a holder fetches again and again what it has to refuse. */
+  /** This only pauses the timeout, because a replica keeps fetching data that it has to reject. */
   isFetching: boolean
 }
 
-export class Brought {
+export class RecoveredState {
   readonly #context: CacheContext
   readonly #client: Pick<PeerClient, 'ask' | 'life'>
-  readonly #trips: Pick<SketchTrips, 'compare'>
-  readonly #groups = new Map<number, BroughtGroup>()
+  readonly #roundTrips: Pick<SketchRoundTrips, 'compare'>
+  readonly #groups = new Map<number, RecoveredGroup>()
 
   constructor (
     context: CacheContext,
     client: Pick<PeerClient, 'ask' | 'life'>,
-    trips: Pick<SketchTrips, 'compare'>
+    roundTrips: Pick<SketchRoundTrips, 'compare'>
   ) {
     this.#context = context
     this.#client = client
-    this.#trips = trips
+    this.#roundTrips = roundTrips
   }
 
-  /** Whether each group that was brought is proven, or held no longer. */
+  /** Whether every recovered group is in sync, or no longer held. */
   get isEmpty (): boolean {
     return this.#groups.size === 0
   }
 
-  /** Notes what the store had of a shard. A node that finds no holder never asks for that. */
+  /** Records what the store had of a shard. `known` is not called if the node finds no replica. */
   add (shard: number, known: (shard: number) => StateVector): void {
     const group = this.#context.topology.groupOf(shard)
-    const brought = this.#groups.get(group) ??
+    const recovered = this.#groups.get(group) ??
       { shards: new Map(), lacking: new Map(), idleMs: 0, answeredMs: 0 }
-    this.#groups.set(group, brought)
-    brought.shards.set(shard, known)
+    this.#groups.set(group, recovered)
+    recovered.shards.set(shard, known)
   }
 
   /**
-   * A cold shard or parent has come back with less than its row said: nobody can take the rest.
-   * @param known of a shard, as it is now
+   * Call it if a cold shard or parent was loaded with less than its metadata promised. No replica
+   * can fetch the lost part, so it is no longer offered.
+   * @param known returns the current state vector of a shard
    */
   lost (shard: number, known: (shard: number) => StateVector): void {
     const { topology } = this.#context
     const group = this.#groups.get(topology.groupOf(shard))
-    for (const heir of topology.heirsOf(shard)) {
-      if (group?.shards.has(heir) !== true) continue
-      const left = new Map(known(heir))
-      for (const it of [group.shards, group.lacking]) if (it.has(heir)) it.set(heir, () => left)
+    for (const child of topology.childrenOf(shard)) {
+      if (group?.shards.has(child) !== true) continue
+      const left = new Map(known(child))
+      for (const it of [group.shards, group.lacking]) if (it.has(child)) it.set(child, () => left)
     }
   }
 
-  /** The vector of a parent is offered for each of its heirs, joined with their own. */
+  /** Offers the vector of a parent for each of its child shards, joined with the child's own. */
   followSplit (): void {
     const { topology } = this.#context
     for (const group of this.#groups.values()) {
@@ -99,76 +100,77 @@ export class Brought {
       for (const parent of [...shards.keys()].filter(it => topology.isParent(it))) {
         const known = shards.get(parent) as (shard: number) => StateVector
         shards.delete(parent)
-        for (const [heir, shift] of topology.generations.routesOf(parent)) {
-          const own = shards.get(heir)
+        for (const [child, shift] of topology.generations.routesOf(parent)) {
+          const own = shards.get(child)
           shards.set(
-            heir,
-            () => join(shiftedVector(known(parent), shift), own?.(heir) ?? EMPTY_VECTOR)
+            child,
+            () => join(shiftedVector(known(parent), shift), own?.(child) ?? EMPTY_VECTOR)
           )
         }
       }
-      delete group.holder
+      delete group.replica
       group.lacking = new Map(shards)
     }
   }
 
   /**
-   * Asks a holder to take what was brought of these groups.
-   * @returns the groups that need not wait for it: it has everything, or takes nothing more
-   * @throws UnavailableError when the holder has left; as PeerClient.ask does
+   * Asks a replica to fetch the recovered state of these groups.
+   * @returns the groups that need not wait any longer, because the replica has everything or has
+   *   stopped making progress
+   * @throws UnavailableError if the replica has left; whatever PeerClient.ask throws
    */
-  async takenBy (holder: string, groups: readonly number[]): Promise<number[]> {
-    const asked = this.#client.life(holder)
-    const brought = groups.flatMap(group => this.#groups.get(group) ?? [])
-    const anew = groups.filter(number => {
+  async takenBy (replica: string, groups: readonly number[]): Promise<number[]> {
+    const asked = this.#client.life(replica)
+    const recovered = groups.flatMap(group => this.#groups.get(group) ?? [])
+    const newlyAsked = groups.filter(number => {
       const group = this.#groups.get(number)
-      if (group === undefined || group.holder?.incarnation === asked.incarnation) return false
-      group.holder = asked
+      if (group === undefined || group.replica?.incarnation === asked.incarnation) return false
+      group.replica = asked
       group.lacking = new Map(group.shards)
       group.idleMs = 0
       group.answeredMs = this.#context.ports.clock.monotonicMs()
       return true
     })
-    await this.#leaveOutEqual(asked, anew)
-    const waiting = brought.filter(({ lacking }) => lacking.size > 0)
+    await this.#leaveOutEqual(asked, newlyAsked)
+    const waiting = recovered.filter(({ lacking }) => lacking.size > 0)
     if (waiting.length > 0) {
       const progress = await this.#offer(asked, waiting)
       for (const group of waiting) this.#count(group, progress)
-      this.#giveUp(holder, groups)
+      this.#giveUp(replica, groups)
     }
     return groups.filter(group => !this.#waits(group))
   }
 
-  /** A shard that is the same at the holder as here has all that was brought. */
-  async #leaveOutEqual (holder: NodeLife, groups: readonly number[]): Promise<void> {
+  /** If a shard is equal here and at the replica, the replica has all that was recovered. */
+  async #leaveOutEqual (replica: NodeIncarnation, groups: readonly number[]): Promise<void> {
     for (let open = groups; open.length > 0;) {
-      const { facts, unlike, left } = await this.#trips.compare(holder, open)
+      const { facts, unlike, left } = await this.#roundTrips.compare(replica, open)
       const differing = new Set(unlike)
       for (
-        const { lacking, holder: of } of [...facts.keys()].flatMap(at => this.#groups.get(at) ?? [])
+        const { lacking, replica: of } of [...facts.keys()].flatMap(at => this.#groups.get(at) ?? [])
       ) {
-        if (of !== holder) continue
+        if (of !== replica) continue
         for (const shard of lacking.keys()) if (!differing.has(shard)) lacking.delete(shard)
       }
       open = left
     }
   }
 
-  async #offer (holder: NodeLife, brought: readonly BroughtGroup[]): Promise<HolderProgress> {
+  async #offer (replica: NodeIncarnation, recovered: readonly RecoveredGroup[]): Promise<ReplicaProgress> {
     const { limits, self } = this.#context
-    const offered = brought.flatMap(({ lacking }) =>
+    const offered = recovered.flatMap(({ lacking }) =>
       [...lacking].map(([shard, known]) =>
         [lacking, shard, encodeStateVector(known(shard))] as const
       )
     )
-    const progress: HolderProgress = { hasTaken: false, isFetching: false }
+    const progress: ReplicaProgress = { hasTaken: false, isFetching: false }
     let isFirst = true
-    for (const page of questionsOf(offered, limits)) {
-      const answer = await this.#client.ask(holder, 'takes', {
+    for (const page of splitIntoRequests(offered, limits)) {
+      const answer = await this.#client.ask(replica, 'takes', {
         from: self.id,
         shards: page.map(([, shard, known]) => [shard, known])
       })
-      // A later answer would tell of the fetch that the first question has set off.
+      // Later replies would report the fetch that the first request has triggered.
       if (isFirst) progress.isFetching = answer.isFetching
       isFirst = false
       const lacks = new Set(answer.lacking)
@@ -181,10 +183,11 @@ export class Brought {
     return progress
   }
 
-  #count (group: BroughtGroup, { hasTaken, isFetching }: HolderProgress): void {
+  #count (group: RecoveredGroup, { hasTaken, isFetching }: ReplicaProgress): void {
     const { ports: { clock }, membership: { pace } } = this.#context
     const nowMs = clock.monotonicMs()
-    // Between two answers it may have been out of reach for long, and could take nothing.
+    // Capped, because the replica may have been unreachable between two replies, and unable to
+    // fetch.
     const sinceMs = isFetching ? 0 : Math.min(nowMs - group.answeredMs, pace.failureTimeoutMs)
     group.idleMs = hasTaken ? 0 : group.idleMs + sinceMs
     group.answeredMs = nowMs
@@ -194,33 +197,33 @@ export class Brought {
     return (this.#groups.get(group)?.lacking.size ?? 0) > 0
   }
 
-  #giveUp (holder: string, groups: readonly number[]): void {
+  #giveUp (replica: string, groups: readonly number[]): void {
     const { cache, self, onEvent, membership } = this.#context
-    const patienceMs = broughtPatienceMs(membership.pace)
+    const timeoutMs = recoveryTimeoutMs(membership.pace)
     const given = groups.filter(group =>
-      this.#waits(group) && (this.#groups.get(group)?.idleMs ?? 0) >= patienceMs
+      this.#waits(group) && (this.#groups.get(group)?.idleMs ?? 0) >= timeoutMs
     )
     if (given.length === 0) return
     for (const group of given) this.forget(group)
     const error = new Error(
-      `${holder} did not accept the data that ${self.id} recovered from its disk for ` +
-        `placement groups ${given.join(', ')}. They become ready although ${holder} lacks that ` +
+      `${replica} did not accept the data that ${self.id} recovered from its disk for ` +
+        `placement groups ${given.join(', ')}. They become ready although ${replica} lacks that ` +
         'data'
     )
-    onEvent({ type: 'repair-failed', cache, node: holder, error })
+    onEvent({ type: 'repair-failed', cache, node: replica, error })
   }
 
-  /** Why a group waits, in words; undefined when it does not wait for this. */
+  /** Explains why a group waits for its recovered state to be fetched. Undefined if it does not. */
   lack (group: number): string | undefined {
     const { cache, self, membership } = this.#context
-    const holder = this.#groups.get(group)?.holder?.id
-    return holder === undefined || !this.#waits(group) || !membership.members.has(holder)
+    const replica = this.#groups.get(group)?.replica?.id
+    return replica === undefined || !this.#waits(group) || !membership.members.has(replica)
       ? undefined
-      : `${self.id} is waiting until ${holder} has fetched the data of placement group ` +
+      : `${self.id} is waiting until ${replica} has fetched the data of placement group ` +
         `${group} of ${cache} that ${self.id} recovered from its disk`
   }
 
-  /** The group is proven, or held no longer. */
+  /** Call it once the group is in sync, or no longer held. */
   forget (group: number): void {
     this.#groups.delete(group)
   }

@@ -1,22 +1,22 @@
 /**
- * Whether a node has all that it should hold of one cache, in its store as well, and if not, why
- * (SPEC R24). The node is ready when each of its caches is (node/life/readiness.ts).
+ * Readiness of one cache: whether the node has fetched and stored all that it should hold, and if
+ * not, why (SPEC R24). The node is ready when all its caches are (node/life/readiness.ts).
  */
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { Brought } from './brought.js'
+import type { RecoveredState } from './brought.js'
 
 export interface CacheReadinessParts {
   readonly held: Pick<HeldGroups, 'lacking' | 'needsRestarts' | 'lack'>
-  readonly brought: Pick<Brought, 'lack'>
+  readonly recovered: Pick<RecoveredState, 'lack'>
   readonly persister: Pick<Persister, 'lastCommit' | 'isDurable' | 'synced'>
 }
 
 export class CacheReadiness {
   readonly #context: CacheContext
   readonly #parts: CacheReadinessParts
-  /** The commit that brings what was fetched to disk. */
+  /** The commit that makes the fetched data durable. */
   #fetchedWith = 0
   #isLoaded = false
 
@@ -30,11 +30,11 @@ export class CacheReadiness {
     this.#isLoaded = true
   }
 
-  /** A placement group is proven as of now: peers are told once the store has it. */
+  /** A placement group has just become in sync. Peers are notified once the store has it. */
   fetched (): void {
     const { persister } = this.#parts
     this.#fetchedWith = persister.lastCommit
-    // The persister tells of a commit that fails.
+    // The persister reports failed commits itself.
     void persister.synced().then(() => this.#context.membership.selfChanged(), () => {})
   }
 
@@ -43,12 +43,12 @@ export class CacheReadiness {
     return this.#parts.persister.isDurable(this.#fetchedWith)
   }
 
-  /** The reason for which this node lacks something that it should hold; undefined for none. */
+  /** Why this node lacks something that it should hold. Undefined if it lacks nothing. */
   get lack (): string | undefined {
     return this.#lackOf(this.#parts.held.lacking()[0])
   }
 
-  /** The reason for which no other node is to be stopped yet; undefined for none. */
+  /** Why no other node should be stopped yet. Undefined if there is no reason. */
   get waitsFor (): string | undefined {
     const { held } = this.#parts
     return this.#lackOf(held.lacking().find(group => !held.needsRestarts(group)))
@@ -56,9 +56,9 @@ export class CacheReadiness {
 
   #lackOf (group: number | undefined): string | undefined {
     const { cache, self: { id } } = this.#context
-    const { brought, held } = this.#parts
+    const { recovered, held } = this.#parts
     if (!this.#isLoaded) return `${id} is still loading ${cache}`
-    if (group !== undefined) return brought.lack(group) ?? held.lack(group)
+    if (group !== undefined) return recovered.lack(group) ?? held.lack(group)
     return this.keepsFetched
       ? undefined
       : `${id} is still writing the data of ${cache} that it fetched to its disk`

@@ -1,56 +1,57 @@
 /**
- * The placement groups that go. Each step looks at a few of them, in turn, and gives up those that
- * their owners cover (hand-over.ts).
+ * The placement groups that are leaving this node. Each step checks a few of them, round-robin, and
+ * drops those whose owners have all their data.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { HandOver } from './hand-over.js'
 
-export interface DeparturesParts {
+export interface LeavingGroupsParts {
   readonly held: HeldGroups
   readonly handOver: HandOver
   readonly onFailed: (error: unknown) => void
 }
 
-export class Departures {
-  readonly #parts: DeparturesParts
+export class LeavingGroups {
+  readonly #parts: LeavingGroupsParts
   readonly #limits: Limits
-  /** The group that was looked at last: the next step goes on behind it, so that none starves. */
-  #lookedAt = -1
+  /** The group that was checked last. The next step continues after it, so that none starves. */
+  #lastChecked = -1
   #keepsAll = false
 
-  constructor (parts: DeparturesParts, limits: Limits) {
+  constructor (parts: LeavingGroupsParts, limits: Limits) {
     this.#parts = parts
     this.#limits = limits
   }
 
   /**
-   * A hand-over that fails holds up no others, and is tried again with the next step.
-   * @param fetched groups that stay for now: one that came back empty would pass for fetched
+   * A failed handover does not delay the others, and is retried in the next step.
+   * @param fetched groups that are being fetched, and must stay for now. If one were dropped and
+   *   came back empty, it would look fetched
    */
   async step (fetched: ReadonlySet<number> = new Set()): Promise<void> {
-    await Promise.all(this.#inTurn(fetched).map(group => this.#handOver(group)))
+    await Promise.all(this.#nextGroups(fetched).map(group => this.#handOver(group)))
   }
 
-  /** From now on no group is given up. */
+  /** Stops dropping groups. */
   keepAll (): void {
     this.#keepsAll = true
   }
 
   async #handOver (group: number): Promise<void> {
     const { held, handOver, onFailed } = this.#parts
-    this.#lookedAt = group
+    this.#lastChecked = group
     await handOver.ifCovered(group, () => {
       if (!this.#keepsAll) held.tell(group, 'handed-over')
     }).catch(onFailed)
   }
 
-  #inTurn (fetched: ReadonlySet<number>): number[] {
+  #nextGroups (fetched: ReadonlySet<number>): number[] {
     const { held } = this.#parts
     if (this.#keepsAll) return []
     const going = held.all.filter(group => held.isGoing(group) && !fetched.has(group))
-    const inTurn = [...going.filter(group => group > this.#lookedAt),
-      ...going.filter(group => group <= this.#lookedAt)]
-    return inTurn.slice(0, this.#limits.maxHandOversPerStep)
+    const nextGroups = [...going.filter(group => group > this.#lastChecked),
+      ...going.filter(group => group <= this.#lastChecked)]
+    return nextGroups.slice(0, this.#limits.maxHandOversPerStep)
   }
 }

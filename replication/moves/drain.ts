@@ -1,19 +1,21 @@
 /**
- * The work of a node before it leaves in good order: the others take over its placement groups, as
- * many of them as there should be replicas, or all that are left (SPEC R23).
+ * Drains a node before an orderly shutdown. Other nodes take over its placement groups: as many
+ * nodes as there should be replicas, or all that remain (SPEC R23).
  *
- *   weight 0 -> owners elsewhere fetch -> each group is covered there
- *            -> writes are refused here, so that holders that stay take them
- *            -> what these take is not confirmed here any more
+ *   weight 0 -> the new owners fetch -> each group is covered there
+ *            -> this node rejects writes, so that the remaining replicas take them
+ *            -> this node stops confirming their writes
  *            -> each group is covered once more -> goodbye
  *
- * The last heartbeat before the goodbye names only the groups that were not handed over. For each
- * group that it no longer names, the others take this store off their rosters. The node keeps what
- * it has: started again, it fetches only what changed meanwhile. The time is bounded: for a group
- * that is not handed over by then, the store stays on the rosters of the others, which wait for it.
+ * The last heartbeat before the goodbye lists only the groups that were not handed over. For each
+ * group that it omits, the other nodes remove this store from their rosters. The node keeps its
+ * data, so after a restart it fetches only what has changed.
+ *
+ * The drain has a time limit. For a group that is not handed over by then, the store stays on the
+ * rosters of the other nodes, and they wait for it.
  */
 import { pause } from '../../engine/base/pause.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import type { CacheContext } from '../contexts.js'
 import type { Confirmations } from '../deltas/confirmations.js'
 import type { LocalWrites } from '../writes/local-writes.js'
@@ -21,10 +23,10 @@ import { flushedMs, intervals } from '../../engine/timing.js'
 import type { GroupMoves } from './group-moves.js'
 import type { HandOver } from './hand-over.js'
 import type { CachePeers } from '../groups/cache-peers.js'
-import type { Strangers } from '../membership/strangers.js'
+import type { UndiscoveredPeers } from '../membership/strangers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Roster } from '../roster/roster.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isUnreachable } from '../peers/peer-client.js'
 
 export interface DrainParts {
   readonly held: HeldGroups
@@ -33,7 +35,7 @@ export interface DrainParts {
   readonly writes: Pick<LocalWrites, 'close' | 'finish'>
   readonly confirmations: Pick<Confirmations, 'mute'>
   readonly peers: Pick<CachePeers, 'all'>
-  readonly strangers: Pick<Strangers, 'find'>
+  readonly strangers: Pick<UndiscoveredPeers, 'find'>
   readonly roster: Pick<Roster, 'missing'>
   /** Logs and publishes what is buffered. */
   readonly flush: () => void
@@ -43,36 +45,37 @@ export class Drain {
   readonly #context: CacheContext
   readonly #parts: DrainParts
   readonly #covered = new Set<number>()
-  /** The last nodes that left in good order: they are not about to come back. */
-  readonly #farewells = new Set<string>()
-  #waitsForTakers = false
+  /** The latest nodes that shut down in order. They are not expected back soon. */
+  readonly #leftInOrder = new Set<string>()
+  #expectsSuccessors = false
   #isOver = false
 
   constructor (context: CacheContext, parts: DrainParts) {
     this.#context = context
     this.#parts = parts
     context.membership.onLeft(({ id }, why) => {
-      this.#farewells.delete(id)
-      if (why === 'goodbye') this.#farewells.add(id)
-      const [oldest = id] = this.#farewells
-      if (this.#farewells.size > context.limits.maxMembers) this.#farewells.delete(oldest)
+      this.#leftInOrder.delete(id)
+      if (why === 'goodbye') this.#leftInOrder.add(id)
+      const [oldest = id] = this.#leftInOrder
+      if (this.#leftInOrder.size > context.limits.maxMembers) this.#leftInOrder.delete(oldest)
     })
   }
 
   /**
-   * @param waitsForTakers whether there are others although none may be in view: another process
-   *   has the name of this one, and nobody will start this one again
-   * @returns the groups that the others may not have all of; none where there are no others
+   * @param expectsSuccessors whether other nodes exist even if none is in view. That is so if
+   *   another process has taken this node's name, and this one will not be restarted
+   * @returns the groups of which the other nodes may lack something; none if there are no other
+   *   nodes
    */
-  async run (timeoutMs: number, waitsForTakers: boolean): Promise<number[]> {
+  async run (timeoutMs: number, expectsSuccessors: boolean): Promise<number[]> {
     const { held, moves } = this.#parts
     const { timers } = this.#context.ports
-    this.#waitsForTakers = waitsForTakers
+    this.#expectsSuccessors = expectsSuccessors
     moves.keepAll()
     let isAlone = false
     await new Promise<void>(resolve => {
       const timer = timers.after(timeoutMs, resolve)
-      void this.#all(this.#context.ports.clock.monotonicMs() + timeoutMs / 2).then(alone => {
+      void this.#handOverAll(this.#context.ports.clock.monotonicMs() + timeoutMs / 2).then(alone => {
         isAlone = alone
       }, (error: unknown) => this.#failed(error)).finally(() => {
         timer.cancel()
@@ -81,23 +84,23 @@ export class Drain {
     })
     this.#isOver = true
     await this.#parts.writes.finish()
-    return isAlone && !this.#isMissed() ? [] : held.all.filter(each => !this.#covered.has(each))
+    return isAlone && !this.#hasOfflineReplica() ? [] : held.all.filter(each => !this.#covered.has(each))
   }
 
-  /** Whether a node is away that had some of it, and may come back to take the rest. */
-  #isMissed (): boolean {
+  /** Whether an offline node had some of the data, and may come back to take the rest. */
+  #hasOfflineReplica (): boolean {
     const { held, roster } = this.#parts
     return held.all.some(group =>
-      roster.missing(group).some(({ node }) => !this.#farewells.has(node))
+      roster.missing(group).some(({ node }) => !this.#leftInOrder.has(node))
     )
   }
 
   /**
-   * @param refusesAtMs writes are refused from then on at the latest: under load the others may
-   *   never have all that there is
-   * @returns whether nobody is left to take anything
+   * @param refusesAtMs the latest time at which to start rejecting writes. Under load the other
+   *   nodes may never catch up otherwise
+   * @returns whether no node is left to take over
    */
-  async #all (refusesAtMs: number): Promise<boolean> {
+  async #handOverAll (refusesAtMs: number): Promise<boolean> {
     const { writes, confirmations, flush } = this.#parts
     if (await this.#cover(refusesAtMs)) {
       this.#covered.clear() // writes went on meanwhile
@@ -105,26 +108,26 @@ export class Drain {
     }
     if (this.#isOver) return false
     writes.close()
-    // This node vouches for nothing that is not part of the proof which follows.
+    // This node must confirm nothing that the following coverage check does not include.
     confirmations.mute()
     flush()
     this.#covered.clear()
-    // Deletes that others have taken are on their way, and may end what was counted here.
+    // Deletes that other replicas have taken are in flight, and may remove what was counted here.
     await pause(this.#context.ports.timers, flushedMs(this.#context.timing))
     return await this.#cover()
   }
 
   /**
-   * Ends when every group is covered, nobody is left to take any, or the time is up.
-   * @returns whether nobody is left
+   * Runs until every group is covered, no node is left to take over, or the time is up.
+   * @returns whether no node is left
    */
   async #cover (untilMs = Infinity): Promise<boolean> {
     const { held } = this.#parts
     const { ports: { timers, clock }, limits } = this.#context
     for (;;) {
       const left = held.all.filter(group => !this.#covered.has(group))
-      // One after the other, a thousand groups would take longer than a node may take to leave.
-      for (const some of piecesOf(left, limits.maxHandOversPerStep)) {
+      // Checking a thousand groups in sequence would take longer than a shutdown may.
+      for (const some of chunksOf(left, limits.maxHandOversPerStep)) {
         if (this.#isOver || clock.monotonicMs() >= untilMs) return false
         if (await this.#isAlone()) return true
         await Promise.all(some.map(async group => {
@@ -137,17 +140,17 @@ export class Drain {
   }
 
   /**
-   * Whether nobody is left to take anything. Where this node hears no other one, or only some that
-   * leave as well, another one may be about to join: the network knows. Where that cannot be asked,
-   * or where one is away and may come back, a node on disk leaves; the data of one in memory would
-   * end with it.
+   * Whether no node is left to take over. If this node sees no peers, or only draining ones,
+   * another node may be about to join, so it sends a presence probe. If the probe fails, or an
+   * offline node may come back, a node with a disk leaves. An in-memory node keeps waiting, because
+   * its data would be lost.
    */
   async #isAlone (): Promise<boolean> {
     const { handOver, peers, strangers } = this.#parts
     const { store: { durable }, messenger: { transport } } = this.#context
-    if (this.#waitsForTakers || handOver.takers().length > 0) return false
+    if (this.#expectsSuccessors || handOver.successors().length > 0) return false
     if (durable && !transport.connected) return true
-    if (!durable && this.#isMissed()) return false
+    if (!durable && this.#hasOfflineReplica()) return false
     const known = peers.all().map(({ incarnation }) => incarnation)
     return await strangers.find(known, { once: true })
       .then(found => found === 'nobody', () => durable)
@@ -155,10 +158,10 @@ export class Drain {
 
   async #isCovered (group: number): Promise<boolean> {
     try {
-      // Once writes are refused here, all that still comes is with the holders that took it.
+      // Once this node rejects writes, anything that still arrives is on the replica that took it.
       return await this.#parts.handOver.hadAll(group)
     } catch (error) {
-      if (!this.#isOver && !isOutOfReach(error)) this.#failed(error)
+      if (!this.#isOver && !isUnreachable(error)) this.#failed(error)
       return false
     }
   }
@@ -168,7 +171,7 @@ export class Drain {
     onEvent({ type: 'repair-failed', cache, node: self.id, error })
   }
 
-  /** Whether others have all of a group, and this node is about to say goodbye. */
+  /** Whether other nodes have all of a group, and this node is about to say goodbye. */
   gaveUp (group: number): boolean {
     return this.#isOver && this.#covered.has(group)
   }

@@ -24,14 +24,14 @@ export interface HandOverParts {
   readonly watch: Pick<RosterWatch, 'isSaved' | 'saves'>
   /** Logs and publishes what is buffered. */
   readonly flush: () => void
-  /** As Scrub.keepsBack. */
-  readonly keepsBack: (group: number) => boolean
+  /** See Scrub.blocksHandOver. */
+  readonly blocksHandOver: (group: number) => boolean
 }
 
 export class HandOver {
   readonly #context: CacheContext
   readonly #parts: HandOverParts
-  /** By group, its owners when they were found ready, and the saves of the roster until then. */
+  /** By group, its owners when they were found ready, and the number of roster saves until then. */
   readonly #seen = new Map<number, { readonly owners: string, readonly saves: number }>()
 
   constructor (context: CacheContext, parts: HandOverParts) {
@@ -39,29 +39,28 @@ export class HandOver {
     this.#parts = parts
   }
 
-  /** The peers that placement groups are placed on: not those that leave. */
-  takers (): Member[] {
+  /** The peers that can own placement groups, which excludes draining ones. */
+  successors (): Member[] {
     return this.#parts.peers.all().filter(({ weight }) => weight > 0)
   }
 
   /**
-   * Gives the group up if as many owners as there should be hold it ready and cover all that is
-   * here.
-   * @throws UnavailableError when an owner has left; as PeerClient.ask does
+   * Calls `giveUp` if the group has enough ready owners, and they have all of the local data.
+   * @throws UnavailableError if an owner has left; whatever PeerClient.ask throws
    */
   async ifCovered (group: number, giveUp: () => void): Promise<void> {
-    const { held, flush, keepsBack } = this.#parts
-    if (keepsBack(group)) return
+    const { held, flush, blocksHandOver } = this.#parts
+    if (blocksHandOver(group)) return
     const { ports: { timers }, timing } = this.#context
     const owners = this.#owners(group)?.join()
-    if (!this.#isWrittenDown(group, owners) || !await this.#areGiven(group)) return
+    if (!this.#isRosterSaved(group, owners) || !await this.#ownersHaveAll(group)) return
     held.part(group, true)
     try {
       flush() // before anything that follows is sent to the owners
-      // Deletes that others have taken are on their way, and may end what was counted here.
+      // Deletes that other replicas have taken are in flight, and may remove what was counted here.
       await pause(timers, flushedMs(timing))
       if (
-        await this.#areGiven(group) && held.isGoing(group) && !keepsBack(group) &&
+        await this.#ownersHaveAll(group) && held.isGoing(group) && !blocksHandOver(group) &&
         this.#owners(group)?.join() === owners
       ) {
         this.#seen.delete(group)
@@ -73,10 +72,10 @@ export class HandOver {
   }
 
   /**
-   * Whether the next life of this node will know who has the group: the roster was written down
-   * since these owners were found ready, or could not be. Else the next step looks again.
+   * Whether the next incarnation of this node will know who has the group: the roster was saved, or
+   * failed to save, since these owners were found ready. If not, the next step checks again.
    */
-  #isWrittenDown (group: number, owners: string | undefined): boolean {
+  #isRosterSaved (group: number, owners: string | undefined): boolean {
     const { watch } = this.#parts
     if (owners === undefined || watch.isSaved) {
       this.#seen.delete(group)
@@ -88,12 +87,12 @@ export class HandOver {
     return false
   }
 
-  /** Whether the owners have all that is here now, or get it in a moment. */
-  async #areGiven (group: number): Promise<boolean> {
+  /** Whether the owners have all the current local data, or receive it within a few retries. */
+  async #ownersHaveAll (group: number): Promise<boolean> {
     const { coverage, flush } = this.#parts
     if (this.#owners(group) === undefined) return false
     const content = await coverage.contentOf(group)
-    flush() // the owners get it, and are not asked in vain
+    flush() // send it to the owners before asking whether they have it
     for (let tries = 1; this.#owners(group) !== undefined; tries++) {
       if (await this.hadAll(group, content)) return true
       if (tries === this.#context.limits.maxHandOverTries) break
@@ -103,10 +102,10 @@ export class HandOver {
   }
 
   /**
-   * Whether the owners hold the group ready, and each has this of it.
-   * @param content default: all that is here now. Later writes may be missing there: a group may be
-   *   given up on this answer only where writes are refused
-   * @throws as ifCovered
+   * Whether all owners are ready and have `content`.
+   * @param content default: the current local data. The owners may lack later writes, so a group
+   *   may be dropped on this result only while writes are rejected
+   * @throws whatever ifCovered throws
    */
   async hadAll (
     group: number,
@@ -116,19 +115,19 @@ export class HandOver {
     const owners = this.#owners(group)
     if (owners === undefined) return false
     const all = content ?? await coverage.contentOf(group)
-    // At once: each answer waits for a commit of its store.
+    // Ask concurrently, because each reply waits for a commit of the owner's store.
     const lacking = await Promise.all(owners.map(owner => coverage.lacking(owner, all)))
     return lacking.every(shards => shards.length === 0)
   }
 
-  /** The owners, if they are as many as there should be and hold the group ready. */
+  /** The owners, if there are enough of them and all are ready. */
   #owners (group: number): readonly string[] | undefined {
     const { held, peers } = this.#parts
-    const takers = this.takers()
+    const successors = this.successors()
     const owners = held.owners(group)
-    const enough = Math.min(this.#context.shape.replicas, takers.length)
+    const enough = Math.min(this.#context.shape.replicas, successors.length)
     const areReady = owners.length >= enough && owners.length > 0 && owners.every(owner => {
-      const peer = takers.find(({ id }) => id === owner)
+      const peer = successors.find(({ id }) => id === owner)
       return peer !== undefined && peers.groupAt(peer, group)?.phase === 'ready'
     })
     return areReady ? owners : undefined

@@ -1,20 +1,22 @@
 /**
- * Syncing placement groups with a large diff (SPEC R31). They are fetched and proven one by one,
- * beside the steps of group-moves.ts, so that no other group waits for them.
+ * Syncing placement groups with a large diff (SPEC R31). They are fetched one by one, concurrently
+ * with the steps of GroupMoves, so that no other group waits for them.
  */
 import type { Exchange } from '../repair/exchange.js'
-import { OneAtATime } from './one-at-a-time.js'
+import { CoalescingRunner } from './one-at-a-time.js'
 
 export class LargeFetches {
-  /** From when a step puts one off until its fetch has ended. Repairs and departures leave them. */
+  /**
+   * Has each group from when it is postponed until its fetch ends. Repair and handover skip these.
+   */
   readonly groups = new Set<number>()
   readonly #ready: number[] = []
-  readonly #lane: OneAtATime
+  readonly #runner: CoalescingRunner
 
-  /** @param fetch fetches and proves one; it never rejects */
+  /** @param fetch fetches one group and marks it in sync. It must not reject */
   constructor ({ moving }: Exchange, fetch: (group: number) => Promise<void>) {
-    moving.putOff.add(this.groups)
-    this.#lane = new OneAtATime(async () => {
+    moving.postponed.add(this.groups)
+    this.#runner = new CoalescingRunner(async () => {
       for (let group; (group = this.#ready.shift()) !== undefined;) {
         await fetch(group)
         this.groups.delete(group)
@@ -22,16 +24,16 @@ export class LargeFetches {
     })
   }
 
-  /** Has the other syncing groups fetched. Those that are put off there begin when that ends. */
+  /** Fetches the other syncing groups, and then starts on those that this fetch has postponed. */
   async after (
     syncing: readonly number[],
-    fetch: (groups: readonly number[], putOff: Set<number>) => Promise<void>
+    fetch: (groups: readonly number[], postponed: Set<number>) => Promise<void>
   ): Promise<void> {
     const others = syncing.filter(group => !this.groups.has(group))
     try {
       await fetch(others, this.groups)
     } finally {
-      if (this.#ready.push(...others.filter(group => this.groups.has(group))) > 0) this.#lane.ask()
+      if (this.#ready.push(...others.filter(group => this.groups.has(group))) > 0) this.#runner.ask()
     }
   }
 }

@@ -1,13 +1,13 @@
 /**
- * Work that many ask for, and that runs once at a time. Who asks while it runs may have something
- * that it did not see: then it runs once more.
+ * Runs a task that many callers trigger, one run at a time. A trigger during a run causes one more
+ * run, because the current run may have missed its reason.
  */
-export class OneAtATime {
+export class CoalescingRunner {
   readonly #work: () => Promise<void>
   #isRunning = false
   #isDue = false
 
-  /** @param work never rejects */
+  /** @param work must not reject */
   constructor (work: () => Promise<void>) {
     this.#work = work
   }

@@ -1,4 +1,6 @@
-/** Before a placement group is proven, peers tell which of its stores are gone (SPEC R22). */
+/**
+ * Before a placement group becomes in sync, peers report which of its stores are gone (SPEC R22).
+ */
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { RosterWatch } from './roster-watch.js'
@@ -18,22 +20,22 @@ export class PeerRosters {
     this.#failed = failed
   }
 
-  /** Asks the peers who is gone of these groups. @returns the groups of which all have said it */
+  /** Fetches the rosters of all peers. @returns the groups for which every peer has reported */
   async fromAll (groups: readonly number[]): Promise<Set<number>> {
     const { held, peers } = this.#parts
     for (const { id } of peers.all()) await this.from(id, groups)
     return new Set(
-      groups.filter(group => peers.all().every(({ id }) => held.yetToSay(id, [group]).length === 0))
+      groups.filter(group => peers.all().every(({ id }) => held.groupsNeedingRoster(id, [group]).length === 0))
     )
   }
 
   async from (peer: string, groups: readonly number[]): Promise<void> {
     const { held } = this.#parts
-    const unsaid = held.yetToSay(peer, groups)
-    if (unsaid.length > 0 && await this.of(peer)) held.saidWhoIsGone(peer, unsaid)
+    const unreported = held.groupsNeedingRoster(peer, groups)
+    if (unreported.length > 0 && await this.of(peer)) held.rosterReceived(peer, unreported)
   }
 
-  /** @returns whether the peer has told it */
+  /** @returns whether the peer's roster was received */
   async of (peer: string): Promise<boolean> {
     try {
       await this.#parts.watch.learn(peer)

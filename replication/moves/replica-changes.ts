@@ -1,40 +1,41 @@
 /**
- * Changes the number of replicas of a running cache (SPEC R46). The number and its revision are one
- * register: heartbeats carry it, stores keep it, and the latest revision wins. So one node is
- * asked, and a node that was away follows when it hears any other.
+ * Changes the number of replicas of a running cache (SPEC R46). The number and its revision form a
+ * last-writer-wins register, which heartbeats carry and stores keep. So it is enough to ask one
+ * node, and a node that was offline follows at the first heartbeat of any other.
  *
- *   the setting (no revision) --a change here, or a later revision heard or stored--> revised
+ *   configured (no revision) --changed here, or a later revision received or stored--> revised
  *
- *   invariants   the replicas of the shape are changed in place, and only here
- *                no revision is taken from a node with other shards or placement groups
+ * Invariants:
+ * - `replicas` in the cache config is changed in place, and only by this class.
+ * - No revision is accepted from a node with different shards or placement groups.
  */
 import { ConfigError } from '../../engine/errors.js'
 import { isSameTopology } from '../../engine/topology/topology.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 import type { CacheContext } from '../contexts.js'
-import { isLaterShape, type ReplicaRevision } from '../membership/cache-shape.js'
+import { hasNewerReplicas, type ReplicaRevision } from '../membership/cache-shape.js'
 import type { Member } from '../membership/heartbeat.js'
 import { DRAINED_WEIGHT } from '../membership/placement.js'
 
 export class ReplicaChanges {
   readonly #context: CacheContext
-  readonly #kept: KeptText
+  readonly #kept: StoredSetting
   readonly #onChanged: () => void
-  /** Undefined until the node has joined: one that is refused leaves its store as it was. */
+  /** Undefined until the node has joined, so that a rejected node leaves its store unchanged. */
   #isSaved: boolean | undefined
 
-  /** Make it before the other listeners of heartbeats: they go by the number that was heard. */
-  constructor (context: CacheContext, kept: KeptText, onChanged: () => void) {
+  /** Create it before the other heartbeat listeners, because they use the updated number. */
+  constructor (context: CacheContext, kept: StoredSetting, onChanged: () => void) {
     this.#context = context
     this.#kept = kept
     this.#onChanged = onChanged
-    context.membership.onBeat(member => this.#heard(member))
+    context.membership.onHeartbeat(member => this.#onHeartbeat(member))
   }
 
   /** @throws StoreError */
   load (): void {
     const [replicas = 0, revision = 0] = (this.#kept.read() ?? '').split(' ').map(Number)
-    if (Number.isSafeInteger(revision)) this.#take({ replicas, revision })
+    if (Number.isSafeInteger(revision)) this.#adopt({ replicas, revision })
   }
 
   /** The node has joined. */
@@ -47,10 +48,10 @@ export class ReplicaChanges {
   change (replicas: number): void {
     const { shape, membership } = this.#context
     this.#assertPossible(replicas)
-    // Two nodes may make a change without having heard each other. By the time, the later one wins.
+    // Two nodes may make changes concurrently. The revision is a timestamp, so the later one wins.
     const revision = Math.max((shape.revision ?? 0) + 1, Math.floor(membership.time.nowMs()))
     this.#kept.write(`${replicas} ${revision}`)
-    this.#take({ replicas, revision })
+    this.#adopt({ replicas, revision })
   }
 
   #assertPossible (replicas: number): void {
@@ -76,15 +77,15 @@ export class ReplicaChanges {
       replicas <= this.#context.limits.maxReplicas
   }
 
-  #heard ({ caches: { [this.#context.cache]: theirs } }: Member): void {
-    if (theirs !== undefined && isSameTopology(theirs, this.#context.shape)) this.#take(theirs)
+  #onHeartbeat ({ caches: { [this.#context.cache]: theirs } }: Member): void {
+    if (theirs !== undefined && isSameTopology(theirs, this.#context.shape)) this.#adopt(theirs)
     this.#save()
   }
 
-  #take (told: ReplicaRevision): void {
+  #adopt (received: ReplicaRevision): void {
     const { cache, shape, membership, onEvent } = this.#context
-    if (!isLaterShape(told, shape) || !this.#isInRange(told.replicas)) return
-    const { replicas, revision } = told
+    if (!hasNewerReplicas(received, shape) || !this.#isInRange(received.replicas)) return
+    const { replicas, revision } = received
     const before = shape.replicas
     Object.assign(shape, { replicas, revision })
     this.#isSaved &&= false
@@ -102,7 +103,7 @@ export class ReplicaChanges {
       this.#kept.write(`${replicas} ${revision}`)
       this.#isSaved = true
     } catch {
-      // A store that fails says so with its next commit. The next heartbeat tries again.
+      // A failing store is reported at its next commit. The next heartbeat tries again.
     }
   }
 }

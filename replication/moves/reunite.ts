@@ -1,67 +1,70 @@
 /**
- * Exchanges the placement groups that were cut off with each holder that was met again (SPEC R19).
+ * Resync after a partition: exchanges the stale placement groups with each replica that is
+ * reachable again (SPEC R19).
  *
- * Among busy nodes a trip takes up to half a second, so a few holders are asked side by side. One
- * of them is fetched from first: the others have mostly the same, and need not send it then.
- * Repairs that run beside this may still fetch it from each of them, unless this node has a zone or
- * host (repair/asked-shards.ts).
+ * Between busy nodes a round trip takes up to half a second, so a few replicas are asked
+ * concurrently. One of them is fetched from first, because the others have mostly the same data and
+ * then need not send it. Concurrent repairs may still fetch it from each of them, unless this node
+ * has a zone or host (repair/asked-shards.ts).
  *
  *   first    roster -> fetch -> catch up
  *   others   roster ----------> fetch -> catch up
  *
- * Holders are heard again one by one, and each joins the queue when it is. Behind all the work with
- * the first one, the wait for a later one would run out before it was asked.
+ * Replicas reappear one by one, and each joins the queue at that moment. If a later one had to wait
+ * for all the work with the first, the wait for it would time out before it was asked.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { FetchAgain } from '../repair/catch-up.js'
 import type { MovingGroups } from '../repair/moving-groups.js'
-import type { PieceSize } from './whole-fetch.js'
+import type { ChunkSize } from './whole-fetch.js'
 
-export interface ReuniteParts {
-  readonly held: Pick<HeldGroups, 'reunions' | 'contactLosses'>
-  readonly moving: Pick<MovingGroups, 'putOff'>
-  /** Whether the peer was heard, this node is not closed, and no more peers are about to be. */
+export interface PartitionResyncParts {
+  readonly held: Pick<HeldGroups, 'resyncs' | 'contactLosses'>
+  readonly moving: Pick<MovingGroups, 'postponed'>
+  /** Whether the peer is in view, this node is open, and no more peers are about to appear. */
   readonly canAsk: (peer: string) => boolean
-  /** @returns whether the peer has told it */
+  /** @returns whether the peer's roster was received */
   readonly learnRoster: (peer: string) => Promise<boolean>
-  /** @returns the groups that were fetched. The last two are those of fetchWhole */
+  /** See fetchGroups for the last two parameters. @returns the groups that were fetched */
   readonly fetch: (
     peer: string,
     groups: readonly number[],
-    grown: PieceSize,
-    putOff?: Set<number>
+    grown: ChunkSize,
+    postponed?: Set<number>
   ) => Promise<number[]>
-  /** @returns those that lack nothing which a holder published meanwhile */
+  /** @returns the groups that lack nothing which a replica has published meanwhile */
   readonly whole: (
     fetched: readonly number[],
     contactLosses: number,
     fetchAgain: FetchAgain
   ) => Promise<Set<number>>
   readonly onFailed: (error: unknown) => void
-  /** The work with a holder has ended. */
+  /** The work with a replica has ended. */
   readonly onEnded: () => void
 }
 
-export class Reuniter {
-  readonly #parts: ReuniteParts
+export class PartitionResync {
+  readonly #parts: PartitionResyncParts
   readonly #limits: Limits
-  /** The holders that are being asked or are queued; true where a step came meanwhile. */
+  /**
+   * The replicas that are queued or being asked. The value is true if `step` was called meanwhile.
+   */
   readonly #busy = new Map<string, boolean>()
   readonly #queue: Array<[peer: string, awaited: readonly number[]]> = []
-  /** The first fetch since a contact was lost, while it is under way; and that count of losses. */
+  /** The first fetch since contact was lost, while it runs, and `contactLosses` at that time. */
   #first: Promise<unknown> | undefined
   #firstAt = -1
-  /** Large diffs are fetched last, and from one holder at a time (SPEC R31). */
+  /** Large diffs are fetched last, and from one replica at a time (SPEC R31). */
   #large: Promise<unknown> = Promise.resolve()
   #grown = { groups: 0 }
 
-  constructor (parts: ReuniteParts, limits: Limits) {
+  constructor (parts: PartitionResyncParts, limits: Limits) {
     this.#parts = parts
     this.#limits = limits
   }
 
-  /** Asks the holders that are waited for. One that is being asked is looked at once more. */
+  /** Asks the awaited replicas. One that is already being asked is checked again afterwards. */
   step (): void {
     for (const peer of this.#busy.keys()) this.#busy.set(peer, true)
     if (this.#busy.size === 0) this.#grown = { groups: 0 }
@@ -72,7 +75,7 @@ export class Reuniter {
   #enqueue (): void {
     const { held, canAsk, onFailed } = this.#parts
     try {
-      for (const [peer, awaited] of held.reunions.apart(this.#busy)) {
+      for (const [peer, awaited] of held.resyncs.apart(this.#busy)) {
         if (!canAsk(peer)) continue
         this.#busy.set(peer, false)
         this.#queue.push([peer, awaited])
@@ -83,19 +86,19 @@ export class Reuniter {
   }
 
   #begin (): void {
-    const room = this.#limits.maxPeersAtOnce - (this.#busy.size - this.#queue.length)
-    for (const [peer, awaited] of this.#queue.splice(0, room)) void this.#with(peer, awaited)
+    const capacity = this.#limits.maxPeersAtOnce - (this.#busy.size - this.#queue.length)
+    for (const [peer, awaited] of this.#queue.splice(0, capacity)) void this.#resyncWith(peer, awaited)
   }
 
-  async #with (peer: string, awaited: readonly number[]): Promise<void> {
+  async #resyncWith (peer: string, awaited: readonly number[]): Promise<void> {
     const { held, moving, onFailed, onEnded } = this.#parts
-    // Another holder that is met meanwhile voids the exchange. That costs this one no time.
+    // Another replica that reappears meanwhile invalidates the exchange, so repeat it at once.
     for (let round = 0; round < this.#limits.maxCatchUpRounds; round++) {
       const { contactLosses } = held
-      const putOff = new Set<number>()
-      moving.putOff.add(putOff)
-      await this.#exchange(peer, awaited, putOff).catch(onFailed)
-      moving.putOff.delete(putOff)
+      const postponed = new Set<number>()
+      moving.postponed.add(postponed)
+      await this.#exchange(peer, awaited, postponed).catch(onFailed)
+      moving.postponed.delete(postponed)
       if (held.contactLosses === contactLosses) break
     }
     const isDue = this.#busy.get(peer) === true
@@ -105,32 +108,32 @@ export class Reuniter {
     onEnded()
   }
 
-  async #exchange (peer: string, awaited: readonly number[], putOff: Set<number>): Promise<void> {
-    const { held, held: { reunions }, canAsk, learnRoster, whole } = this.#parts
+  async #exchange (peer: string, awaited: readonly number[], postponed: Set<number>): Promise<void> {
+    const { held, held: { resyncs }, canAsk, learnRoster, whole } = this.#parts
     const fetch: FetchAgain = groups => this.#parts.fetch(peer, groups, this.#grown)
     if (!canAsk(peer)) return
-    if (reunions.needsRoster(peer, awaited) && await learnRoster(peer)) reunions.told(peer)
+    if (resyncs.needsRoster(peer, awaited) && await learnRoster(peer)) resyncs.told(peer)
     if (this.#first !== undefined) await this.#first
-    const groups = reunions.waitingFor(peer, awaited)
-    if (!canAsk(peer) || groups.length === 0 || reunions.needsRoster(peer, groups)) return
+    const groups = resyncs.waitingFor(peer, awaited)
+    if (!canAsk(peer) || groups.length === 0 || resyncs.needsRoster(peer, groups)) return
     const { contactLosses } = held
-    const fetched = this.#parts.fetch(peer, groups, this.#grown, putOff)
+    const fetched = this.#parts.fetch(peer, groups, this.#grown, postponed)
     if (this.#firstAt !== contactLosses) {
       this.#firstAt = contactLosses
       this.#first ??= Promise.allSettled([fetched]).then(() => this.#first = undefined)
     }
     const finish = async (some: Promise<readonly number[]>): Promise<void> => {
       for (const group of await whole(await some, contactLosses, fetch)) {
-        reunions.exchanged(group, peer)
+        resyncs.exchanged(group, peer)
       }
     }
     await finish(fetched)
-    for (const group of putOff) {
-      if (held.contactLosses !== contactLosses) return // the small ones have to come first again
+    for (const group of postponed) {
+      if (held.contactLosses !== contactLosses) return // the small groups must go first again
       const large = this.#large.then(() => canAsk(peer) ? fetch([group]) : [])
       this.#large = Promise.allSettled([large])
       await finish(large)
-      putOff.delete(group)
+      postponed.delete(group)
     }
   }
 }

@@ -1,108 +1,116 @@
 /**
- * Finds out whether every node that runs the cache is heard, for placement groups that no holder
- * has proven (SPEC R20). A process that is connected and does not answer may hold what nobody else
- * has, so it is waited for. A frozen machine may stay so, and there are two ways out (SPEC R22):
+ * The presence probe finds out whether every node that runs the cache has been discovered. It is
+ * used for placement groups without an in-sync replica (SPEC R20).
  *
- *   its store is lost, or a later life has it   overlooked. A machine that lost its power leaves
- *                                               such connections at its server, for minutes
- *   any other one                               an operator gives it up as `unknown`: a loss
+ * A process that is connected but silent may hold data that no other has, so it is waited for. A
+ * frozen machine may stay that way, and there are two ways out (SPEC R22):
+ * - If its store is lost, or a later incarnation has the store, the process is ignored. A machine
+ *   that loses power leaves such connections at its NATS server for minutes.
+ * - Otherwise an operator gives it up as `unknown`, which counts as data loss.
  *
- * A process that answers is always waited for: it is loading, and will be heard.
+ * A process that replies is always waited for: it is loading, and will send heartbeats.
  */
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { Strangers } from '../membership/strangers.js'
+import type { UndiscoveredPeers } from '../membership/strangers.js'
 import { UNNAMED, UNNAMED_STORES } from '../roster/known-store.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
 import type { RosterWatch } from './roster-watch.js'
 
-export interface RollCallParts {
+export interface PresenceCheckParts {
   readonly held: Pick<HeldGroups, 'asked'>
   readonly peers: Pick<CachePeers, 'all'>
-  readonly roster: Pick<Roster, 'isOwn' | 'endedLives'>
-  readonly strangers: Pick<Strangers, 'find'>
+  readonly roster: Pick<Roster, 'isOwn' | 'endedIncarnations'>
+  readonly strangers: Pick<UndiscoveredPeers, 'find'>
   readonly watch: Pick<RosterWatch, 'learn'>
 }
 
-export class RollCall {
+export class PresenceCheck {
   readonly #context: CacheContext
-  readonly #parts: RollCallParts
-  /** Whether the last call found a process that does not answer. */
+  readonly #parts: PresenceCheckParts
+  /** Whether the last probe found a process that does not reply. */
   #hasSilent = false
-  /** Whether such processes are waited for no longer. */
+  /** Whether an operator has given up such processes. */
   #isGivenUp = false
-  /** The lives of the peers that have told which lives they know to have ended. */
-  readonly #told = new Set<number>()
-  #isCalling = false
+  /**
+   * The incarnations of the peers that have reported which incarnations they know to have ended.
+   */
+  readonly #reported = new Set<number>()
+  #isProbing = false
 
-  constructor (context: CacheContext, parts: RollCallParts) {
+  constructor (context: CacheContext, parts: PresenceCheckParts) {
     this.#context = context
     this.#parts = parts
   }
 
   /**
-   * Notes for these groups whether every node is heard. Does nothing while a call is under way.
-   * @returns whether every node is heard
-   * @throws as Strangers.find does
+   * Probes, and records the result for these groups. Does nothing while a probe is running.
+   * @returns whether every node has been discovered
+   * @throws whatever the probe's `find` throws
    */
   async call (groups: readonly number[]): Promise<boolean> {
-    if (this.#isCalling || groups.length === 0) return false
-    this.#isCalling = true
-    let allHeard = false
+    if (this.#isProbing || groups.length === 0) return false
+    this.#isProbing = true
+    let allDiscovered = false
     try {
-      return allHeard = await this.#areAllHeard(groups)
+      return allDiscovered = await this.#areAllDiscovered(groups)
     } finally {
-      this.#isCalling = false
-      this.#parts.held.asked(groups, allHeard)
+      this.#isProbing = false
+      this.#parts.held.asked(groups, allDiscovered)
     }
   }
 
-  async #areAllHeard (groups: readonly number[]): Promise<boolean> {
+  async #areAllDiscovered (groups: readonly number[]): Promise<boolean> {
     const { peers, roster, strangers } = this.#parts
     const { timing, messenger } = this.#context
-    if (this.#hasSilent) await this.#learnLives()
+    if (this.#hasSilent) await this.#learnIncarnations()
     const heard = peers.all().map(({ incarnation }) => incarnation)
-    // Each life costs two dozen questions more, and as a rule none of them listens any more.
-    const ended = this.#hasSilent ? roster.endedLives() : []
+    // Each incarnation costs two dozen more requests, and usually none of them still listens.
+    const ended = this.#hasSilent ? roster.endedIncarnations() : []
     const once = heard.length === 0 && groups.every(group => roster.isOwn(group))
     const pastSilent = this.#isGivenUp
     const found = await strangers.find([...heard, ...ended], { once, pastSilent })
     this.#hasSilent = found === 'silent'
     this.#isGivenUp &&= this.#hasSilent
     if (messenger.otherRelease(timing.failureTimeoutMs) !== undefined) {
-      this.rest() // it is not silent, so it is not given up
+      this.rest() // a node of another release is not silent, so it is not given up
       return false
     }
     return found === 'nobody' || (found === 'silent' && pastSilent)
   }
 
-  /** A life that nobody heard is known to its own store alone. */
-  async #learnLives (): Promise<void> {
+  /**
+   * A process that died before any peer saw it is recorded only in its own store, so ask each peer.
+   */
+  async #learnIncarnations (): Promise<void> {
     const { peers, watch } = this.#parts
     for (const { id, incarnation } of peers.all()) {
-      if (this.#told.has(incarnation)) continue
-      // One that does not answer is asked again with the next call.
-      await watch.learn(id).then(() => this.#told.add(incarnation), () => {})
+      if (this.#reported.has(incarnation)) continue
+      // A peer that does not reply is asked again at the next probe.
+      await watch.learn(id).then(() => this.#reported.add(incarnation), () => {})
     }
   }
 
-  /** No placement group waits any more: a process that is silent later may be another one. */
+  /**
+   * Call it when no placement group waits any more. A later silent process may be a different one.
+   */
   rest (): void {
     this.#hasSilent = false
     this.#isGivenUp = false
-    this.#told.clear()
+    this.#reported.clear()
   }
 
-  /** The stores without which a group begins, if it begins by the last call. */
+  /** The stores that a group loses if it goes on after the last probe. */
   get overlooked (): NodeStore[] {
     return this.#isGivenUp ? [UNNAMED_STORES] : []
   }
 
   /**
-   * An operator says that a store will not come back, by its id or the name of its node.
-   * @returns the stores that were waited for here
+   * Handles an operator's statement that a store will not come back.
+   * @param named the id of the store, or the name of its node
+   * @returns the stores that the probe was waiting for
    */
   giveUp (named: string): NodeStore[] {
     if (named === UNNAMED && this.#hasSilent) this.#isGivenUp = true

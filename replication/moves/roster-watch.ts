@@ -2,41 +2,41 @@
  * Keeps the roster (roster.ts) up to date with the view, has it written down when it changed, and
  * tells of losses.
  */
-import { goneByMs, type Timer } from '../../engine/ports.js'
+import { elapsedWithSuspendMs, type Timer } from '../../engine/ports.js'
 import { intervals, rosterSaveMs, storeRetryMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
 import type { CacheContext } from '../contexts.js'
 import type { InSyncPeers } from '../deltas/in-sync-peers.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
-import { Remembered } from '../peers/remembered.js'
+import { StoreRegistration } from '../peers/remembered.js'
 import type { CacheOfMember, CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Subscription } from '../transport/transport.js'
-import { isProven, type Phase } from '../membership/phase-names.js'
+import { isInSync, type Phase } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { RosterHas, RosterNode, RosterSync } from '../roster/roster-node.js'
 import type { Roster } from '../roster/roster.js'
-import { DroppingOut, type DroppingOutParts } from './dropping-out.js'
+import { DeadStoreDropper, type DeadStoreDropperParts } from './dropping-out.js'
 
-export interface RosterWatchParts extends DroppingOutParts {
+export interface RosterWatchParts extends DeadStoreDropperParts {
   readonly roster: Roster
   readonly held: HeldGroups
   readonly peers: CachePeers
   readonly client: PeerClient
   readonly inSync: Pick<InSyncPeers, 'isLagging' | 'changes'>
-  /** Is called after each look at a view that has changed. */
+  /** Called after each check of a view that has changed. */
   readonly onLook: () => void
-  /** Hears of placement groups that have begun without a store that had them. */
+  /** Called with the placement groups that have gone on without a store that had them. */
   readonly onLoss: (groups: readonly number[]) => void
   /** @throws StoreError */
   readonly saveRoster: (text: string) => void
 }
 
 /**
- * Of a group that is being fetched there may be nothing, or what the node was given meanwhile. Such
- * a group becomes a stray when its node leaves, so a stray does not show that its store had all.
- * If it did, the roster remembers that from before.
+ * What a store has of a group in each phase. A syncing group may have nothing, or only what the
+ * node received meanwhile. Such a group becomes a stray when its node drains, so `stray` does not
+ * show that the store had everything. If it did, the roster remembers that from before.
  */
 const HAS: { readonly [phase in Phase]: RosterHas } = {
   syncing: 'partial',
@@ -46,7 +46,7 @@ const HAS: { readonly [phase in Phase]: RosterHas } = {
   stray: 'partial'
 }
 
-/** A node that may lose what it has fetched, or may be behind, replaces no store that had it. */
+/** A node that may lose what it has fetched, or may be behind, does not replace another store. */
 function hasIn (phase: Phase, covers: boolean): RosterHas {
   return phase === 'ready' && !covers ? 'had-all' : HAS[phase]
 }
@@ -54,25 +54,25 @@ function hasIn (phase: Phase, covers: boolean): RosterHas {
 export class RosterWatch {
   readonly #context: CacheContext
   readonly #parts: RosterWatchParts
-  /** The groups that began without a store that had held them, in this life of the node. */
+  /** The groups that, in this incarnation, went on without a store that had held them. */
   readonly lostGroups = new Set<number>()
-  readonly remembered: Remembered
+  readonly remembered: StoreRegistration
   readonly #connection: Subscription
-  readonly #droppingOut: DroppingOut
-  /** The changes of the view and of the in-sync peers, at the last look. */
+  readonly #droppingOut: DeadStoreDropper
+  /** The change counters of the view and of the in-sync peers, summed at the last check. */
   #viewVersion = -1
-  /** Before that, this node does not hold yet what it has. */
+  /** Until it is set, this node does not yet hold the groups that its store has. */
   #started = false
   #timer: Timer | undefined
-  /** Until the next store may be lost. */
+  /** Fires when the next offline store may count as lost. */
   #aging: Timer | undefined
-  /** So much of View.deafMs the roster was told of. */
+  /** How much of View.deafMs has been reported to the roster. */
   #deafMs = 0
   /** By the number of shards in a group. */
   readonly #emptyRoots = new Map<number, string>()
-  /** By node, the groups of which it had nothing at the last look. */
+  /** By node, the groups of which it had nothing at the last check. */
   readonly #emptyAt = new Map<string, readonly number[]>()
-  /** The nodes that did not count as ready at the last look, whatever they said. */
+  /** The nodes that did not count as ready at the last check, whatever they reported. */
   readonly #doubted = new Set<string>()
   /** How long the last save took. */
   #lastSaveMs = 0
@@ -81,15 +81,15 @@ export class RosterWatch {
   #saves = 0
   #nextSave: Promise<void> | undefined
   #wake: () => void = () => {}
-  /** At the last look. */
+  /** The value of keepsFetched at the last check. */
   #keptFetched = false
   #closed = false
 
   constructor (context: CacheContext, parts: RosterWatchParts) {
     this.#context = context
     this.#parts = parts
-    this.remembered = new Remembered(context, parts.peers, parts.client)
-    this.#droppingOut = new DroppingOut(context, parts, () => this.#saveSoon())
+    this.remembered = new StoreRegistration(context, parts.peers, parts.client)
+    this.#droppingOut = new DeadStoreDropper(context, parts, () => this.#saveSoon())
     this.#connection = context.messenger.transport.onConnection(() => this.#age())
   }
 
@@ -100,8 +100,8 @@ export class RosterWatch {
   }
 
   /**
-   * This node takes part from now on. It writes down first who is there: killed a moment later, and
-   * started alone, it would take itself for the first node.
+   * Call it when this node joins. It first saves who is present: if it were killed a moment later
+   * and restarted alone, it would otherwise believe that it is the first node.
    */
   takePart (): void {
     this.look()
@@ -110,24 +110,24 @@ export class RosterWatch {
   }
 
   /**
-   * Call it with every heartbeat of a peer, also before start: what it says of its store is the
-   * last word on it, and it may leave before this node has loaded.
+   * Call it at every heartbeat of a peer, even before `start`. A peer's own report on its store is
+   * authoritative, and the peer may leave before this node has loaded.
    */
   heard (peer: Member): void {
-    // The view does not change when a node that fetches a group is given its first entries.
+    // The view does not change when a syncing node receives its first entries, so check that here.
     const { peers } = this.#parts
     const isFilled = this.#emptyAt.get(peer.id)?.some(group => {
       const held = peers.groupAt(peer, group)
       return held !== undefined && !this.#isEmpty(group, held)
     })
     const isCleared = this.#doubted.has(peer.id) && !this.#mayBeBehind(peer)
-    if (isFilled === true || isCleared) this.#look(false)
+    if (isFilled === true || isCleared) this.#check(false)
     this.look()
     const theirs = this.#parts.peers.cacheOf(peer)
-    if (theirs !== undefined) this.#parts.roster.heard(theirs.store.id, toldBy(peer, theirs))
+    if (theirs !== undefined) this.#parts.roster.heard(theirs.store.id, reportOf(peer, theirs))
   }
 
-  /** Call it before the next look: that one has the roster written down. */
+  /** Call it before the next check, which saves the roster. */
   saidGoodbye (peer: Member): void {
     const theirs = this.#parts.peers.cacheOf(peer)
     if (theirs !== undefined) this.#parts.roster.closed(theirs.store.id)
@@ -140,11 +140,11 @@ export class RosterWatch {
     if (version === this.#viewVersion && keepsFetched === this.#keptFetched) return
     this.#viewVersion = version
     this.#keptFetched = keepsFetched
-    this.#look(false)
+    this.#check(false)
   }
 
-  /** @param isLast nothing that the peers take or become from now on is heard here */
-  #look (isLast: boolean): void {
+  /** @param isLast whether this node is closing, and will not see what its peers take or become */
+  #check (isLast: boolean): void {
     const { shape, store, self } = this.#context
     const { roster, peers, held, inSync, onLook } = this.#parts
     const own: RosterNode = {
@@ -157,7 +157,8 @@ export class RosterWatch {
     this.#emptyAt.clear()
     this.#doubted.clear()
     const nodes = peers.all().map((peer): RosterNode => {
-      const cache = peers.cacheOf(peer) as CacheOfMember // `all` has no other members
+      // `all` returns only members that run the cache
+      const cache = peers.cacheOf(peer) as CacheOfMember
       const theirs = [...cache.held]
       const empty = theirs.filter(([group, its]) => this.#isEmpty(group, its))
         .map(([group]) => group)
@@ -166,7 +167,7 @@ export class RosterWatch {
       const covers = cache.keepsFetched && !this.#doubted.has(peer.id)
       const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
-      const serves = theirs.some(([, { phase }]) => isProven(phase))
+      const serves = theirs.some(([, { phase }]) => isInSync(phase))
       const isConfirmed = cache.keepsFetched && peer.isDeaf !== true
       const sync = syncOf(
         theirs.map(([group, { phase }]) => [group, phase]),
@@ -175,7 +176,7 @@ export class RosterWatch {
       )
       return {
         store: { id: cache.store.id, durable: cache.store.durable, node: peer.id },
-        told: toldBy(peer, cache),
+        told: reportOf(peer, cache),
         life: peer.incarnation,
         groups,
         serves,
@@ -183,23 +184,23 @@ export class RosterWatch {
       }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
-    const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))
+    const isWhole = held.all.length > 0 && held.all.every(group => isInSync(held.phase(group)))
     if (isWhole && roster.forgetNear()) this.#saveSoon()
     this.#age()
     onLook()
   }
 
   /**
-   * A node that is silent, has just come, or does not hear this one may call itself ready by a
-   * proof of long ago. It replaces no store that is gone before it has had time to find that out.
+   * A node that is silent, has just appeared, or cannot see this one may call itself ready based on
+   * a sync of long ago. It does not replace a missing store until it has had time to notice that.
    */
   #mayBeBehind ({ lastHeardMs, cameMs = -Infinity, isDeaf = false }: Member): boolean {
     const { ports: { clock }, membership: { pace: { failureTimeoutMs } } } = this.#context
     return isDeaf || lastHeardMs - cameMs < failureTimeoutMs ||
-      goneByMs(clock) - lastHeardMs > failureTimeoutMs
+      elapsedWithSuspendMs(clock) - lastHeardMs > failureTimeoutMs
   }
 
-  /** Before start each group may be among those that were stored. */
+  /** Before `start`, any group may be among those that were stored. */
   #ownGroups (): Map<number, RosterHas> {
     const { held, keepsFetched } = this.#parts
     const groups = new Map<number, RosterHas>()
@@ -209,16 +210,18 @@ export class RosterWatch {
     for (const group of held.all) {
       const phase = held.phase(group)
       if (phase !== undefined) {
-        const isUnproven = phase === 'syncing' || phase === 'stray'
-        groups.set(group, isUnproven ? 'empty' : hasIn(phase, keepsFetched()))
+        const isNotInSync = phase === 'syncing' || phase === 'stray'
+        groups.set(group, isNotInSync ? 'empty' : hasIn(phase, keepsFetched()))
       }
     }
     return groups
   }
 
-  /** Whether a node that is not proven has nothing of a group yet, by its last heartbeat. */
+  /**
+   * Whether a node that is not in sync has nothing of a group yet, according to its last heartbeat.
+   */
   #isEmpty (group: number, { phase, sequence, root }: HeldGroup): boolean {
-    return !isProven(phase) && sequence === 0 && root === this.#emptyRootOf(group)
+    return !isInSync(phase) && sequence === 0 && root === this.#emptyRootOf(group)
   }
 
   #emptyRootOf (group: number): string {
@@ -228,31 +231,31 @@ export class RosterWatch {
     return root
   }
 
-  /** A store that is away is lost at some time, also where nothing else happens. */
+  /** An offline store counts as lost after some time, even if nothing else happens. */
   #age (): void {
     this.#aging?.cancel()
     this.#droppingOut.look()
     const { roster, held } = this.#parts
-    // Without a connection nobody can be heard, and their silence says nothing.
+    // Without a connection no heartbeats arrive, so silence means nothing.
     if (!this.#context.messenger.transport.connected) return
     const { deafMs } = this.#context.membership
     if (deafMs > this.#deafMs) roster.wasCutOff(deafMs - this.#deafMs)
     this.#deafMs = deafMs
-    const { isChanged, nextMs } = roster.age(group => isProven(held.phase(group)))
+    const { isChanged, nextMs } = roster.age(group => isInSync(held.phase(group)))
     if (isChanged) {
       this.#saveSoon()
-      held.askAgain() // a store that was lost may be loading by now
+      held.invalidateProbe() // a store that was lost may be loading by now
     }
     if (this.#closed || nextMs === Infinity) return
     this.#aging = this.#context.ports.timers.after(nextMs, () => {
-      this.look() // its node may be there without the cache by now
+      this.look() // its node may be back without the cache by now
       this.#age()
     })
   }
 
   /**
-   * Learns from a peer what it knows of the stores.
-   * @throws as PeerClient.ask does
+   * Fetches a peer's roster and merges it.
+   * @throws whatever PeerClient.ask throws
    */
   async learn (peer: string): Promise<void> {
     const { roster, client } = this.#parts
@@ -261,26 +264,27 @@ export class RosterWatch {
   }
 
   /**
-   * An operator says that a store will not come back, by its id or the name of its node.
-   * @returns the stores that this node had waited for
+   * Handles an operator's statement that a store will not come back.
+   * @param named the id of the store, or the name of its node
+   * @returns the stores that this node was waiting for
    */
   giveUp (named: string): NodeStore[] {
     const given = this.#parts.roster.giveUp(named)
     if (given.length > 0) {
       this.#saveSoon()
-      this.#parts.held.askAgain()
+      this.#parts.held.invalidateProbe()
     }
     return given
   }
 
-  /** The store of this node has lost records of these groups. That is written down at once. */
+  /** Records, and saves at once, that the local store has lost records of these groups. */
   damaged (groups: readonly number[]): void {
     for (const group of groups) this.#parts.roster.damaged(group)
     this.#save()
     this.#context.onEvent({ type: 'store-damaged', cache: this.#context.cache, groups })
   }
 
-  /** Groups have begun without these stores. */
+  /** Records and reports that groups have gone on without these stores. */
   beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
     const { cache, onEvent } = this.#context
     const groups = [...lost].filter(([, stores]) => stores.length > 0).map(([group]) => group)
@@ -293,7 +297,7 @@ export class RosterWatch {
     this.#parts.onLoss(groups)
   }
 
-  /** Until the roster of the last life was read, its text must stay. */
+  /** Does nothing before `start`: the saved roster must not be overwritten before it is read. */
   #saveSoon (): void {
     if (this.#closed || !this.#started) return
     const waitMs = this.#failures === 0
@@ -302,7 +306,7 @@ export class RosterWatch {
     this.#timer ??= this.#context.ports.timers.after(waitMs, () => this.#save())
   }
 
-  /** A store on disk does this at once, and the event loop waits for it. */
+  /** A store on disk saves synchronously, which blocks the event loop. */
   #save (): void {
     const { cache, onEvent, ports: { clock } } = this.#context
     const startedMs = clock.monotonicMs()
@@ -322,15 +326,15 @@ export class RosterWatch {
     this.#wake()
   }
 
-  /** Whether all that the roster says now is written down. */
+  /** Whether the current roster is saved. */
   get isSaved (): boolean {
     this.look()
     return this.#timer === undefined
   }
 
   /**
-   * Resolves once all that it says now is written down, or could not be. Somebody waits for that:
-   * it is put off no longer than for others that ask at the same time, however slow the store is.
+   * Resolves once the current roster is saved, or the save has failed. A caller is waiting, so the
+   * save is delayed only to batch concurrent calls, however slow the store is.
    */
   async written (): Promise<void> {
     if (this.isSaved) return
@@ -343,14 +347,14 @@ export class RosterWatch {
     }))
   }
 
-  /** How often it was written down, or could not be: a full disk keeps no group from moving. */
+  /** The number of saves, including failed ones, so that a full disk does not block a handover. */
   get saves (): number {
     return this.#saves
   }
 
-  /** The node is about to close: writes down what is not yet. */
+  /** Saves pending changes. Call it when the node is about to close. */
   flush (): void {
-    this.#look(true)
+    this.#check(true)
     if (this.#timer !== undefined) this.#save()
   }
 
@@ -364,19 +368,19 @@ export class RosterWatch {
   }
 }
 
-/** A stale group lacks what the other side took. */
+/** A stale group is behind, because it lacks the writes of the other side of the partition. */
 function syncOf (
   phases: ReadonlyArray<readonly [group: number, phase: Phase | undefined]>,
-  ofProven: (group: number) => RosterSync
+  ofInSync: (group: number) => RosterSync
 ): Map<number, RosterSync> {
   const sync = new Map<number, RosterSync>()
   for (const [group, phase] of phases) {
     if (phase === 'stale') sync.set(group, 'behind')
-    else if (isProven(phase)) sync.set(group, ofProven(group))
+    else if (isInSync(phase)) sync.set(group, ofInSync(group))
   }
   return sync
 }
 
-function toldBy ({ count }: Member, { store }: CacheOfMember): RosterNode['told'] {
+function reportOf ({ count }: Member, { store }: CacheOfMember): RosterNode['told'] {
   return { openedMs: store.openedMs ?? 0, count }
 }

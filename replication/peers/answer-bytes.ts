@@ -1,16 +1,16 @@
-/** The bytes of the answers that carry records: both sides count them in the same way. */
+/** The size of replies that carry records. Both sides compute it in the same way. */
 import type { DeltaBatch } from '../deltas/outbox.js'
 import { bytesOfNotes } from '../tracing/record-traces.js'
 import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
 
-/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
+/** The largest CBOR size of a pair of numbers: a retired incarnation and its final clock. */
 const PAIR_BYTES = 15
 
 export type SizedOp = 'resend' | 'pull' | 'blocks' | 'tombstones'
 
-/** A shard whose records were deleted is little else than its floor. */
-export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
-  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
+/** Includes the GC horizon, which is most of the diff if the records of a shard were deleted. */
+export function bytesOfDiff ({ update, known, floor: horizon, retired }: ShardDiff): number {
+  return update.length + known.length + (horizon?.length ?? 0) + retired.length * PAIR_BYTES
 }
 
 export function bytesOfBatches (batches: readonly DeltaBatch[] | null): number {
@@ -26,7 +26,7 @@ export const BYTES_OF: { readonly [op in SizedOp]: (answer: PeerAnswer<op>) => n
   resend: groups => sumOf(groups, ([, batches]) => bytesOfBatches(batches)),
   pull: packed => packed.length,
   blocks: answer => sumOf(answer?.blocks ?? [], block => block.length),
-  tombstones: piece => piece?.rows.length ?? 0
+  tombstones: chunk => chunk?.rows.length ?? 0
 }
 
 function sumOf<T> (items: readonly T[], bytesOf: (item: T) => number): number {

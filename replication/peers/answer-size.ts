@@ -1,14 +1,16 @@
 /**
- * How many bytes a peer is asked for at a time (SPEC R30). Heartbeats and live deltas wait behind
- * an answer on their way here. So an answer is as large as the link carries in a short time. Only
- * the one who asks can measure that: the slow link may lie between the server and itself.
+ * Chooses how many bytes to request from a peer at a time (SPEC R30). Heartbeats and live deltas
+ * queue behind a reply on its way here, so a reply should be only as large as the link carries in a
+ * short time. Only the requester can measure that, because the slow link may lie between it and the
+ * NATS server.
  *
- *   first, and after a rest   limits.firstAnswerBytes
- *   an answer has come        what would have taken intervals.answerOnLinkMs; 4 times more at most
- *   none came in time         a quarter
+ *   first, or after idling    limits.firstAnswerBytes
+ *   after a reply             what would have taken intervals.answerOnLinkMs, at most 4 times more
+ *   after a timeout           a quarter
  *
- * The shortest trip to the peer is no time on the link: a far peer is not a slow one. Answers that
- * are on their way at once share the link, so each further one is asked to be smaller.
+ * The shortest round trip to the peer is subtracted from each measurement, so that a distant peer
+ * does not count as slow. Concurrent replies share the link, so each further one is requested
+ * smaller.
  *
  * Source: Shalunov et al., "Low Extra Delay Background Transport" (RFC 6817).
  */
@@ -17,17 +19,17 @@ import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { ClusterContext } from '../contexts.js'
 
-const MOST_GROWTH = 4
+const MAX_GROWTH = 4
 
 interface PeerLink {
-  /** Of an answer that has the link for itself. */
+  /** The size of a reply that has the link to itself. */
   bytes: number
-  shortestTripMs: number
+  shortestRoundTripMs: number
   usedMs: number
 }
 
-/** A question on its way. One of its two ends is to be called, once. */
-export interface SizedQuestion {
+/** A request in flight. Call either `answered` or `failed`, exactly once. */
+export interface SizedRequest {
   readonly maxBytes: number
   readonly answered: (bytes: number) => void
   readonly failed: (isTimedOut: boolean) => void
@@ -35,54 +37,54 @@ export interface SizedQuestion {
 
 type AnswerBounds = Pick<Limits, 'minAnswerBytes' | 'firstAnswerBytes' | 'maxDiffReplyBytes'>
 
-const ofConnections = new WeakMap<object, AnswerSizes>()
+const sizesByConnection = new WeakMap<object, AnswerSizes>()
 
-/** The caches of a node share its link. */
+/** Returns one instance for each connection, because the caches of a node share the link. */
 export function answerSizesOf (
   { messenger, ports, limits }: Pick<ClusterContext, 'messenger' | 'ports' | 'limits'>
 ): AnswerSizes {
-  const sizes = ofConnections.get(messenger) ?? new AnswerSizes(ports.clock, limits)
-  ofConnections.set(messenger, sizes)
+  const sizes = sizesByConnection.get(messenger) ?? new AnswerSizes(ports.clock, limits)
+  sizesByConnection.set(messenger, sizes)
   return sizes
 }
 
 export class AnswerSizes {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #limits: AnswerBounds
-  /** By peer. Those that rest are taken out with the next question. */
+  /** By peer. Idle links are removed at the next request. */
   readonly #links = new Map<string, PeerLink>()
-  #underWay = 0
+  #inFlight = 0
 
   constructor (clock: Pick<Clock, 'monotonicMs'>, limits: AnswerBounds) {
     this.#clock = clock
     this.#limits = limits
   }
 
-  /** The size of the next answer of a peer. */
+  /** The size to request for the next reply of a peer. */
   next (peer: string): number {
-    return this.#bounded(this.#linkTo(peer).bytes / (1 + this.#underWay))
+    return this.#bounded(this.#linkTo(peer).bytes / (1 + this.#inFlight))
   }
 
-  /** A peer has answered a question of any kind after so long. */
-  trip (peer: string, tripMs: number): void {
+  /** Records the round-trip time of a request of any kind. */
+  roundTrip (peer: string, roundTripMs: number): void {
     const link = this.#linkTo(peer)
-    link.shortestTripMs = Math.min(link.shortestTripMs, tripMs)
+    link.shortestRoundTripMs = Math.min(link.shortestRoundTripMs, roundTripMs)
   }
 
-  /** The shortest round trip to the farthest peer; 0 before any. */
-  get farthestTripMs (): number {
-    const tripsMs = Array.from(this.#links.values(), link => link.shortestTripMs)
-    return Math.max(0, ...tripsMs.filter(Number.isFinite))
+  /** The shortest round trip to the farthest peer, or 0 if none was measured yet. */
+  get farthestRoundTripMs (): number {
+    const roundTripsMs = Array.from(this.#links.values(), link => link.shortestRoundTripMs)
+    return Math.max(0, ...roundTripsMs.filter(Number.isFinite))
   }
 
-  begin (peer: string): SizedQuestion {
+  begin (peer: string): SizedRequest {
     const maxBytes = this.next(peer)
     const link = this.#linkTo(peer)
-    const sharing = ++this.#underWay
+    const sharing = ++this.#inFlight
     const askedMs = link.usedMs = this.#clock.monotonicMs()
-    const baseMs = link.shortestTripMs === Infinity ? 0 : link.shortestTripMs
+    const baseMs = link.shortestRoundTripMs === Infinity ? 0 : link.shortestRoundTripMs
     const end = (bytes: number): void => {
-      this.#underWay--
+      this.#inFlight--
       link.bytes = this.#bounded(bytes)
       link.usedMs = this.#clock.monotonicMs()
       this.#links.set(peer, link)
@@ -92,12 +94,13 @@ export class AnswerSizes {
       answered: bytes => {
         const onLinkMs = Math.max(1, this.#clock.monotonicMs() - askedMs - baseMs)
         const fitting = bytes * sharing * intervals.answerOnLinkMs / onLinkMs
-        // A small answer that is late tells of a busy peer, and one that is early tells little.
+        // A small, late reply indicates a busy peer and not a slow link. A small, early one says
+        // little.
         if (onLinkMs > intervals.answerOnLinkMs && bytes >= this.#limits.minAnswerBytes / 2) {
-          end(Math.max(link.bytes / MOST_GROWTH, Math.min(link.bytes, fitting)))
-        } else end(Math.max(link.bytes, Math.min(fitting, bytes * sharing * MOST_GROWTH)))
+          end(Math.max(link.bytes / MAX_GROWTH, Math.min(link.bytes, fitting)))
+        } else end(Math.max(link.bytes, Math.min(fitting, bytes * sharing * MAX_GROWTH)))
       },
-      failed: isTimedOut => end(link.bytes / (isTimedOut ? MOST_GROWTH : 1))
+      failed: isTimedOut => end(link.bytes / (isTimedOut ? MAX_GROWTH : 1))
     }
   }
 
@@ -107,7 +110,7 @@ export class AnswerSizes {
       if (usedMs - link.usedMs > intervals.linkMemoryMs) this.#links.delete(name)
     }
     const link = this.#links.get(peer) ??
-      { bytes: this.#limits.firstAnswerBytes, shortestTripMs: Infinity, usedMs }
+      { bytes: this.#limits.firstAnswerBytes, shortestRoundTripMs: Infinity, usedMs }
     this.#links.set(peer, link)
     return link
   }

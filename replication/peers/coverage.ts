@@ -1,12 +1,12 @@
 /**
- * Asks peers what they have seen of the shards here: to prove that a placement group may be given
- * up, and to find tombstones that every replica has seen.
+ * Coverage: asks peers how much they have seen of the local shards. This proves that a placement
+ * group can be dropped here, and finds the tombstones that every replica has seen.
  */
 import { decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
 import type { Residency } from '../../storage/residency/residency.js'
-import { turnsOf } from '../../engine/turns.js'
-import { questionsOf } from '../messages/shard-lists.js'
+import { timeSlicerOf } from '../../engine/turns.js'
+import { splitIntoRequests } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { PeerClient } from './peer-client.js'
@@ -14,9 +14,9 @@ import { assertHistory } from './same-shards.js'
 
 /** The content of a placement group. */
 export interface GroupContent {
-  /** The splits and merges that its shards are numbered by. */
+  /** The history of splits and merges that the shard numbers refer to. */
   readonly history: string
-  /** By shard, the entries that were seen. */
+  /** The state vector of each shard. */
   readonly vectors: ReadonlyArray<[shard: number, stateVector: Uint8Array]>
   readonly cursors: ReadonlyArray<[shard: number, consumerGroup: string, cursor: Uint8Array]>
 }
@@ -33,8 +33,8 @@ export class Coverage {
   }
 
   /**
-   * The state vectors that a peer has of these shards.
-   * @throws UnavailableError when the peer has left; as PeerClient.ask does
+   * Fetches a peer's state vectors of these shards.
+   * @throws UnavailableError if the peer has left; whatever PeerClient.ask throws
    */
   async vectors (peer: string, shards: readonly number[]): Promise<Map<number, StateVector>> {
     const { limits } = this.#context
@@ -44,16 +44,16 @@ export class Coverage {
     return new Map(answer.map(([shard, sv]) => [shard, decodeStateVector(sv, limits)]))
   }
 
-  /** All that is here of a group when this is called, and perhaps some of what comes meanwhile. */
+  /** Covers all that the group has at the time of the call, and possibly some later changes. */
   async contentOf (group: number): Promise<GroupContent> {
     const { topology, ports } = this.#context
-    const [turns, { history }] = [turnsOf(ports), topology]
+    const [turns, { history }] = [timeSlicerOf(ports), topology]
     const shards = this.#shards
     const vectors: Array<GroupContent['vectors'][number]> = []
     const cursors: Array<GroupContent['cursors'][number]> = []
     if (!shards.cursors.isRead(group)) await shards.withCursors([group], () => {})
     for (const shard of topology.shardsOf(group)) {
-      if (turns.isOverAtLast()) await turns.next() // a shard may have hundreds of cursors
+      if (turns.isOverSampled()) await turns.next() // a shard may have hundreds of cursors
       const committed = shards.cursors.of([shard])
       if (committed.length === 0 && !hasEntries(shards.at(shard))) continue
       vectors.push([shard, encodeStateVector(shards.known(shard))])
@@ -63,16 +63,16 @@ export class Coverage {
   }
 
   /**
-   * The shards of a group of which the peer lacks something: a record or a committed cursor. An
-   * empty answer proves that the peer covers the content.
-   * @throws UnavailableError when the peer has left; as PeerClient.ask does
+   * Returns the shards in which the peer lacks a record or a committed cursor of `content`. An
+   * empty result proves that the peer has all of it.
+   * @throws UnavailableError if the peer has left; whatever PeerClient.ask throws
    */
   async lacking (peer: string, { history, vectors, cursors }: GroupContent): Promise<number[]> {
     const { limits, self, topology } = this.#context
     const asked = this.#client.life(peer)
     const lacking = new Set<number>()
-    // Shards and cursors share the bound of a question.
-    for (const page of questionsOf([...vectors, ...cursors], limits)) {
+    // Shards and cursors count against the same request limit.
+    for (const page of splitIntoRequests([...vectors, ...cursors], limits)) {
       const answer = await this.#client.ask(asked, 'covers', {
         from: self.id,
         shards: page.filter(item => item.length === 2),
@@ -85,7 +85,7 @@ export class Coverage {
   }
 }
 
-/** Whether a peer may lack something of a shard: a cold one has entries like any other (S5). */
+/** Whether a peer could lack something of this shard. Cold shards count too (SPEC S5). */
 function hasEntries (residency: Residency): boolean {
   switch (residency.state) {
     case 'resident':

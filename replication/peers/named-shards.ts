@@ -1,11 +1,10 @@
 /**
- * Shards of which a peer says that it has something that this node lacks. Digests do not show all
- * of that: they leave floors out, and so what was deleted long ago. These shards are fetched,
- * whatever their digests say.
+ * Shards in which a peer has reported data that this node lacks. They are fetched even if the
+ * digests agree, because digests leave out GC horizons and so do not show old deletes.
  */
 import type { Topology } from '../../engine/topology/topology.js'
 
-export class NamedShards {
+export class OfferedShards {
   readonly #topology: Topology
   readonly #byPeer = new Map<string, Set<number>>()
 
@@ -15,36 +14,38 @@ export class NamedShards {
 
   add (peer: string, shards: readonly number[]): void {
     if (shards.length === 0) return
-    this.#byPeer.set(peer, new Set([...this.#named(peer) ?? [], ...shards]))
+    this.#byPeer.set(peer, new Set([...this.#offered(peer) ?? [], ...shards]))
   }
 
-  /** Parents are named again as their heirs, where the peer still has more. */
-  #named (peer: string): Set<number> | undefined {
-    const named = this.#byPeer.get(peer)
-    if (this.#topology.history === '') return named
-    for (const shard of named ?? []) if (this.#topology.isParent(shard)) named?.delete(shard)
-    return named
+  /** Drops parent shards. If the peer still has more, it offers their child shards instead. */
+  #offered (peer: string): Set<number> | undefined {
+    const offered = this.#byPeer.get(peer)
+    if (this.#topology.history === '') return offered
+    for (const shard of offered ?? []) if (this.#topology.isParent(shard)) offered?.delete(shard)
+    return offered
   }
 
-  /** Those of one placement group. */
+  /** The offered shards of one placement group. */
   of (peer: string, group: number): number[] {
-    const named = this.#byPeer.get(peer)
-    return named === undefined
+    const offered = this.#byPeer.get(peer)
+    return offered === undefined
       ? []
-      : this.#topology.shardsOf(group).filter(shard => named.has(shard))
+      : this.#topology.shardsOf(group).filter(shard => offered.has(shard))
   }
 
-  /** The placement groups in which the peer has named some. */
+  /** The placement groups in which the peer has offered shards. */
   groups (peer: string): number[] {
-    const named = [...this.#named(peer) ?? []]
-    return [...new Set(named.map(shard => this.#topology.groupOf(shard)))]
+    const offered = [...this.#offered(peer) ?? []]
+    return [...new Set(offered.map(shard => this.#topology.groupOf(shard)))]
   }
 
-  /** The peer was asked for them; one that was refused is named again. */
+  /**
+   * Removes shards that were requested. If a diff was rejected, the peer offers the shard again.
+   */
   fetched (peer: string, shards: readonly number[]): void {
-    const named = this.#byPeer.get(peer)
-    for (const shard of shards) named?.delete(shard)
-    if (named?.size === 0) this.#byPeer.delete(peer)
+    const offered = this.#byPeer.get(peer)
+    for (const shard of shards) offered?.delete(shard)
+    if (offered?.size === 0) this.#byPeer.delete(peer)
   }
 
   forgetPeer (peer: string): void {

@@ -1,13 +1,14 @@
 /**
- * The question for diffs and its answer, packed (SPEC R33). A differing shard lacks one record as a
- * rule, and as maps of CBOR its frame was larger than that record. Each process life and each head
- * of an update is named once in a message. The sender's state vector is told where it differs from
- * the one in the question.
+ * The binary encoding of the request for diffs and of its reply (SPEC R33). A differing shard
+ * usually lacks a single record, and CBOR maps around it would be larger than the record. So a
+ * message lists each incarnation and each update header once, and includes the sender's state
+ * vector only where it differs from the one in the request.
  *
- *   question   lives; for each shard: step from the last shard, vector
- *   answer     lives, heads; for each diff: step, head, rest of the update, changes of the vector,
- *              retired lives, floor; shards that did not fit; groups gone, unproven; too large ones
- *   vector     count, then pairs of the number of a life and a clock
+ *   request   incarnations; for each shard: distance from the previous shard, vector
+ *   reply     incarnations; headers; for each diff: distance, header index, rest of the update,
+ *             changes to the vector, retired incarnations, GC horizon; then the shards that did
+ *             not fit, the groups that are gone or not in sync, and the diffs that are too large
+ *   vector    count, then pairs of incarnation index and clock
  */
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
@@ -16,13 +17,13 @@ import type { Limits } from '../../engine/limits.js'
 import { UpdateHeads } from '../../engine/log/update-heads.js'
 import type { DiffsAnswer, ShardDiff } from './peer-protocol.js'
 
-export type AskedVectors = ReadonlyArray<readonly [shard: number, known: Uint8Array]>
+export type RequestedVectors = ReadonlyArray<readonly [shard: number, known: Uint8Array]>
 type Pair = [incarnation: number, clock: number]
 
-/** Writes a message behind the table of the lives that it names. */
+/** Writes a message, preceded by the table of the incarnations that it refers to. */
 class Packer {
   readonly writer = ByteWriter.begin()
-  readonly #lives = new Map<number, number>()
+  readonly #incarnations = new Map<number, number>()
   #shard = 0
 
   shard (shard: number): void {
@@ -32,15 +33,15 @@ class Packer {
 
   pairs (pairs: readonly Pair[]): void {
     this.writer.list(pairs, ([incarnation, clock]) => {
-      if (!this.#lives.has(incarnation)) this.#lives.set(incarnation, this.#lives.size)
-      this.writer.count(this.#lives.get(incarnation) as number)
+      if (!this.#incarnations.has(incarnation)) this.#incarnations.set(incarnation, this.#incarnations.size)
+      this.writer.count(this.#incarnations.get(incarnation) as number)
       this.writer.count(clock)
     })
   }
 
   end (): Uint8Array {
     const whole = ByteWriter.begin()
-    whole.list([...this.#lives.keys()], incarnation => whole.count(incarnation))
+    whole.list([...this.#incarnations.keys()], incarnation => whole.count(incarnation))
     whole.bare(this.writer.end())
     return whole.end()
   }
@@ -48,12 +49,12 @@ class Packer {
 
 class Unpacker {
   readonly reader: ByteReader
-  readonly #lives: number[]
+  readonly #incarnations: number[]
   #shard = 0
 
   constructor (bytes: Uint8Array) {
     this.reader = new ByteReader(bytes)
-    this.#lives = this.counts()
+    this.#incarnations = this.counts()
   }
 
   counts (): number[] {
@@ -66,18 +67,18 @@ class Unpacker {
   }
 
   pairs (): Pair[] {
-    return this.reader.list(() => [listed(this.#lives, this.reader.count()), this.reader.count()])
+    return this.reader.list(() => [itemAt(this.#incarnations, this.reader.count()), this.reader.count()])
   }
 }
 
-function listed<T> (table: readonly T[], number: number): T {
+function itemAt<T> (table: readonly T[], number: number): T {
   if (number >= table.length) {
     throw new RangeError(`index ${number} is outside a table of ${table.length}`)
   }
   return table[number] as T
 }
 
-export function packVectors (asked: AskedVectors): Uint8Array {
+export function packVectors (asked: RequestedVectors): Uint8Array {
   const packer = new Packer()
   packer.writer.list(asked, ([shard, known]) => {
     const reader = new ByteReader(known)
@@ -87,8 +88,8 @@ export function packVectors (asked: AskedVectors): Uint8Array {
   return packer.end()
 }
 
-/** @throws RangeError where the bytes are no such question. The vectors are yet to be checked */
-export function unpackVectors (bytes: Uint8Array, { maxItemsPerRequest }: Limits): AskedVectors {
+/** Does not validate the vectors themselves. @throws RangeError if the request is malformed */
+export function unpackVectors (bytes: Uint8Array, { maxItemsPerRequest }: Limits): RequestedVectors {
   const unpacker = new Unpacker(bytes)
   let shards = 0
   return unpacker.reader.list(() => {
@@ -102,10 +103,10 @@ export function unpackVectors (bytes: Uint8Array, { maxItemsPerRequest }: Limits
 
 const NO_VECTOR = encodeStateVector(new Map())
 
-/** @param asked as in the question */
+/** @param asked the vectors of the request */
 export function packDiffs (
   answer: DiffsAnswer,
-  asked: AskedVectors,
+  asked: RequestedVectors,
   limits: Limits
 ): Uint8Array {
   const vectors = new Map(asked)
@@ -114,18 +115,18 @@ export function packDiffs (
   const packer = new Packer()
   const { writer } = packer
   writer.list(heads.all, head => writer.bytes(head))
-  writer.list(numbered, ({ diff: { shard, update, known, retired, floor }, head }) => {
+  writer.list(numbered, ({ diff: { shard, update, known, retired, floor: horizon }, head }) => {
     packer.shard(shard)
     writer.count(head)
-    writer.bytes(update.subarray(listed(heads.all, head).length))
+    writer.bytes(update.subarray(itemAt(heads.all, head).length))
     const theirs = decodeStateVector(vectors.get(shard) ?? NO_VECTOR, limits)
     const ours = decodeStateVector(known, limits)
     packer.pairs([
       ...[...ours].filter(([incarnation, clock]) => theirs.get(incarnation) !== clock),
-      ...[...theirs.keys()].filter(life => !ours.has(life)).map((life): Pair => [life, 0])
+      ...[...theirs.keys()].filter(incarnation => !ours.has(incarnation)).map((incarnation): Pair => [incarnation, 0])
     ])
     packer.pairs(retired)
-    writer.list(floor === null ? [] : [floor], bytes => writer.bytes(bytes))
+    writer.list(horizon === null ? [] : [horizon], bytes => writer.bytes(bytes))
   })
   writer.list(answer.rest, shard => packer.shard(shard))
   for (const groups of [answer.gone, answer.unproven]) writer.list(groups, at => writer.count(at))
@@ -133,10 +134,13 @@ export function packDiffs (
   return packer.end()
 }
 
-/** @param asked as packDiffs had them. @throws RangeError where the bytes are no such answer */
+/**
+ * @param asked the same vectors that packDiffs was given
+ * @throws RangeError if the reply is malformed
+ */
 export function unpackDiffs (
   bytes: Uint8Array,
-  asked: AskedVectors,
+  asked: RequestedVectors,
   limits: Limits
 ): DiffsAnswer {
   const vectors = new Map(asked)
@@ -145,18 +149,18 @@ export function unpackDiffs (
   const heads = reader.list(() => reader.bytes())
   let [diffCount, headBytes] = [0, 0]
   const diffs = reader.list((): ShardDiff => {
-    const [shard, head] = [unpacker.shard(), listed(heads, reader.count())]
+    const [shard, head] = [unpacker.shard(), itemAt(heads, reader.count())]
     headBytes += head.length
     if (++diffCount > limits.maxItemsPerRequest || headBytes > limits.maxWholeMessageBytes) {
       throw new RangeError('too many diffs in one reply')
     }
     const update = Buffer.concat([head, reader.bytes()])
     const known = decodeStateVector(vectors.get(shard) ?? NO_VECTOR, limits)
-    vectors.delete(shard) // a few bytes must not stand for one long vector again and again
+    vectors.delete(shard) // or a few bytes could expand into one long vector many times
     for (const [incarnation, clock] of unpacker.pairs()) known.set(incarnation, clock)
     const retired = unpacker.pairs()
-    const [floor = null] = reader.list(() => reader.bytes())
-    return { shard, update, known: encodeStateVector(known), retired, floor }
+    const [horizon = null] = reader.list(() => reader.bytes())
+    return { shard, update, known: encodeStateVector(known), retired, floor: horizon }
   })
   const rest = reader.list(() => unpacker.shard())
   const [gone, unproven] = [unpacker.counts(), unpacker.counts()]

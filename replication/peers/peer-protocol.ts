@@ -1,5 +1,5 @@
 /**
- * The questions of nodes among themselves, and their answers. Every question is harmless to repeat.
+ * The requests of nodes among themselves, and their answers. Every request is harmless to repeat.
  *
  *   resend    batches that are missing here           cheap, while the sender still keeps them
  *   round     where do our groups differ?             first trip: a sketch (round-answer.ts)
@@ -22,127 +22,132 @@
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { DeltaBatch } from '../deltas/outbox.js'
-import { ScrubAnswers, scrubQuestionsWithin } from './scrub-protocol.js'
-import { TombstonePiece, TombstonesAfter } from './tombstone-transfer.js'
+import { ScrubAnswers, scrubRequestsWithin } from './scrub-protocol.js'
+import { TombstoneChunk, TombstonesAfter } from './tombstone-transfer.js'
 
-const group = v.count
-const shard = v.count
-const cache = v.string()
+const GroupNumber = v.count
+const ShardNumber = v.count
+const CacheName = v.string()
 /**
- * The process life that is asked: under one name there may be two for a while, and each answers for
- * itself only.
+ * The incarnation that the request is for. Two processes may briefly share a name, and each answers
+ * only for itself.
  */
-const to = v.count
+const TargetIncarnation = v.count
 
-/** The answer ends at about so many bytes. Default, and at most: limits.maxDiffReplyBytes. */
-const maxBytes = v.optional(v.pipe(v.count, v.minValue(1)))
+/** The approximate size limit of the reply. Default and maximum: limits.maxDiffReplyBytes. */
+const MaxBytes = v.optional(v.pipe(v.count, v.minValue(1)))
 
-/** The schema of a question, which names a bounded number of each thing. */
-export function peerQuestionWithin (limits: Limits) {
-  const few = <T extends v.GenericSchema>(item: T) =>
+/** Builds the schema of a request, with a bound on each list. */
+export function peerRequestWithin (limits: Limits) {
+  const boundedList = <T extends v.GenericSchema>(item: T) =>
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
   return v.variant('op', [
     v.object({
       op: v.literal('resend'),
-      cache,
-      to,
-      maxBytes,
-      groups: few(v.tuple([group, v.count]))
+      cache: CacheName,
+      to: TargetIncarnation,
+      maxBytes: MaxBytes,
+      groups: boundedList(v.tuple([GroupNumber, v.count]))
     }),
-    /** `q` is the question, as sketch/round-bytes.ts has it. */
-    v.object({ op: v.literal('round'), cache, to, q: v.bytes }),
-    /** As packed-diffs.ts has it. */
-    v.object({ op: v.literal('pull'), cache, to, maxBytes, packed: v.bytes }),
+    /** `q` is the request, encoded by sketch/round-bytes.ts. */
+    v.object({ op: v.literal('round'), cache: CacheName, to: TargetIncarnation, q: v.bytes }),
+    /** `packed` is encoded by packVectors. */
+    v.object({ op: v.literal('pull'), cache: CacheName, to: TargetIncarnation, maxBytes: MaxBytes, packed: v.bytes }),
     v.object({
       op: v.literal('blocks'),
-      cache,
-      to,
-      maxBytes,
-      shard,
+      cache: CacheName,
+      to: TargetIncarnation,
+      maxBytes: MaxBytes,
+      shard: ShardNumber,
       since: v.bytes,
       reached: v.bytes,
       until: v.nullable(v.bytes),
       cutsRest: v.optional(v.boolean())
     }),
-    v.object({ op: v.literal('tombstones'), cache, to, maxBytes, shard, after: TombstonesAfter }),
+    v.object({ op: v.literal('tombstones'), cache: CacheName, to: TargetIncarnation, maxBytes: MaxBytes, shard: ShardNumber, after: TombstonesAfter }),
     v.object({
       op: v.literal('covers'),
-      cache,
-      to,
+      cache: CacheName,
+      to: TargetIncarnation,
       /** The node that asks. */
       from: v.string(),
-      shards: few(v.tuple([shard, v.bytes])),
-      cursors: few(v.tuple([shard, v.string(), v.bytes]))
+      shards: boundedList(v.tuple([ShardNumber, v.bytes])),
+      cursors: boundedList(v.tuple([ShardNumber, v.string(), v.bytes]))
     }),
     v.object({
       op: v.literal('takes'),
-      cache,
-      to,
+      cache: CacheName,
+      to: TargetIncarnation,
       /** The node to fetch it from. */
       from: v.string(),
-      shards: few(v.tuple([shard, v.bytes]))
+      shards: boundedList(v.tuple([ShardNumber, v.bytes]))
     }),
     v.object({
       op: v.literal('cursors'),
-      cache,
-      to,
-      groups: few(group),
-      /** Of these shards of the groups. */
-      shards: few(shard),
-      /** How many of the cursors the asker has. */
+      cache: CacheName,
+      to: TargetIncarnation,
+      groups: boundedList(GroupNumber),
+      /** The shards of those groups whose cursors are wanted. */
+      shards: boundedList(ShardNumber),
+      /** How many of the cursors the requester already has. */
       from: v.count
     }),
-    v.object({ op: v.literal('roster'), cache, to }),
-    v.object({ op: v.literal('consumerGroups'), cache, to }),
+    v.object({ op: v.literal('roster'), cache: CacheName, to: TargetIncarnation }),
+    v.object({ op: v.literal('consumerGroups'), cache: CacheName, to: TargetIncarnation }),
     v.object({
       op: v.literal('knows'),
-      cache,
-      to,
-      /** The node that asks, and its process life: the node may have been there before. */
+      cache: CacheName,
+      to: TargetIncarnation,
+      /**
+       * The requesting node. The incarnation distinguishes it from earlier runs under that name.
+       */
       from: v.string(),
       incarnation: v.count
     }),
-    ...scrubQuestionsWithin(limits),
-    v.object({ op: v.literal('salvages'), cache, to, shard }),
-    v.object({ op: v.literal('vectors'), cache, to, shards: few(shard) })
+    ...scrubRequestsWithin(limits),
+    v.object({ op: v.literal('salvages'), cache: CacheName, to: TargetIncarnation, shard: ShardNumber }),
+    v.object({ op: v.literal('vectors'), cache: CacheName, to: TargetIncarnation, shards: boundedList(ShardNumber) })
   ])
 }
-export type PeerQuestion = v.InferOutput<ReturnType<typeof peerQuestionWithin>>
-export type PeerOp = PeerQuestion['op']
+export type PeerRequest = v.InferOutput<ReturnType<typeof peerRequestWithin>>
+export type PeerOp = PeerRequest['op']
 
 const DiffEnd = v.object({
   /**
-   * The sender's floor when the asker lies below it: the update is then its whole state, and resets
-   * the asker.
+   * The sender's GC horizon, if the requester is below it. The update is then the sender's whole
+   * state, and causes a full resync.
    */
   floor: v.nullable(v.bytes),
-  /** Incarnations the asker still lists, that own nothing live and end there. */
+  /**
+   * Incarnations that the requester still lists but that own no live entry, with their final
+   * clocks.
+   */
   retired: v.array(v.tuple([v.count, v.count]))
 })
 export type DiffEnd = v.InferOutput<typeof DiffEnd>
 
 export interface ShardDiff extends DiffEnd {
   shard: number
-  /** To be applied whole. */
+  /** Must be applied as a whole. */
   update: Uint8Array
-  /** All the sender has seen. */
+  /** The sender's state vector. */
   known: Uint8Array
 }
 
-/** The answer to `pull`, unpacked (packed-diffs.ts). */
+/** The decoded reply to `pull`. */
 export interface DiffsAnswer {
   diffs: ShardDiff[]
   /** Shards that did not fit into this answer. */
   rest: number[]
-  /** Placement groups that were asked about, and that the peer has given up since the round. */
+  /** Requested placement groups that the peer has dropped since the round. */
   gone: number[]
-  /** Placement groups that the peer holds without a proof now. */
+  /** Placement groups in which the peer is currently not in sync. */
   unproven: number[]
   /** Shards whose diffs have to be asked for in blocks, each with an estimate of its bytes. */
   tooLarge: Array<[shard: number, bytes: number]>
 }
 
-/** SentBlocks of engine/blocks/transfer.ts. The last ones come with the end of their diff. */
+/** SentBlocks (engine/blocks/transfer.ts) on the wire. The last blocks come with `end`. */
 export const ShardBlocks = v.pipe(
   v.object({
     incarnation: v.count,
@@ -153,7 +158,9 @@ export const ShardBlocks = v.pipe(
     isProven: v.boolean(),
     blocks: v.array(v.bytes),
     end: v.nullable(DiffEnd),
-    /** The floor lacks its compacted tombstones, which are too many for one answer. */
+    /**
+     * The GC horizon comes without its compacted tombstones, because they do not fit in one reply.
+     */
     lacksArchive: v.optional(v.literal(true))
   }),
   v.check(({ blocks, end }) => blocks.length > 0 || end !== null)
@@ -162,26 +169,28 @@ export type ShardBlocks = v.InferOutput<typeof ShardBlocks>
 
 export const PeerAnswers = {
   /**
-   * Per group the batches asked for, or null when they are no longer kept, or too large for one
-   * answer; groups that did not fit are left out.
+   * For each group the requested batches, or null if they are no longer kept or are too large for
+   * one reply. Groups that did not fit are left out.
    */
-  resend: v.array(v.tuple([group, v.nullable(v.array(DeltaBatch))])),
+  resend: v.array(v.tuple([GroupNumber, v.nullable(v.array(DeltaBatch))])),
   round: v.bytes,
   pull: v.bytes,
-  /** Null where the shard is held no longer. */
+  /** Null if the peer no longer holds the shard. */
   blocks: v.nullable(ShardBlocks),
-  tombstones: v.nullable(TombstonePiece),
-  vectors: v.array(v.tuple([shard, v.bytes])),
+  tombstones: v.nullable(TombstoneChunk),
+  vectors: v.array(v.tuple([ShardNumber, v.bytes])),
   ...ScrubAnswers,
   salvages: v.boolean(),
-  covers: v.object({ lacking: v.array(shard) }),
-  /** `isFetching`: as FetchProgress.isAtWorkWith the asker. */
-  takes: v.object({ lacking: v.array(shard), isFetching: v.boolean() }),
-  cursors: v.array(v.tuple([shard, v.string(), v.bytes])),
+  covers: v.object({ lacking: v.array(ShardNumber) }),
+  /**
+   * `isFetching`: whether a long fetch from the requester is running. See Exchange.isTakingFrom.
+   */
+  takes: v.object({ lacking: v.array(ShardNumber), isFetching: v.boolean() }),
+  cursors: v.array(v.tuple([ShardNumber, v.string(), v.bytes])),
   consumerGroups: v.array(v.string()),
-  /** As roster-text.ts writes it. */
+  /** In the format of roster-text.ts. */
   roster: v.string(),
-  /** False where the node that asks was not heard yet. */
+  /** False if no heartbeat of the requester has arrived yet. */
   knows: v.object({ isKnown: v.boolean() })
 }
 export type PeerAnswer<Op extends PeerOp> = v.InferOutput<typeof PeerAnswers[Op]>

@@ -1,12 +1,12 @@
 /**
- * Answers the questions of peers about one cache (peer-protocol.ts). A question changes no data
+ * Answers the requests of peers about one cache (peer-protocol.ts). A request changes no data
  * here. Two of them tell this node what it lacks: it fetches that itself, after `takes` at once.
  */
 import * as v from '../../engine/checks/schema.js'
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { asManyAsFit } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -14,20 +14,20 @@ import type { CacheContext } from '../contexts.js'
 import type { Outbox } from '../deltas/outbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Roster } from '../roster/roster.js'
-import { isProven } from '../membership/phase-names.js'
-import type { NamedShards } from './named-shards.js'
-import type { ScrubQuestion } from './scrub-protocol.js'
+import { isInSync } from '../membership/phase-names.js'
+import type { OfferedShards } from './named-shards.js'
+import type { ScrubRequest } from './scrub-protocol.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
-import { peerQuestionWithin, type PeerAnswer, type PeerOp,
-  type PeerQuestion } from './peer-protocol.js'
+import { peerRequestWithin, type PeerAnswer, type PeerOp,
+  type PeerRequest } from './peer-protocol.js'
 import { bytesOfBatches } from './answer-bytes.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from './shard-diffs.js'
 import { answerDiffs } from './diffs-answer.js'
 import { packDiffs, unpackVectors } from './packed-diffs.js'
 import { answerRound } from './round-answer.js'
-import { decodeRoundQuestion, encodeRoundAnswer, shaped } from '../sketch/round-bytes.js'
+import { decodeRoundRequest, encodeRoundAnswer, decodeOrRefuse } from '../sketch/round-bytes.js'
 import { assertHistory, isAboutShards } from './same-shards.js'
-import { tombstonePiece } from './tombstone-transfer.js'
+import { tombstoneChunk } from './tombstone-transfer.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -36,36 +36,36 @@ export interface PeerServerParts {
   readonly held: HeldGroups
   readonly roster: Roster
   readonly persister: Pick<Persister, 'synced'>
-  readonly named: Pick<NamedShards, 'add'>
-  /** Resolves once the roster is written down as it is now, or could not be. */
+  readonly named: Pick<OfferedShards, 'add'>
+  /** Resolves once the current roster is saved, or saving it has failed. */
   readonly written: () => Promise<void>
   /** Whether this node is salvaging the shard now. */
   readonly salvages: (shard: number) => boolean
-  readonly scrub: (question: ScrubQuestion) => Promise<PeerAnswer<ScrubQuestion['op']>>
-  /** Fetches what a peer has of a placement group and is lacking here. */
+  readonly scrub: (request: ScrubRequest) => Promise<PeerAnswer<ScrubRequest['op']>>
+  /** Starts a repair of a placement group from a peer. */
   readonly fetch: (peer: string, group: number) => void
-  /** As Exchange.isTakingFrom. */
+  /** See Exchange.isTakingFrom. */
   readonly isFetching: (peer: string) => boolean
 }
 
 export class PeerServer {
   readonly #context: CacheContext
   readonly #parts: PeerServerParts
-  readonly #question: ReturnType<typeof peerQuestionWithin>
+  readonly #request: ReturnType<typeof peerRequestWithin>
 
   constructor (context: CacheContext, parts: PeerServerParts) {
     this.#context = context
     this.#parts = parts
-    this.#question = peerQuestionWithin(context.limits)
+    this.#request = peerRequestWithin(context.limits)
   }
 
   /**
-   * Answers a peer's question as it came off the wire, unless it is for another process life of
-   * this name.
-   * @throws EnvelopeError when it is not shaped as a question; StoreError
+   * Validates and answers a peer's request. A request for another incarnation of this name gets no
+   * reply.
+   * @throws EnvelopeError if the request is malformed; StoreError
    */
   async answer (value: unknown): Promise<unknown> {
-    const parsed = v.safeParse(this.#question, value)
+    const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {
       throw new EnvelopeError('shape', 'the request is malformed')
     }
@@ -74,56 +74,56 @@ export class PeerServer {
     if (isAboutShards(parsed.output.op)) assertHistory(this.#context.topology, history)
     const answer = await this.#answer(parsed.output)
     if (isAboutShards(parsed.output.op)) assertHistory(this.#context.topology, history)
-    // The peer is about to forget its replica, on disk as well: only a durable replica replaces it.
+    // The peer is about to delete its replica from disk, so the copy here must be durable first.
     if (parsed.output.op === 'covers') await this.#parts.persister.synced()
     if (parsed.output.op === 'knows') await this.#parts.written()
     return answer
   }
 
-  #answer (question: PeerQuestion): PeerAnswer<PeerOp> | Promise<PeerAnswer<PeerOp>> {
+  #answer (request: PeerRequest): PeerAnswer<PeerOp> | Promise<PeerAnswer<PeerOp>> {
     const { shards } = this.#parts
-    switch (question.op) {
+    switch (request.op) {
       case 'resend':
-        return this.#resend(question.groups, this.#limitsFor(question))
+        return this.#resend(request.groups, this.#limitsFor(request))
       case 'round':
-        return this.#round(question)
+        return this.#round(request)
       case 'pull':
-        return this.#pull(question)
+        return this.#pull(request)
       case 'blocks':
-        return this.#blocks(question)
+        return this.#blocks(request)
       case 'tombstones':
-        return this.#parts.held.has(shards.topology.groupOf(question.shard))
-          ? tombstonePiece(shards, question, this.#limitsFor(question))
+        return this.#parts.held.has(shards.topology.groupOf(request.shard))
+          ? tombstoneChunk(shards, request, this.#limitsFor(request))
           : null
       case 'covers':
         return shards.withCursors(
-          question.cursors.map(([shard]) => shards.topology.groupOf(shard)),
-          () => this.#lacking(question)
+          request.cursors.map(([shard]) => shards.topology.groupOf(shard)),
+          () => this.#lacking(request)
         )
       case 'takes':
-        return { lacking: this.#takes(question), isFetching: this.#parts.isFetching(question.from) }
+        return { lacking: this.#takes(request), isFetching: this.#parts.isFetching(request.from) }
       case 'vectors':
-        return question.shards.map(shard => [shard, encodeStateVector(shards.known(shard))])
+        return request.shards.map(shard => [shard, encodeStateVector(shards.known(shard))])
       case 'sums':
       case 'outvoted':
-        return this.#parts.scrub(question)
+        return this.#parts.scrub(request)
       case 'salvages':
-        return this.#parts.salvages(question.shard)
+        return this.#parts.salvages(request.shard)
       case 'consumerGroups':
         return this.#parts.consumerGroups()
       case 'roster':
         return this.#parts.roster.text()
       case 'knows': {
-        const { from, incarnation } = question
+        const { from, incarnation } = request
         const known = this.#context.membership.members.get(from)
         return { isKnown: known?.incarnation === incarnation }
       }
       case 'cursors':
-        return shards.withCursors(question.groups, () => this.#cursors(question))
+        return shards.withCursors(request.groups, () => this.#cursors(request))
     }
   }
 
-  /** The bounds of this node, with answers as small as the one who asks wants them. */
+  /** This node's limits, with the reply size lowered to what the requester wants. */
   #limitsFor ({ maxBytes = Infinity }: { readonly maxBytes?: number | undefined }): Limits {
     const { limits } = this.#context
     const wanted = Math.max(limits.minAnswerBytes, maxBytes)
@@ -131,23 +131,23 @@ export class PeerServer {
   }
 
   async #round (
-    { q: packed }: Extract<PeerQuestion, { op: 'round' }>
+    { q: packed }: Extract<PeerRequest, { op: 'round' }>
   ): Promise<PeerAnswer<'round'>> {
-    const question = shaped('the request', () => decodeRoundQuestion(packed, this.#context.limits))
-    return encodeRoundAnswer(await answerRound(this.#context, this.#parts, question))
+    const request = decodeOrRefuse('the request', () => decodeRoundRequest(packed, this.#context.limits))
+    return encodeRoundAnswer(await answerRound(this.#context, this.#parts, request))
   }
 
-  async #pull (question: Extract<PeerQuestion, { op: 'pull' }>): Promise<PeerAnswer<'pull'>> {
-    const limits = this.#limitsFor(question)
-    const asked = shaped('the request', () => unpackVectors(question.packed, limits))
+  async #pull (request: Extract<PeerRequest, { op: 'pull' }>): Promise<PeerAnswer<'pull'>> {
+    const limits = this.#limitsFor(request)
+    const asked = decodeOrRefuse('the request', () => unpackVectors(request.packed, limits))
     return packDiffs(await answerDiffs(this.#context, this.#parts, asked, limits), asked, limits)
   }
 
-  #cursors (question: Extract<PeerQuestion, { op: 'cursors' }>): PeerAnswer<'cursors'> {
-    const { groups, from } = question
+  #cursors (request: Extract<PeerRequest, { op: 'cursors' }>): PeerAnswer<'cursors'> {
+    const { groups, from } = request
     const { topology, limits } = this.#context
     const { cursors } = this.#parts.shards
-    const shards = question.shards.filter(shard => groups.includes(topology.groupOf(shard)))
+    const shards = request.shards.filter(shard => groups.includes(topology.groupOf(shard)))
     return asManyAsFit(cursors.each(shards, from), limits)
   }
 
@@ -161,7 +161,7 @@ export class PeerServer {
       const batches = this.#parts.outbox.batchesFrom(group, from)
       const size = bytesOfBatches(batches)
       if (size > maxDiffReplyBytes) {
-        answer.push([group, null]) // the asker fetches what it lacks, in as many answers as needed
+        answer.push([group, null]) // the requester falls back to diffs, which can span replies
         continue
       }
       if (bytes + size > maxDiffReplyBytes) break
@@ -172,50 +172,53 @@ export class PeerServer {
   }
 
   #blocks (
-    question: Extract<PeerQuestion, { op: 'blocks' }>
+    request: Extract<PeerRequest, { op: 'blocks' }>
   ): PeerAnswer<'blocks'> | Promise<PeerAnswer<'blocks'>> {
     const { shards, held } = this.#parts
-    const limits = this.#limitsFor(question)
-    const group = this.#context.topology.groupOf(question.shard)
-    const position = decodePosition(question, limits)
-    return shards.visit(question.shard, needOfBlocks(shards, question.shard, position), upTo => {
-      const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
+    const limits = this.#limitsFor(request)
+    const group = this.#context.topology.groupOf(request.shard)
+    const position = decodePosition(request, limits)
+    return shards.withShard(request.shard, needOfBlocks(shards, request.shard, position), upTo => {
+      const shard = held.has(group) ? shards.withRecords(request.shard) : undefined
       if (shard === undefined) return null
       return {
         ...blocksOfDiff(shard, position, limits, upTo),
-        isProven: isProven(held.phase(group))
+        isProven: isInSync(held.phase(group))
       }
     })
   }
 
   async #lacking (
-    { from, shards, cursors }: Extract<PeerQuestion, { op: 'covers' }>
+    { from, shards, cursors }: Extract<PeerRequest, { op: 'covers' }>
   ): Promise<PeerAnswer<'covers'>> {
     const committed = this.#parts.shards.cursors
-    const turns = turnsOf(this.#context.ports)
+    const turns = timeSlicerOf(this.#context.ports)
     const lacking = new Set(
       shards.filter(([shard, sv]) => !this.#covers(shard, sv)).map(([shard]) => shard)
     )
-    this.#note(from, [...lacking])
+    this.#recordOffered(from, [...lacking])
     for (const [shard, consumerGroup, cursor] of cursors) {
-      if (turns.isOverAtLast()) await turns.next()
+      if (turns.isOverSampled()) await turns.next()
       if (!committed.covers(shard, consumerGroup, cursor)) lacking.add(shard)
     }
     return { lacking: [...lacking] }
   }
 
-  #takes ({ from, shards: offered }: Extract<PeerQuestion, { op: 'takes' }>): number[] {
+  #takes ({ from, shards: offered }: Extract<PeerRequest, { op: 'takes' }>): number[] {
     const { limits } = this.#context
     const { shards, fetch } = this.#parts
     const lacking = offered.filter(([shard, sv]) =>
       !shards.hasSeen(shard, decodeStateVector(sv, limits))
     ).map(([shard]) => shard)
-    for (const group of this.#note(from, lacking)) fetch(from, group)
+    for (const group of this.#recordOffered(from, lacking)) fetch(from, group)
     return lacking
   }
 
-  /** @returns the placement groups in which the node that asked can be asked for these shards */
-  #note (from: string, lacking: readonly number[]): Set<number> {
+  /**
+   * Records that the requester has more of these shards than this node.
+   * @returns the placement groups in which they can be fetched from it
+   */
+  #recordOffered (from: string, lacking: readonly number[]): Set<number> {
     const { topology, membership } = this.#context
     const { held, named } = this.#parts
     const here = membership.members.has(from)
@@ -225,7 +228,7 @@ export class PeerServer {
     return new Set(here.map(shard => topology.groupOf(shard)))
   }
 
-  /** A replica counts only where it is ready: there this node means to keep the group. */
+  /** Only a ready replica counts, because only then does this node intend to keep the group. */
   #covers (shard: number, sv: Uint8Array): boolean {
     const { topology, limits } = this.#context
     const { shards, held } = this.#parts

@@ -1,18 +1,20 @@
 /**
- * Whether the other nodes will miss the store of this one. They write down that a node has joined a
- * tenth of a second later. Were all processes killed before that, the others would begin without
- * this store, and without everything that it alone had. So no durable write that this node takes is
- * done before each node that was there has written that down, or could not within the failure
- * timeout (SPEC R22).
+ * Makes sure that the other nodes have recorded this node's store before it acknowledges durable
+ * writes (SPEC R22).
+ *
+ * Peers save their roster about 100 ms after a node joins. If all processes were killed before
+ * that, the peers would restart without waiting for this store, and lose whatever only it had. So a
+ * durable write on this node completes only once each peer that was in view has saved the store, or
+ * the failure timeout has passed.
  */
 import { pause } from '../../engine/base/pause.js'
 import { intervals } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
 import type { PeerClient } from './peer-client.js'
 
-export class Remembered {
+export class StoreRegistration {
   readonly #context: CacheContext
   readonly #peers: Pick<CachePeers, 'all'>
   readonly #client: Pick<PeerClient, 'ask'>
@@ -30,26 +32,26 @@ export class Remembered {
   }
 
   /**
-   * Asks the nodes in view. One that joins later has heard of this one before it takes part; one
-   * that joins at the same moment is not asked. It has heard this one long before either of them
-   * serves anything, and so acknowledges a write (ack-gate.ts).
+   * Registers with the nodes in view. A node that joins later discovers this one before it takes
+   * part. A node that joins at the same moment is not asked, but it discovers this one long before
+   * either of them serves anything and can acknowledge a write (ack-gate.ts).
    */
   ask (): void {
-    if (!this.#context.store.durable) return // it ends with this process
-    this.#waiting = Promise.all(this.#peers.all().map(peer => this.#by(peer))).then(() => {
+    if (!this.#context.store.durable) return // an in-memory store ends with this process
+    this.#waiting = Promise.all(this.#peers.all().map(peer => this.#registerWith(peer))).then(() => {
       this.#waiting = undefined
     })
   }
 
-  /** Resolves once they have all written it down, or are gone; undefined when that is so. */
+  /** Resolves once all peers have saved the store or are gone. Undefined if that is already so. */
   get waiting (): Promise<void> | undefined {
     return this.#waiting
   }
 
-  async #by ({ id, incarnation }: NodeLife): Promise<void> {
+  async #registerWith ({ id, incarnation }: NodeIncarnation): Promise<void> {
     const { membership, self, ports: { timers, clock } } = this.#context
     const isThere = (): boolean => membership.members.get(id)?.incarnation === incarnation
-    // One that hears nothing of this node, and is heard, would be waited for without an end.
+    // Without a deadline, a peer that is visible but cannot see this node would block it for ever.
     const untilMs = clock.monotonicMs() + membership.pace.failureTimeoutMs
     while (!this.#closed && isThere() && clock.monotonicMs() < untilMs) {
       try {
@@ -57,7 +59,7 @@ export class Remembered {
         const answer = await this.#client.ask({ id, incarnation }, 'knows', own)
         if (answer.isKnown) return
       } catch {
-        // The question is repeated until the peer leaves or the time is over.
+        // The request is repeated until the peer leaves or the time is over.
       }
       await pause(timers, intervals.rememberedRetryMs)
     }

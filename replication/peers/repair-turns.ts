@@ -1,57 +1,59 @@
 /**
- * Which peer a repair of a placement group asks now, and which ones wait (SPEC R41). Peers that are
- * asked at once would each send all that is lacking. A peer that is asked later sends the rest.
+ * Peer order: decides which peer a repair of a placement group asks now, and which peers wait (SPEC
+ * R41). Peers that are asked concurrently would each send everything that is missing, whereas a
+ * peer that is asked later sends only the remainder.
  *
- *   found to differ --a nearer holder is to be asked, or another peer is being asked--> waits
- *         |                                                                               |
- *         +--> is asked <--- with a later heartbeat of the peer, when that is over -------+
+ *   differs --a nearer replica is to be asked, or another peer is being asked--> waiting
+ *      |                                                                            |
+ *      +--> asked <--- at a later heartbeat of the peer, once that is over ---------+
  *
- *   invariants   no group waits for which a writer or the peer waits
- *                no group waits for a peer whose heartbeat is late
- *                a group waits for intervals.turnBeats heartbeats of its peer at most
+ * Invariants:
+ * - A group does not wait if a writer or the peer is waiting for it.
+ * - A group does not wait for a peer whose heartbeat is late.
+ * - A group waits for at most intervals.turnBeats heartbeats of its peer.
  */
 import { intervals } from '../../engine/timing.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { NearHolders } from '../groups/near-holders.js'
-import { isProven } from '../membership/phase-names.js'
+import type { NearReplicas } from '../groups/near-holders.js'
+import { isInSync } from '../membership/phase-names.js'
 
 /** The groups that are to be exchanged with one peer. */
 export interface PeerWork {
-  /** Those for the next exchange ... */
+  /** The groups for the next exchange. */
   readonly differing: Set<number>
-  /** ... and of the one under way. */
+  /** The groups of the running exchange. */
   readonly asked: Set<number>
-  /** Those with a large diff, which are fetched beside the others, the first one now. */
+  /** Groups with a large diff. They are fetched one by one, concurrently with the other groups. */
   readonly large: Set<number>
-  /** Those for which a writer or the peer waits. */
+  /** Groups that a writer or the peer is waiting for. */
   readonly urgent: Set<number>
-  /** Those that wait for other peers, each with the heartbeats of this peer since it began to. */
+  /** Groups that wait for other peers, each with the number of this peer's heartbeats so far. */
   readonly waiting: Map<number, number>
 }
 
-export class RepairTurns {
-  readonly #near: Pick<NearHolders, 'nearerThan' | 'isOnTime' | 'distanceTo'>
+export class PeerOrder {
+  readonly #near: Pick<NearReplicas, 'nearerThan' | 'isOnTime' | 'distanceTo'>
   readonly #held: Pick<HeldGroups, 'phase'>
 
   constructor (
-    near: Pick<NearHolders, 'nearerThan' | 'isOnTime' | 'distanceTo'>,
+    near: Pick<NearReplicas, 'nearerThan' | 'isOnTime' | 'distanceTo'>,
     held: Pick<HeldGroups, 'phase'>
   ) {
     this.#near = near
     this.#held = held
   }
 
-  /** Those of the groups that a nearer holder than this peer can be asked for. */
+  /** Returns the groups that can be fetched from a nearer replica than this peer. */
   withNearer (peer: string, groups: Iterable<number>): number[] {
     return [...this.#near.nearerThan(peer, groups).values()].flat()
   }
 
   /**
    * Moves each differing group of a peer to `asked` or to `waiting`.
-   * @param all the work by peer
-   * @param differs has a group exchanged with another peer
+   * @param all the work of all peers
+   * @param differs schedules an exchange of a group with another peer
    */
-  sortOut (
+  admitGroups (
     peer: string,
     work: PeerWork,
     all: ReadonlyMap<string, PeerWork>,
@@ -67,10 +69,10 @@ export class RepairTurns {
         [theirs, this.#near.distanceTo(id) < this.#near.distanceTo(peer)] as const
       )
     for (const group of differing) {
-      const beats = waiting.get(group) ?? 0
-      const waits = !urgent.has(group) && beats < intervals.turnBeats &&
+      const heartbeats = waiting.get(group) ?? 0
+      const waits = !urgent.has(group) && heartbeats < intervals.turnBeats &&
         others.some(([theirs, isNearer]) => this.#goesFirst(theirs, isNearer, group))
-      if (waits) waiting.set(group, beats)
+      if (waits) waiting.set(group, heartbeats)
       else {
         waiting.delete(group)
         asked.add(group)
@@ -79,10 +81,10 @@ export class RepairTurns {
     differing.clear()
   }
 
-  /** A group that is not proven takes turns shard by shard (repair/asked-shards.ts). */
+  /** A group that is not in sync is serialized shard by shard instead (repair/asked-shards.ts). */
   #goesFirst (theirs: PeerWork, isNearer: boolean, group: number): boolean {
     const isUnderWay = theirs.asked.has(group) || theirs.large.has(group)
-    if (!isNearer) return isUnderWay && isProven(this.#held.phase(group))
+    if (!isNearer) return isUnderWay && isInSync(this.#held.phase(group))
     return isUnderWay || theirs.differing.has(group) || theirs.waiting.has(group)
   }
 }

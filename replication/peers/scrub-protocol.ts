@@ -1,21 +1,21 @@
 /**
- * The questions of the scrub (replication/scrub/).
+ * The requests of the scrub.
  *
- *   sums       the contents of a shard at a cut, as engine/scrub/tally.ts adds them up; also the
- *              entries of some buckets. It is asked again while the answer is `later`
- *   outvoted   your replica of this shard differs from others: compare it soon
+ *   sums       the checksums of a shard at a cut (engine/scrub/tally.ts), and the entries of some
+ *              buckets. The request is repeated while the reply is `later`
+ *   outvoted   tells a peer that its replica of a shard differs, so that it compares it soon
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 
-export function scrubQuestionsWithin (limits: Limits) {
+export function scrubRequestsWithin (limits: Limits) {
   const about = { cache: v.string(), to: v.count, shard: v.count }
   const upTo = (most: number) => v.pipe(v.array(v.count), v.maxLength(most))
   return [
     v.object({
       op: v.literal('sums'),
       ...about,
-      /** The node that asks, and what tells this question from its others. */
+      /** The requesting node, and an id that distinguishes this request from its others. */
       from: v.string(),
       id: v.pipe(v.string(), v.maxLength(64)),
       cut: v.bytes,
@@ -27,18 +27,22 @@ export function scrubQuestionsWithin (limits: Limits) {
     v.object({ op: v.literal('outvoted'), ...about })
   ] as const
 }
-export type ScrubQuestion = v.InferOutput<ReturnType<typeof scrubQuestionsWithin>[number]>
+export type ScrubRequest = v.InferOutput<ReturnType<typeof scrubRequestsWithin>[number]>
 
 const ShardSums = v.object({
   sums: v.bytes,
   moved: v.array(v.count),
-  /** The nodes that it has copied from since all holders last agreed (copy-sources.ts). */
+  /**
+   * The nodes that the replica has copied from since all replicas last agreed (copy-sources.ts).
+   */
   sources: v.array(v.string()),
-  /** Where only some records count as copied from them, the hashes of their keys. */
+  /** If only some records count as copied from those nodes, the hashes of their keys. */
   copiedKeys: v.optional(v.array(v.count)),
-  /** Where the shard differs there, the holders that may be right (findings.ts). */
+  /**
+   * If the replica has found a difference in this shard, the nodes that may be right (findings.ts).
+   */
   opponents: v.optional(v.array(v.string())),
-  /** Of its floor. */
+  /** The state vector of the replica's GC horizon. */
   below: v.bytes,
   /** As many of the wanted buckets as fit, each with all its entries: dot and bytes. */
   entries: v.array(v.tuple([v.count, v.array(v.tuple([v.count, v.count, v.bytes]))]))
@@ -46,7 +50,7 @@ const ShardSums = v.object({
 export type ShardSums = v.InferOutput<typeof ShardSums>
 
 export const ScrubAnswers = {
-  /** Null where the shard cannot be compared at this cut. */
+  /** Null if the shard cannot be compared at this cut. */
   sums: v.union([v.null(), v.literal('later'), ShardSums]),
   outvoted: v.boolean()
 }

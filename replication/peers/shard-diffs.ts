@@ -6,19 +6,20 @@ import { covers, decodeStateVector, encodeStateVector,
 import { leastDiffBytes, sendBlocks, startOfBlocks,
   type TransferPosition } from '../../engine/blocks/transfer.js'
 import type { ShardVectors } from '../../engine/changes.js'
-import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
+import { canPatch, encodeHorizon } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import { WHOLE_SHARD, type Need } from '../../storage/residency/residency.js'
+import { WHOLE_SHARD, type RecordsNeeded } from '../../storage/residency/residency.js'
 import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
-import { rowsPerPiece } from './tombstone-transfer.js'
+import { rowsPerChunk } from './tombstone-transfer.js'
 import { encodeUpdate } from '../../engine/log/update.js'
 
 /**
- * The diff for a replica that has seen `since`.
- * @param inMemory the shard itself, asked for only when there are entries or graves to send
- * @returns null when it lacks nothing of the shard; about the bytes of a diff that is too large
+ * Computes the diff for a replica that has seen `since`.
+ * @param inMemory loads the shard. It is called only if there are entries or compacted tombstones
+ *   to send
+ * @returns null if the replica lacks nothing, or the approximate size if the diff is too large
  */
 export function diffOf (
   vectors: ShardVectors & { readonly shard: number },
@@ -28,7 +29,7 @@ export function diffOf (
 ): ShardDiff | number | null {
   const { maxDiffReplyBytes } = limits
   const { shard, stateVector, known } = vectors
-  const isWhole = !canPatch(vectors.floor, since)
+  const isWhole = !canPatch(vectors.horizon, since)
   if (!isWhole && covers(since, stateVector)) {
     const retired = retiredAt(vectors, since)
     if (retired.length === 0) return null
@@ -41,11 +42,11 @@ export function diffOf (
     }
   }
   const found = inMemory()
-  // To read it back may have ended a long merge.
+  // Loading the shard may have completed a long merge, so start again from its new state.
   if (found !== vectors) return diffOf(found, since, () => found, limits)
   const leastBytes = leastDiffBytes(found, isWhole ? new Map() : since, maxDiffReplyBytes)
   if (lacksArchive(found, since, limits)) {
-    return Math.max(maxDiffReplyBytes, leastBytes + mostRows(found.floor.archive) * ROW_BYTES)
+    return Math.max(maxDiffReplyBytes, leastBytes + mostRows(found.horizon.archive) * ROW_BYTES)
   }
   if (leastBytes > maxDiffReplyBytes) return leastBytes
   const update = isWhole ? found.encode() : found.encode(since)
@@ -62,7 +63,7 @@ export function encodePosition ({ since, reached, until, cutsRest }: TransferPos
   }
 }
 
-/** @throws as decodeStateVector */
+/** @throws whatever decodeStateVector throws */
 export function decodePosition (
   { since, reached, until, cutsRest }:
     & Omit<ReturnType<typeof encodePosition>, 'cutsRest'>
@@ -77,14 +78,14 @@ export function decodePosition (
   }
 }
 
-/** The records that the next blocks of a transfer need. */
-export function needOfBlocks (shards: ShardSet, shard: number, position: TransferPosition): Need {
+/** Which records must be loaded for the next blocks of a transfer. */
+export function needOfBlocks (shards: ShardSet, shard: number, position: TransferPosition): RecordsNeeded {
   if (!shards.isOversize(shard, true)) return WHOLE_SHARD
   const { from: since, isOneAnswer } = startOfBlocks(shards.rows.get(shard), position)
   return { kind: 'above', since, isForPeer: true, ...isOneAnswer ? {} : { most: Infinity } }
 }
 
-/** As sendBlocks, in the form of an answer. */
+/** Calls sendBlocks, and converts the result to a reply. */
 export function blocksOfDiff (
   shard: Shard,
   position: TransferPosition,
@@ -103,26 +104,26 @@ export function blocksOfDiff (
   }
 }
 
-/** Whether a full resync is due, and its compacted tombstones have to travel in pieces. */
-function lacksArchive ({ floor }: Shard, since: StateVector, limits: Limits): boolean {
-  return !canPatch(floor, since) && mostRows(floor.archive) > rowsPerPiece(limits)
+/** Whether a full resync is due whose compacted tombstones must be sent separately, in chunks. */
+function lacksArchive ({ horizon }: Shard, since: StateVector, limits: Limits): boolean {
+  return !canPatch(horizon, since) && mostRows(horizon.archive) > rowsPerChunk(limits)
 }
 
 function endOfDiff (shard: Shard, since: StateVector, limits: Limits): DiffEnd {
-  const floor = lacksArchive(shard, since, limits)
-    ? { ...shard.floor, archive: EMPTY_ARCHIVE }
-    : shard.floor
+  const horizon = lacksArchive(shard, since, limits)
+    ? { ...shard.horizon, archive: EMPTY_ARCHIVE }
+    : shard.horizon
   return {
-    floor: canPatch(floor, since) ? null : encodeFloor(floor),
+    floor: canPatch(horizon, since) ? null : encodeHorizon(horizon),
     retired: retiredAt(shard, since)
   }
 }
 
 function retiredAt (
-  { stateVector, floor }: Omit<ShardVectors, 'known'>,
+  { stateVector, horizon }: Omit<ShardVectors, 'known'>,
   since: StateVector
 ): DiffEnd['retired'] {
-  return [...floor.below].filter(([incarnation, end]) =>
+  return [...horizon.below].filter(([incarnation, end]) =>
     !stateVector.has(incarnation) && since.get(incarnation) === end
   )
 }

@@ -1,7 +1,7 @@
 /**
- * The compacted tombstones of a shard travel in pieces, in the order of their hashes. They are
- * fetched after the rest of a full resync: the archive only grows, so it then has at least the
- * tombstones that the sender had purged when it sent its last entries.
+ * The compacted tombstones of a shard are sent in chunks, ordered by hash. They are fetched after
+ * the rest of a full resync. The archive only grows, so it then has at least the tombstones that
+ * the sender had purged when it sent its last entries.
  */
 import { archiveOf, EMPTY_ARCHIVE, joinArchives, rowsAfter,
   type TombstoneArchive } from '../../engine/archive/archive.js'
@@ -10,42 +10,42 @@ import { BEFORE_ALL, bytesOfTable, hashAt, readTable, ROW_BYTES,
 import { hexOf } from '../../engine/base/hash.js'
 import * as v from '../../engine/checks/schema.js'
 import { EnvelopeError, UnavailableError } from '../../engine/errors.js'
-import { NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import { NO_HORIZON, type Horizon } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import { shaped } from '../sketch/round-bytes.js'
+import { decodeOrRefuse } from '../sketch/round-bytes.js'
 
 /** The last hash that the receiver has; null at the start. */
 export const TombstonesAfter = v.nullable(v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/)))
 
-export const TombstonePiece = v.object({
-  /** Of the shard. It changes if the shard was dropped or damaged. */
+export const TombstoneChunk = v.object({
+  /** The incarnation of the shard. It changes if the shard was dropped or damaged. */
   incarnation: v.count,
-  /** As in its floor. */
+  /** The `newest` of the shard's GC horizon. */
   newest: v.count,
   rows: v.bytes,
   isLast: v.boolean()
 })
-export type TombstonePiece = v.InferOutput<typeof TombstonePiece>
+export type TombstoneChunk = v.InferOutput<typeof TombstoneChunk>
 
-/** A full resync carries up to so many in its floor, and more in pieces. */
-export function rowsPerPiece ({ maxTombstonesPerReply, maxDiffReplyBytes }: Limits): number {
+/** A full resync carries up to this many tombstones in its GC horizon. More are sent in chunks. */
+export function rowsPerChunk ({ maxTombstonesPerReply, maxDiffReplyBytes }: Limits): number {
   return Math.max(1, Math.min(maxTombstonesPerReply, Math.floor(maxDiffReplyBytes / 2 / ROW_BYTES)))
 }
 
-/** @throws StoreError, and as ShardSet.visit */
-export function tombstonePiece (
+/** @throws StoreError; whatever ShardSet.visit throws */
+export function tombstoneChunk (
   shards: ShardSet,
   { shard, after }: { readonly shard: number, readonly after: string | null },
   limits: Limits,
-  added: Pick<Floor, 'archive' | 'newest'> = NO_FLOOR
-): TombstonePiece | Promise<TombstonePiece> {
-  const most = rowsPerPiece(limits)
+  added: Pick<Horizon, 'archive' | 'newest'> = NO_HORIZON
+): TombstoneChunk | Promise<TombstoneChunk> {
+  const most = rowsPerChunk(limits)
   const since = shards.stateVector(shard)
-  return shards.visit(shard, { kind: 'above', since, most: 1, isForPeer: true }, () => {
-    const floor = shards.withRecords(shard)?.floor ?? NO_FLOOR
-    const archive = joinArchives(floor.archive, added.archive)
-    const newest = Math.max(floor.newest, added.newest)
+  return shards.withShard(shard, { kind: 'above', since, most: 1, isForPeer: true }, () => {
+    const horizon = shards.withRecords(shard)?.horizon ?? NO_HORIZON
+    const archive = joinArchives(horizon.archive, added.archive)
+    const newest = Math.max(horizon.newest, added.newest)
     const table = rowsAfter(archive, after === null ? BEFORE_ALL : BigInt(`0x${after}`), most)
     const incarnation = shards.incarnationOf(shard)
     return { incarnation, newest, rows: bytesOfTable(table), isLast: table.size < most }
@@ -53,8 +53,8 @@ export function tombstonePiece (
 }
 
 /** @throws EnvelopeError */
-export function tableIn ({ rows, isLast }: TombstonePiece): TombstoneTable {
-  const table = shaped('a list of compacted tombstones', () => readTable(rows))
+export function tableIn ({ rows, isLast }: TombstoneChunk): TombstoneTable {
+  const table = decodeOrRefuse('a list of compacted tombstones', () => readTable(rows))
   if (isLast || table.size > 0) return table
   throw new EnvelopeError('shape', 'a list of compacted tombstones is empty, but not the last')
 }
@@ -64,22 +64,25 @@ export function lastHashOf (table: TombstoneTable): string {
 }
 
 /**
- * @param incarnation of the sender's shard. Default: that of its first answer
- * @throws what `ask` throws; UnavailableError if the shard was replaced meanwhile; EnvelopeError
+ * Fetches all chunks.
+ * @param incarnation the expected incarnation of the sender's shard. Default: that of the first
+ *   reply
+ * @throws whatever `ask` throws; UnavailableError if the shard was replaced meanwhile;
+ *   EnvelopeError
  */
 export async function fetchTombstones (
-  ask: (after: string | null) => Promise<TombstonePiece | null>,
+  ask: (after: string | null) => Promise<TombstoneChunk | null>,
   incarnation?: number
 ): Promise<TombstoneArchive> {
   let [archive, expected] = [EMPTY_ARCHIVE, incarnation]
   for (let after: string | null = null;;) {
-    const piece = await ask(after)
-    if (piece === null || piece.incarnation !== (expected ??= piece.incarnation)) {
+    const chunk = await ask(after)
+    if (chunk === null || chunk.incarnation !== (expected ??= chunk.incarnation)) {
       throw new UnavailableError('a shard was given up while its compacted tombstones were read')
     }
-    const table = tableIn(piece)
+    const table = tableIn(chunk)
     archive = joinArchives(archive, archiveOf(table))
-    if (piece.isLast) return archive
+    if (chunk.isLast) return archive
     after = lastHashOf(table)
   }
 }

@@ -1,46 +1,46 @@
 /**
- * The distances from one process to the nodes in its view. Each write and read asks for them, so
- * they are worked out anew only when the view has changed, or a heartbeat may have become late.
+ * The distances from this process to the nodes in its view. Every read and write needs them, so
+ * they are cached until the view changes or a heartbeat may have become late.
  */
-import { goneByMs, type Clock } from '../../engine/ports.js'
+import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import type { Pace } from '../../engine/timing.js'
-import { DISTANCE, distanceBetween, distanceTo, isPlaced, lateFromMs, type HeardNode,
-  type Whereabouts } from './nearness.js'
+import { DISTANCE, distanceBetween, distanceTo, hasLocality, lateFromMs, type NodeInView,
+  type Locality } from './nearness.js'
 
-interface HeardNodes {
-  readonly members: ReadonlyMap<string, HeardNode>
+interface NodesInView {
+  readonly members: ReadonlyMap<string, NodeInView>
   readonly pace: Pace
   readonly viewVersion: number
 }
 
 export class Distances {
-  readonly #from: Whereabouts
-  readonly #view: HeardNodes
+  readonly #from: Locality
+  readonly #view: NodesInView
   readonly #clock: Clock
   #distances: ReadonlyMap<string, number> = new Map()
   #viewVersion = -1
   #untilMs = -Infinity
   #version = 0
 
-  /** @param from that of a node may change, and the version of the view grows then */
-  constructor (from: Whereabouts, view: HeardNodes, clock: Clock) {
+  /** @param from the location of this process. If a node changes it, the view version grows too */
+  constructor (from: Locality, view: NodesInView, clock: Clock) {
     this.#from = from
     this.#view = view
     this.#clock = clock
   }
 
-  get from (): Whereabouts {
+  get from (): Locality {
     return { zone: this.#from.zone, host: this.#from.host }
   }
 
-  /** Looks at the view. The number changes whenever a distance has changed. */
+  /** Refreshes the distances if needed. The number changes whenever a distance has changed. */
   get version (): number {
-    if (!isPlaced(this.#from)) return -1
+    if (!hasLocality(this.#from)) return -1
     const { members, pace, viewVersion } = this.#view
-    const nowMs = goneByMs(this.#clock)
+    const nowMs = elapsedWithSuspendMs(this.#clock)
     if (viewVersion === this.#viewVersion && nowMs < this.#untilMs) return this.#version
     this.#viewVersion = viewVersion
-    this.#untilMs = nowMs + pace.heartbeatMs // a late node may be heard again
+    this.#untilMs = nowMs + pace.heartbeatMs // a late node may send a heartbeat again
     const distances = new Map<string, number>()
     for (const [id, node] of members) {
       const distance = distanceTo(node, this.#from, pace, nowMs)
@@ -53,9 +53,12 @@ export class Distances {
     return this.#version
   }
 
-  /** As of the last look. @param isSelf whether the node runs in this process */
+  /**
+   * The distance as of the last read of `version`.
+   * @param isSelf whether the node runs in this process
+   */
   to (node: string, isSelf: boolean): number {
-    if (!isPlaced(this.#from)) return DISTANCE.far
+    if (!hasLocality(this.#from)) return DISTANCE.far
     if (isSelf) return distanceBetween(this.#from, this.#from)
     return this.#distances.get(node) ?? DISTANCE.late
   }

@@ -1,30 +1,30 @@
 /**
- * How near two processes are to each other, by the zone and host that each was given (SPEC R41).
+ * The distance between two processes, by their configured zones and hosts (SPEC R41).
  *
- *   same host < same zone < far < late
+ *   same host < same zone < far < heartbeat is late
  *
- * A process that was given neither is far from all others, so nearness changes nothing for it.
+ * A process with neither zone nor host is far from all others, so distance has no effect on it.
  *
- *   invariants   nearness only orders holders that are equally fit for a question. It adds no
- *                holder to those that may be asked, and takes none away
+ * Invariant: distance only orders replicas that are equally eligible for a request. It never adds
+ * or removes a candidate.
  */
-import { lateBeatMs, type Pace } from '../../engine/timing.js'
+import { lateHeartbeatMs, type Pace } from '../../engine/timing.js'
 
 /** Where a process runs. */
-export interface Whereabouts {
+export interface Locality {
   readonly zone?: string | undefined
-  /** Hosts of one name in two zones are two hosts. */
+  /** The same host name in two zones means two hosts. */
   readonly host?: string | undefined
 }
 
 export const DISTANCE = { sameHost: 0, sameZone: 1, far: 2, late: 3 } as const
 
-export function isPlaced ({ zone, host }: Whereabouts): boolean {
+export function hasLocality ({ zone, host }: Locality): boolean {
   return zone !== undefined || host !== undefined
 }
 
-/** A process that names only its host is on the host of that name, whatever the zone. */
-export function distanceBetween (a: Whereabouts, b: Whereabouts): number {
+/** If a process has a host but no zone, it matches that host name in any zone. */
+export function distanceBetween (a: Locality, b: Locality): number {
   const haveZones = a.zone !== undefined && b.zone !== undefined
   if (haveZones && a.zone !== b.zone) return DISTANCE.far
   if (a.host !== undefined && a.host === b.host) return DISTANCE.sameHost
@@ -32,31 +32,37 @@ export function distanceBetween (a: Whereabouts, b: Whereabouts): number {
 }
 
 /** A node in view. */
-export interface HeardNode extends Whereabouts {
-  /** By goneByMs, as each `nowMs` here. */
+export interface NodeInView extends Locality {
+  /**
+   * The arrival of its last heartbeat, on the elapsedWithSuspendMs clock like every `nowMs` in this
+   * file.
+   */
   readonly lastHeardMs: number
 }
 
-/** From when on the heartbeat of a node is late, unless another one comes. */
-export function lateFromMs ({ lastHeardMs }: HeardNode, pace: Pace): number {
-  return lastHeardMs + lateBeatMs(pace)
+/** The time from which the node's next heartbeat counts as late. */
+export function lateFromMs ({ lastHeardMs }: NodeInView, pace: Pace): number {
+  return lastHeardMs + lateHeartbeatMs(pace)
 }
 
 /**
- * A dead node stays in view for the failure timeout. All questions of its zone would wait for it
- * meanwhile, so a node whose heartbeat is late comes last.
+ * A node whose heartbeat is late ranks last. A dead node stays in view for the failure timeout, and
+ * all requests from its zone would otherwise wait for it meanwhile.
  */
-export function distanceTo (node: HeardNode, from: Whereabouts, pace: Pace, nowMs: number): number {
-  if (!isPlaced(from)) return DISTANCE.far
+export function distanceTo (node: NodeInView, from: Locality, pace: Pace, nowMs: number): number {
+  if (!hasLocality(from)) return DISTANCE.far
   return nowMs >= lateFromMs(node, pace) ? DISTANCE.late : distanceBetween(from, node)
 }
 
 /** The zone by which replicas are spread. A host or node without a zone is a zone of its own. */
-export function zoneOf (node: Whereabouts & { readonly id: string }): string {
+export function zoneOf (node: Locality & { readonly id: string }): string {
   return node.zone === undefined ? hostOf(node) : `zone ${node.zone}`
 }
 
-/** The host by which replicas are spread: it lies in one zone. A node without one has its own. */
-export function hostOf ({ id, zone, host }: Whereabouts & { readonly id: string }): string {
+/**
+ * The host by which replicas are spread. It lies within one zone. A node without a host counts as
+ * its own host.
+ */
+export function hostOf ({ id, zone, host }: Locality & { readonly id: string }): string {
   return host === undefined ? `node ${id}` : `host ${JSON.stringify([zone, host])}`
 }

@@ -1,11 +1,11 @@
 /**
- * How the copies of a cache lie over zones and hosts, in words for status and the page (SPEC R40).
- * The copies that exist are judged, and not the owners: while placement groups move, copies may
- * share what they need not.
+ * Describes how the replicas of a cache are spread over zones and hosts, for the status and the
+ * dashboard (SPEC R40). It checks the actual replicas, not the owners, because replicas may share a
+ * zone or host while placement groups move.
  */
-import { hostOf, isPlaced, zoneOf, type Whereabouts } from './nearness.js'
+import { hostOf, hasLocality, zoneOf, type Locality } from './nearness.js'
 
-export interface PlacedNode extends Whereabouts {
+export interface PlacedNode extends Locality {
   readonly id: string
 }
 
@@ -20,34 +20,34 @@ const LEVELS = [['zone', zoneOf], ['host', hostOf]] as const
 const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
 /**
- * @param nodes those that run the cache
- * @param copies by placement group, the names of its proven holders
- * @returns undefined where no node was given a zone or host
+ * @param nodes the nodes that run the cache
+ * @param copies for each placement group, the names of its in-sync replicas
+ * @returns undefined if no node has a zone or host
  */
 export function spreadOf (
   nodes: readonly PlacedNode[],
   copies: ReadonlyArray<readonly string[]>,
   replicas: number
 ): Spread | undefined {
-  if (!nodes.some(isPlaced)) return undefined
+  if (!nodes.some(hasLocality)) return undefined
   const [summary, warnings] = [[] as string[], [] as string[]]
   for (const [level, nameOf] of LEVELS) {
     const without = nodes.filter(node => node[level] === undefined)
     if (without.length === nodes.length) continue
     const names = new Map(nodes.map(node => [node.id, nameOf(node)]))
-    const there = new Set(names.values()).size
-    summary.push(counted(there, level))
-    const crowded = copies.filter(holders =>
+    const distinct = new Set(names.values()).size
+    summary.push(counted(distinct, level))
+    const colocated = copies.filter(holders =>
       new Set(holders.map(id => names.get(id) ?? id)).size <
-      Math.min(holders.length, replicas, there)
+      Math.min(holders.length, replicas, distinct)
     )
-    if (crowded.length > 0) {
+    if (colocated.length > 0) {
       warnings.push(
-        `replicas of ${counted(crowded.length, 'placement group')} share a ${level} until ` +
+        `replicas of ${counted(colocated.length, 'placement group')} share a ${level} until ` +
           'they have finished moving'
       )
     }
-    if (there === 1 && nodes.length > 1 && replicas > 1) {
+    if (distinct === 1 && nodes.length > 1 && replicas > 1) {
       warnings.push(
         `all nodes have the same ${level}, so its failure would take down every replica`
       )

@@ -7,7 +7,7 @@
  *              an offer was missed v  | the changes since its cursor
  *                                 behind
  *
- * A cursor is the number of an offer of one process life. It is dropped when another life becomes
+ * A cursor is the number of an offer of one incarnation. It is dropped when another life becomes
  * the source, at a split, and whenever this node may have lost something. None is stored: state
  * vectors alone decide which entries travel.
  *
@@ -16,14 +16,16 @@
  */
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
-import type { Election } from './election.js'
+import type { ForwarderElection } from './election.js'
 import { shortDigest, type ChangedShard } from './region-protocol.js'
-import type { HeardOffer, RegionSources } from './sources.js'
+import type { ReceivedOffer, RegionSources } from './sources.js'
 
-/** Digests kept for a shard. The other region offers a state back within a batch or two. */
+/**
+ * How many digests are kept per shard. The other region offers a state back within a batch or two.
+ */
 const SERVED_STATES = 3
 
-/** Of a shard that is asked for whatever its state here is. */
+/** Marks a shard that must be requested whatever its local state is. */
 export const NO_DIGEST = -1
 
 export interface FollowedGroup {
@@ -36,7 +38,7 @@ export interface FollowedGroup {
 
 export interface BacklogParts {
   readonly shards: ShardSet
-  readonly election: Election
+  readonly election: ForwarderElection
   readonly sources: RegionSources
 }
 
@@ -44,7 +46,7 @@ export class RegionBacklog {
   readonly #context: CacheContext
   readonly #parts: BacklogParts
   readonly #followed = new Map<number, FollowedGroup>()
-  /** By shard, digests that it had here. A source with one of these has nothing new. */
+  /** By shard, its recent local digests. A source with one of these has nothing new. */
   readonly #served = new Map<number, number[]>()
 
   constructor (context: CacheContext, parts: BacklogParts) {
@@ -52,7 +54,7 @@ export class RegionBacklog {
     this.#parts = parts
   }
 
-  /** A group whose source is silent stays: the same life may be heard again. */
+  /** Includes groups whose source is silent, because the same incarnation may reappear. */
   get followed (): FollowedGroup[] {
     return [...this.#followed.values()]
   }
@@ -78,7 +80,7 @@ export class RegionBacklog {
     return cursor === null || cursor < (this.#parts.sources.of(group)?.number ?? 0)
   }
 
-  offered ({ life, number, changes, bits }: HeardOffer): void {
+  offered ({ life, number, changes, bits }: ReceivedOffer): void {
     const named = this.followed.filter(({ group, life: its }) =>
       its === life && ((bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
     )
@@ -98,7 +100,7 @@ export class RegionBacklog {
     for (const [shard, digest] of changes) {
       const dirty = topology.includes(shard) ? byGroup.get(topology.groupOf(shard)) : undefined
       if (dirty === undefined || this.has(shard, digest)) continue
-      // Offers may overtake each other, so of two digests neither is known to be the last.
+      // Offers may be reordered, so of two digests neither is known to be the latest.
       dirty.set(shard, (dirty.get(shard) ?? digest) === digest ? digest : NO_DIGEST)
     }
   }
@@ -114,13 +116,13 @@ export class RegionBacklog {
     this.#served.set(shard, [digest, ...this.#served.get(shard) ?? []].slice(0, SERVED_STATES))
   }
 
-  /** No group is current any more, so nothing is taken of the answers for parents. */
+  /** Invalidates all followed groups, so that pending replies about parent shards are ignored. */
   followSplit (): void {
     this.#followed.clear()
     this.#served.clear()
   }
 
-  /** This node may have less of the placement group than it had. */
+  /** Call it if this node may have lost data of the placement group. */
   forget (group: number): void {
     this.#followed.delete(group)
     for (const shard of this.#context.topology.shardsOf(group)) this.#served.delete(shard)

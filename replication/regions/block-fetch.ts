@@ -1,24 +1,25 @@
 /**
- * A diff that is too large for one answer comes from another region in blocks, as it does from a
- * peer (SPEC R28). The blocks are kept in memory only. A transfer outlasts a lost answer, and ends
- * with the process life of either side.
+ * Fetches a diff that is too large for one reply in blocks, as from a peer (SPEC R28). The blocks
+ * are kept only in memory. A transfer survives a lost reply, but not a restart of either side.
  */
 import { decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { asOneUpdate, IncomingDiff } from '../../engine/blocks/transfer.js'
 import { UnavailableError } from '../../engine/errors.js'
-import type { FloorMarks } from '../../engine/garbage/floor.js'
-import { turnsOf } from '../../engine/turns.js'
+import type { HorizonBounds } from '../../engine/garbage/floor.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
 import { encodePosition } from '../peers/shard-diffs.js'
 import { fetchTombstones } from '../peers/tombstone-transfer.js'
-import { shaped } from '../sketch/round-bytes.js'
+import { decodeOrRefuse } from '../sketch/round-bytes.js'
 import type { RegionDiff } from './arrivals.js'
 import type { RegionAnswer } from './region-protocol.js'
 
 export interface FetchedBlocks {
   readonly diff: RegionDiff
-  /** Call it in the turn of the merge. @throws UnavailableError where that must not be done */
-  readonly assertSafe: (floor: FloorMarks) => void
+  /**
+   * Call it synchronously with the merge. @throws UnavailableError if the diff must not be merged
+   */
+  readonly assertSafe: (horizon: HorizonBounds) => void
 }
 
 export class BlockFetch {
@@ -33,12 +34,13 @@ export class BlockFetch {
   }
 
   #vectorOf (bytes: Uint8Array): StateVector {
-    return shaped('a state vector', () => decodeStateVector(bytes, this.#context.limits))
+    return decodeOrRefuse('a state vector', () => decodeStateVector(bytes, this.#context.limits))
   }
 
   /**
-   * It may be called again after `ask` has thrown, and goes on then.
-   * @throws what `ask` throws; UnavailableError where it has to begin anew; as IncomingDiff.keep
+   * If `ask` has thrown, calling this again resumes the transfer.
+   * @throws whatever `ask` or IncomingDiff.keep throws; UnavailableError if the transfer must
+   *   restart
    */
   async run (
     ask: (position: ReturnType<typeof encodePosition>) => Promise<RegionAnswer<'blocks'>>,
@@ -50,24 +52,24 @@ export class BlockFetch {
       const { incarnation, purged, isRest, blocks, end } = answer
       const known = this.#vectorOf(answer.known)
       const sender = { incarnation, known, below: this.#vectorOf(answer.below), purged }
-      const setback = incoming.hear({ sender, isRest, isLast: end !== null })
+      const setback = incoming.checkReply({ sender, isRest, isLast: end !== null })
       if (setback !== null) {
         throw new UnavailableError(
           `the transfer of shard ${this.shard} restarts, because its sender ${setback}`
         )
       }
-      for (const block of blocks) await turnsOf(ports).runAhead(() => incoming.keep(block))
+      for (const block of blocks) await timeSlicerOf(ports).runWithPriority(() => incoming.keep(block))
       if (end === null) continue
       const archive = answer.lacksArchive &&
         await fetchTombstones(async after => (await askTombstones(after)).sent, incarnation)
       const runs = incoming.runs(known)
-      // On a narrow link most diffs come in blocks. As one update they can be a delta here.
+      // On a narrow link most diffs come in blocks. As one update they can be published as a delta.
       const isShort = end.floor === null && incoming.blockBytes <= limits.maxDeltaBytes
       const update = (isShort ? asOneUpdate(runs, limits) : null) ?? runs
       return {
-        diff: { update, known: answer.known, floor: end.floor, ...archive && { archive } },
-        assertSafe: floor => {
-          if (!incoming.mayRevive(known, floor)) return
+        diff: { update, known: answer.known, horizon: end.floor, ...archive && { archive } },
+        assertSafe: horizon => {
+          if (!incoming.mayRevive(known, horizon)) return
           throw new UnavailableError(
             `tombstones were purged during the transfer of shard ${this.shard}`
           )

@@ -1,13 +1,13 @@
 /**
- * Which node speaks for a placement group to other regions, in both directions: its first owner
- * that is ready (SPEC R51). There is no vote and no lease. While views differ there may be two,
+ * Chooses the node that represents a placement group to other regions, in both directions: its
+ * first ready owner (SPEC R51). There is no vote and no lease. While views differ there may be two,
  * which costs bytes, or none, which costs time.
  *
- * An owner whose store fails or hangs comes last. Once its memory is used up it takes no entry, so
- * it would keep the healthy replicas from the other regions.
+ * An owner whose store fails or hangs comes last. It accepts no entries once its memory is full, so
+ * it would cut the healthy replicas off from the other regions.
  *
- * All owners may be new, as after a drain or where a cluster grows, and may fetch for hours. A
- * holder that is leaving stands in until one of them is ready.
+ * All owners may be new, as after a drain or when a cluster grows, and may fetch for hours. A
+ * leaving replica stands in until one of them is ready.
  */
 import { intervals } from '../../engine/timing.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -18,14 +18,17 @@ export interface ElectionParts extends FirstOwnerParts {
   readonly persister: Pick<Persister, 'isFailing' | 'lastCommit' | 'isDurable'>
 }
 
-export class Election {
-  /** The commit that was the last at an earlier beat, and when it is overdue. */
+export class ForwarderElection {
+  /** The commit that was the latest at an earlier heartbeat, and when it becomes overdue. */
   #awaited = { commit: 0, dueMs: 0 }
   #isOverdue = false
 
   constructor (readonly context: CacheContext, readonly parts: ElectionParts) {}
 
-  /** At each beat. SQLite stops its node when it hangs (SPEC S8), but another store may not. */
+  /**
+   * Call it at each region heartbeat, to detect a hanging store. SQLite stops its node if it hangs
+   * (SPEC S8), but another store may not.
+   */
   look (): void {
     const [{ ports, timing }, { persister }] = [this.context, this.parts]
     const nowMs = ports.clock.monotonicMs()
@@ -46,13 +49,16 @@ export class Election {
     return isChosen && !this.parts.held.isParting(group)
   }
 
-  /** Of several the first by name does, among those that can store. One that closes does not. */
+  /**
+   * The first leaving replica by name stands in, preferring healthy stores. A draining node does
+   * not.
+   */
   #standsIn (group: number): boolean {
     const [{ self }, { held, peers }] = [this.context, this.parts]
     if (held.phase(group) !== 'leaving' || self.weight === 0) return false
-    const proven = peers.provenAt(group)
-    if (proven.some(peer => peers.groupAt(peer, group)?.phase === 'ready')) return false
-    const leaving = [self, ...proven].filter(it => it.weight !== 0).map(({ id }) => id).sort()
+    const inSync = peers.inSyncAt(group)
+    if (inSync.some(peer => peers.groupAt(peer, group)?.phase === 'ready')) return false
+    const leaving = [self, ...inSync].filter(it => it.weight !== 0).map(({ id }) => id).sort()
     return (leaving.find(this.#canStore) ?? leaving[0]) === self.id
   }
 

@@ -1,25 +1,27 @@
 /**
- * Tells other regions which shards have changed here. An offer has no record: the other side asks
- * for what it lacks. Offers are numbered, and each shard remembers the one that follows its last
- * change. So a region that has missed some is told exactly the shards that changed meanwhile.
+ * Offers notify other regions of the shards that have changed here. An offer carries no records:
+ * the other side requests what it lacks. Offers are numbered, and each shard remembers the first
+ * offer after its last change. So a region that has missed offers can get exactly the shards that
+ * changed meanwhile.
  *
- *   invariants   a shard that changes after offer n is in offer n + 1, or no offer has that number;
- *                the memory is a number for each shard that is held, however long a link is cut
+ * Invariants:
+ * - A shard that changes after offer n is in offer n + 1, or no offer has that number.
+ * - The state is one number for each held shard, however long a link is down.
  */
 import type { Timer } from '../../engine/ports.js'
-import { intervals, regionBeatMs } from '../../engine/timing.js'
+import { intervals, regionHeartbeatMs } from '../../engine/timing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
-import type { Election } from './election.js'
+import type { ForwarderElection } from './election.js'
 import { encodeChangedShards, regionShapeOf, shortDigest,
   type ChangedShard } from './region-protocol.js'
 
 export class Offers {
-  /** Of the last one that was sent. */
+  /** The number of the last offer that was sent. */
   number = 0
   readonly #context: CacheContext
   readonly #shards: ShardSet
-  readonly #election: Election
+  readonly #election: ForwarderElection
   readonly #send: (offer: unknown) => void
   readonly #changedBefore = new Map<number, number>()
   readonly #fresh = new Set<number>()
@@ -29,7 +31,7 @@ export class Offers {
 
   constructor (
     context: CacheContext,
-    { shards, election }: { readonly shards: ShardSet, readonly election: Election },
+    { shards, election }: { readonly shards: ShardSet, readonly election: ForwarderElection },
     send: (offer: unknown) => void
   ) {
     this.#context = context
@@ -38,7 +40,7 @@ export class Offers {
     this.#send = send
   }
 
-  /** It is called in the middle of each write and merge. */
+  /** Called in the middle of each write and merge. */
   changed (shard: number): void {
     this.#fresh.add(shard)
     this.soon()
@@ -58,22 +60,22 @@ export class Offers {
     this.#fresh.clear()
     this.number++
     for (const shard of fresh) this.#changedBefore.set(shard, this.number)
-    // One more offer says that this node answers for nothing now.
+    // After losing its last group, this node sends one more offer to say so.
     if (groups.size === 0 && !this.#hadGroups) return
     this.#hadGroups = groups.size > 0
     let named = fresh.filter(shard => groups.has(topology.groupOf(shard)))
     if (named.length > limits.maxShardsPerHint) {
       named = []
-      this.number++ // as if an offer was lost: they are asked for in pages
+      this.number++ // looks like a lost offer, so the changes are requested in pages
     }
     const bits = new Uint8Array(Math.ceil(topology.shape.groups / 8))
     for (const group of groups) bits[group >> 3] = (bits[group >> 3] ?? 0) | 1 << (group & 7)
     this.#send([self.incarnation, this.number, regionShapeOf(topology.shape),
-      Math.round(membership.time.nowMs()), Math.ceil(regionBeatMs(timing)), bits,
+      Math.round(membership.time.nowMs()), Math.ceil(regionHeartbeatMs(timing)), bits,
       encodeChangedShards(this.#withDigests(named))])
   }
 
-  /** No offer of before is followed any more: the other region asks for all digests again. */
+  /** Earlier offers become invalid, and the other region requests all digests again. */
   followSplit (): void {
     this.#fresh.clear()
     this.#changedBefore.clear()
@@ -81,8 +83,9 @@ export class Offers {
   }
 
   /**
-   * An heir that is not made yet is cold, and has the digest that it will have (SPEC R61).
-   * @param number of an offer; null for all shards that have something
+   * The shards that changed after an offer. A child shard that is not materialized yet is cold, and
+   * already has its future digest (SPEC R61).
+   * @param number the number of the offer, or null for all shards that have data
    */
   since (group: number, number: number | null): ChangedShard[] {
     return this.#withDigests(

@@ -1,28 +1,28 @@
 /**
- * One question for diffs to a node of another region, and what follows from its answer for each
- * shard (SPEC R51, R55):
+ * One request for diffs to a node of another region, and the handling of each shard in its reply
+ * (SPEC R51, R55):
  *
- *   a diff, or nothing new   it is merged, and the shard is done
- *   too large                the shard is `large`: it is asked for alone, and comes in blocks
- *   put off, or unclear      it is asked for again at once
- *   unread, or not taken     it rests alone, and the failure is told
+ *   a diff, or nothing new    it is merged, and the shard is done
+ *   too large                 the shard is marked `large`, requested alone, and sent in blocks
+ *   postponed, or unclear     it is requested again at once
+ *   unreadable, or rejected   only this shard backs off, and the failure is reported
  *
- *   invariants   a shard that is not done is dirty again in the end, and has no claim
+ * A shard that is not done always ends up dirty again, and without a lease.
  */
 import { encodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { CacheContext } from '../contexts.js'
 import { AnswerSizes } from '../peers/answer-size.js'
-import type { Arrivals } from './arrivals.js'
+import type { RegionDiffApplier } from './arrivals.js'
 import { NO_DIGEST, type BacklogParts, type FollowedGroup, type RegionBacklog } from './backlog.js'
 import { BlockFetch, type FetchedBlocks } from './block-fetch.js'
 import { withLastMembers } from './foreign-eras.js'
-import type { RegionAnswer, RegionQuestion } from './region-protocol.js'
-import { OutOfReachError, type RegionWire } from './region-wire.js'
-import { Rests } from './rests.js'
+import type { RegionAnswer, RegionRequest } from './region-protocol.js'
+import { OutOfReachError, type RegionChannel } from './region-wire.js'
+import { KeyedBackoff } from './rests.js'
 
-/** The longest rest of a shard: a refusal would come again. */
-const SHARD_REST_BEATS = 32
+/** The longest backoff for a shard. It is long, because a rejection is likely to recur. */
+const SHARD_BACKOFF_HEARTBEATS = 32
 
 export interface WantedShard {
   readonly shard: number
@@ -30,36 +30,36 @@ export interface WantedShard {
   readonly since: StateVector
 }
 
-/** By shard, who asks for it, and until when that counts. */
-type Claims = Map<number, { readonly by: object, readonly untilMs: number }>
+/** By shard, which request holds its lease, and until when. */
+type Leases = Map<number, { readonly by: object, readonly untilMs: number }>
 
 export interface RegionDiffsParts extends BacklogParts {
-  readonly wire: RegionWire
+  readonly wire: RegionChannel
   readonly backlog: RegionBacklog
-  readonly arrivals: Arrivals
-  /** The links to all regions share them (forwarder.ts). */
-  readonly claims: Readonly<Record<'diffs' | 'blocks', Claims>>
+  readonly arrivals: RegionDiffApplier
+  /** Shared by the links to all regions. */
+  readonly claims: Readonly<Record<'diffs' | 'blocks', Leases>>
 }
 
 interface FetchListener {
-  /** The next question for the shard is about to leave. */
+  /** The next request for the shard is about to leave. */
   readonly onAsking: (wanted: WantedShard) => void
   readonly onFailed: (error: unknown) => void
 }
 
-type SizedQuestion = Extract<RegionQuestion, { op: 'diffs' | 'blocks' | 'tombstones' }>
+type SizedRequest = Extract<RegionRequest, { op: 'diffs' | 'blocks' | 'tombstones' }>
 
 export class RegionDiffs {
-  readonly rests: Rests
+  readonly backoff: KeyedBackoff
   /** Shards whose last diff did not fit into an answer. */
   readonly large = new Set<number>()
-  /** Transfers whose last question got no answer. They go on before another one begins. */
+  /** Transfers whose last request got no reply. They are resumed before another one begins. */
   readonly broken = new WeakMap<FollowedGroup, BlockFetch>()
   readonly #context: CacheContext
   readonly #parts: RegionDiffsParts
   readonly #listener: FetchListener
   readonly #sizes: AnswerSizes
-  /** Shards whose next vector has to name the members of its eras. */
+  /** Shards whose next vector has to name the members of its writer summaries. */
   readonly #unclear = new Set<number>()
   #closed = false
 
@@ -68,11 +68,14 @@ export class RegionDiffs {
     this.#parts = parts
     this.#listener = listener
     this.#sizes = new AnswerSizes(context.ports.clock, context.limits)
-    this.rests = new Rests(context, SHARD_REST_BEATS)
+    this.backoff = new KeyedBackoff(context, SHARD_BACKOFF_HEARTBEATS)
   }
 
-  /** @param wanted one large shard, or others. @throws where the node is at fault, not a shard */
-  async run (life: number, wanted: readonly WantedShard[]): Promise<void> {
+  /**
+   * @param wanted either one large shard, or any number of others
+   * @throws only if the remote node is at fault, and not a single shard
+   */
+  async run (incarnation: number, wanted: readonly WantedShard[]): Promise<void> {
     const { shards, claims } = this.#parts
     const left = new Set(wanted)
     const isAlone = wanted.every(({ shard }) => this.large.has(shard))
@@ -83,17 +86,18 @@ export class RegionDiffs {
     }
     try {
       const spelled = wanted.map(({ shard }) => shard).filter(shard => this.#unclear.delete(shard))
-      const answer = await this.#sized(life, maxBytes => ({
+      const answer = await this.#sized(incarnation, maxBytes => ({
         op: 'diffs' as const,
         maxBytes,
         spelled,
         wanted: wanted.map(({ shard, since }): [number, Uint8Array] => [shard, encodeStateVector(
-          spelled.includes(shard) ? withLastMembers(shards.floor(shard), since) : since
+          spelled.includes(shard) ? withLastMembers(shards.horizon(shard), since) : since
         )])
       }))
       const [rest, unclear] = [new Set(answer.rest), new Set(answer.unclear)]
       const large = new Set(answer.large.map(([shard]) => shard))
-      // These wait for this node alone now, which may have to read them from its store.
+      // These now depend only on this node, which may have to load them, so the lease does not
+      // expire.
       for (const by of wanted.filter(({ shard }) => !large.has(shard))) {
         claims.diffs.set(by.shard, { by, untilMs: Infinity })
       }
@@ -101,14 +105,14 @@ export class RegionDiffs {
       for (const one of wanted) {
         const { shard } = one
         if (this.#context.topology.isParent(shard)) return // it was split during the last merge
-        const isPutOff = rest.has(shard) || (unclear.has(shard) && spelled.includes(shard))
-        isOfUse ||= !isPutOff
-        if (isPutOff) continue
+        const isPostponed = rest.has(shard) || (unclear.has(shard) && spelled.includes(shard))
+        isOfUse ||= !isPostponed
+        if (isPostponed) continue
         if (unclear.has(shard)) this.#unclear.add(shard)
         else if (large.has(shard) && !isAlone) {
           this.large.add(shard)
           if (spelled.includes(shard)) this.#unclear.add(shard)
-        } else if (await this.#take(life, one, answer)) left.delete(one)
+        } else if (await this.#take(incarnation, one, answer)) left.delete(one)
         release(one)
       }
       if (!isOfUse) throw new UnavailableError('the other region postponed all requested shards')
@@ -128,8 +132,11 @@ export class RegionDiffs {
     }
   }
 
-  /** @returns whether the shard has all of the answer. @throws as isUnanswered */
-  async #take (life: number, wanted: WantedShard, answer: RegionAnswer<'diffs'>): Promise<boolean> {
+  /**
+   * @returns whether the reply was fully applied to the shard
+   * @throws the errors that isUnanswered matches
+   */
+  async #take (incarnation: number, wanted: WantedShard, answer: RegionAnswer<'diffs'>): Promise<boolean> {
     const { shards, arrivals, wire } = this.#parts
     const { shard, since, followed } = wanted
     const [, from] = answer.large.find(([its]) => its === shard) ?? []
@@ -144,36 +151,36 @@ export class RegionDiffs {
         )
       }
       const large = from &&
-        await this.#blocks(life, wanted, begun ?? new BlockFetch(this.#context, shard, from))
-      const diff = large?.diff ?? (found && { update: found[1], known: found[2], floor: found[3] })
+        await this.#blocks(incarnation, wanted, begun ?? new BlockFetch(this.#context, shard, from))
+      const diff = large?.diff ?? (found && { update: found[1], known: found[2], horizon: found[3] })
       if (diff !== undefined || eras.length > 0) {
         const arrival = { shard, since, diff, eras }
         this.#assertWanted(wanted)
         await shards.pressure
         await arrivals.withRecords(arrival, () => {
           this.#assertWanted(wanted)
-          large?.assertSafe(shards.floor(shard))
+          large?.assertSafe(shards.horizon(shard))
           arrivals.take(arrival)
         })
       }
-      this.rests.succeeded(shard)
+      this.backoff.succeeded(shard)
       this.large.delete(shard)
       return true
     } catch (error) {
       if (isUnanswered(error)) throw error
       if (!this.#isWanted(wanted)) return false
-      this.rests.failed(shard)
+      this.backoff.failed(shard)
       this.#listener.onFailed(error)
       return false
     }
   }
 
-  async #blocks (life: number, wanted: WantedShard, fetch: BlockFetch): Promise<FetchedBlocks> {
+  async #blocks (incarnation: number, wanted: WantedShard, fetch: BlockFetch): Promise<FetchedBlocks> {
     const { shard, followed } = wanted
-    const ask = <Q extends SizedQuestion>(questionFor: (maxBytes: number) => Q) => {
+    const ask = <Q extends SizedRequest>(requestFor: (maxBytes: number) => Q) => {
       this.#assertWanted(wanted)
       this.#listener.onAsking(wanted)
-      return this.#sized(life, questionFor)
+      return this.#sized(incarnation, requestFor)
     }
     try {
       return await fetch.run(
@@ -187,20 +194,20 @@ export class RegionDiffs {
   }
 
   /**
-   * Asks for as much as the link carries in a short time (SPEC R30). Each answer with entries has
-   * its time checked: a clock may jump in the middle of a transfer (SPEC R56).
+   * Requests as much as the link carries in a short time (SPEC R30). The time in each reply with
+   * entries is checked, because a clock may jump in the middle of a transfer (SPEC R56).
    */
-  async #sized<Q extends SizedQuestion> (
-    life: number,
-    questionFor: (maxBytes: number) => Q
+  async #sized<Q extends SizedRequest> (
+    incarnation: number,
+    requestFor: (maxBytes: number) => Q
   ): Promise<RegionAnswer<Q['op']>> {
     const { clock } = this.#context.ports
-    const [peer, askedMs] = [String(life), clock.monotonicMs()]
+    const [peer, askedMs] = [String(incarnation), clock.monotonicMs()]
     const sized = this.#sizes.begin(peer)
     try {
-      const answer = await this.#parts.wire.ask(life, questionFor(sized.maxBytes))
+      const answer = await this.#parts.wire.ask(incarnation, requestFor(sized.maxBytes))
       sized.answered(answer.plainBytes)
-      this.#sizes.trip(peer, clock.monotonicMs() - askedMs)
+      this.#sizes.roundTrip(peer, clock.monotonicMs() - askedMs)
       const refusal = this.#parts.sources.refusalOfTime(answer.nowMs)
       if (refusal !== undefined) throw new UnavailableError(refusal)
       return answer
@@ -213,7 +220,7 @@ export class RegionDiffs {
   followSplit (): void {
     this.large.clear()
     this.#unclear.clear()
-    this.rests.keepOnly(() => false)
+    this.backoff.keepOnly(() => false)
   }
 
   close (): void {

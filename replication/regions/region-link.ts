@@ -1,56 +1,58 @@
-/** One cache on one node, towards one other region: wires the parts, and tells how the link is. */
+/**
+ * The link of one cache to one other region. It connects the components and reports the link state.
+ */
 import { EnvelopeError } from '../../engine/errors.js'
-import { regionBeatMs } from '../../engine/timing.js'
+import { regionHeartbeatMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
-import { Arrivals, type ArrivalsParts } from './arrivals.js'
+import { RegionDiffApplier, type RegionDiffApplierParts } from './arrivals.js'
 import { RegionBacklog } from './backlog.js'
-import type { Election } from './election.js'
+import type { ForwarderElection } from './election.js'
 import { RegionForwarder, type ForwarderParts } from './forwarder.js'
 import { RegionServer, type RegionServerParts } from './region-server.js'
-import { RegionWire } from './region-wire.js'
-import { SeenThere } from './seen-there.js'
+import { RegionChannel } from './region-wire.js'
+import { RemoteProgress } from './seen-there.js'
 import { RegionSources, type RegionLinkState } from './sources.js'
 
-/** A region that was never heard is told as silent after so many beats. */
-const FIRST_BEATS = 5
+/** A region that has never sent an offer is reported as silent after this many heartbeats. */
+const FIRST_HEARTBEATS = 5
 
 export interface RegionLinkParts
   extends
-    ArrivalsParts,
+    RegionDiffApplierParts,
     Omit<RegionServerParts, 'onServed'>,
     Pick<ForwarderParts, 'claims' | 'onDone'>
 {
   readonly cluster: string
-  readonly election: Election
+  readonly election: ForwarderElection
 }
 
 export class RegionLink {
-  readonly wire: RegionWire
-  readonly seen: SeenThere
+  readonly wire: RegionChannel
+  readonly seen: RemoteProgress
   readonly forwarder: RegionForwarder
   readonly #context: CacheContext
-  readonly #election: Election
+  readonly #election: ForwarderElection
   readonly #sources: RegionSources
   readonly #backlog: RegionBacklog
-  readonly #arrivals: Arrivals
+  readonly #arrivals: RegionDiffApplier
   readonly #quietUntilMs: number
-  #told: RegionLinkState['state'] | undefined
+  #reported: RegionLinkState['state'] | undefined
 
   constructor (context: CacheContext, readonly region: string, parts: RegionLinkParts) {
     this.#context = context
     this.#election = parts.election
     const sources = this.#sources = new RegionSources(context, region)
     const backlog = this.#backlog = new RegionBacklog(context, { ...parts, sources })
-    const arrivals = this.#arrivals = new Arrivals(context, parts)
+    const arrivals = this.#arrivals = new RegionDiffApplier(context, parts)
     const server = new RegionServer(context, { ...parts, onServed: it => backlog.served(it) })
-    const wire = this.wire = new RegionWire(context, parts.cluster, region, {
+    const wire = this.wire = new RegionChannel(context, parts.cluster, region, {
       onOffer: offer => this.#offered(offer),
-      answer: question => server.answer(question)
+      answer: request => server.answer(request)
     })
-    this.seen = new SeenThere(context, { ...parts, wire, sources })
+    this.seen = new RemoteProgress(context, { ...parts, wire, sources })
     this.forwarder = new RegionForwarder(context, { ...parts, wire, sources, backlog, arrivals })
     this.#quietUntilMs = context.ports.clock.monotonicMs() +
-      FIRST_BEATS * regionBeatMs(context.timing)
+      FIRST_HEARTBEATS * regionHeartbeatMs(context.timing)
   }
 
   #offered (value: unknown): void {
@@ -67,13 +69,13 @@ export class RegionLink {
     }
   }
 
-  /** At each beat. */
+  /** Call it at each region heartbeat. */
   look (): void {
     const { cache, onEvent, ports } = this.#context
     const link = this.#sources.look()
-    const isEarly = this.#told === undefined && ports.clock.monotonicMs() < this.#quietUntilMs
-    if (link.state !== this.#told && !(isEarly && link.state === 'silent')) {
-      this.#told = link.state
+    const isEarly = this.#reported === undefined && ports.clock.monotonicMs() < this.#quietUntilMs
+    if (link.state !== this.#reported && !(isEarly && link.state === 'silent')) {
+      this.#reported = link.state
       onEvent({ type: 'region-link', cache, region: this.region, ...link })
     }
     this.#backlog.look()

@@ -1,40 +1,40 @@
 /**
- * Answers the questions of one other region (region-protocol.ts). No answer depends on an earlier
- * one, so any proven holder can take over. No question changes a record.
+ * Answers the requests of one other region (region-protocol.ts). No answer depends on an earlier
+ * one, so any proven replica can take over. No request changes a record.
  */
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { encodeUpdate } from '../../engine/log/update.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
-import { isProven } from '../membership/phase-names.js'
+import { isInSync } from '../membership/phase-names.js'
 import { answerDiffs } from '../peers/diffs-answer.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
-import { tombstonePiece } from '../peers/tombstone-transfer.js'
-import { shaped } from '../sketch/round-bytes.js'
-import type { SparedShards } from '../upkeep/spared-shards.js'
+import { tombstoneChunk } from '../peers/tombstone-transfer.js'
+import { decodeOrRefuse } from '../sketch/round-bytes.js'
+import type { TombstonePins } from '../upkeep/spared-shards.js'
 import { Stability, type StabilityParts } from '../upkeep/stability.js'
 import { readForeignVector } from './foreign-eras.js'
 import type { Offers } from './offers.js'
-import { encodeChangedShards, type RegionAnswer, type RegionQuestion } from './region-protocol.js'
+import { encodeChangedShards, type RegionAnswer, type RegionRequest } from './region-protocol.js'
 
 export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
   readonly offers: Offers
-  readonly spared: Pick<SparedShards, 'askedFor'>
-  /** The lives of the other regions, but for the asker's. */
+  readonly spared: Pick<TombstonePins, 'askedFor'>
+  /** The incarnations of the other regions, except the requester's. */
   readonly fartherLives: () => number[]
-  /** The asker is about to have all that the shard has now. */
+  /** Called when the requester is about to receive all that the shard has now. */
   readonly onServed: (shard: number) => void
 }
 
-type AskedFor<Op> = Extract<RegionQuestion, { op: Op }>
+type AskedFor<Op> = Extract<RegionRequest, { op: Op }>
 
 const EMPTY_UPDATE_BYTES = encodeUpdate([]).length
 
 export class RegionServer {
   readonly #parts: RegionServerParts
-  /** Of this region alone. */
+  /** Considers only this region. */
   readonly #stability: Stability
   #waiting = 0
 
@@ -44,25 +44,25 @@ export class RegionServer {
   }
 
   /** @throws BusyError, EnvelopeError, UnavailableError; StoreError for a cold shard */
-  async answer (question: RegionQuestion): Promise<unknown> {
+  async answer (request: RegionRequest): Promise<unknown> {
     const { limits, ports } = this.context
     if (this.#waiting >= limits.maxRegionQuestions) {
       throw new BusyError(`${this.#waiting} requests from this region are already waiting`)
     }
     this.#waiting++
     try {
-      return await turnsOf(ports).run((): unknown => {
-        switch (question.op) {
+      return await timeSlicerOf(ports).run((): unknown => {
+        switch (request.op) {
           case 'changes':
-            return this.#changes(question)
+            return this.#changes(request)
           case 'diffs':
-            return this.#diffs(question)
+            return this.#diffs(request)
           case 'blocks':
-            return this.#blocks(question)
+            return this.#blocks(request)
           case 'tombstones':
-            return this.#tombstones(question)
+            return this.#tombstones(request)
           case 'seen':
-            return this.#seen(question)
+            return this.#seen(request)
         }
       })
     } finally {
@@ -70,9 +70,9 @@ export class RegionServer {
     }
   }
 
-  #assertProven (group: number): void {
+  #assertInSync (group: number): void {
     const { cache, self } = this.context
-    if (isProven(this.#parts.held.phase(group))) return
+    if (isInSync(this.#parts.held.phase(group))) return
     throw new UnavailableError(
       `${self.id} has no in-sync replica of placement group ${group} of ${cache}`
     )
@@ -86,7 +86,7 @@ export class RegionServer {
         'the request names too many shards, or a shard that does not exist'
       )
     }
-    for (const shard of shards) this.#assertProven(topology.groupOf(shard))
+    for (const shard of shards) this.#assertInSync(topology.groupOf(shard))
   }
 
   #limitsFor (maxBytes: number): Limits {
@@ -99,7 +99,7 @@ export class RegionServer {
   #changes ({ since }: AskedFor<'changes'>): RegionAnswer<'changes'> {
     const { offers } = this.#parts
     const changes = [...new Map(since)].flatMap(([group, number]) => {
-      this.#assertProven(group)
+      this.#assertInSync(group)
       return offers.since(group, number)
     })
     return { number: offers.number, changes: encodeChangedShards(changes) }
@@ -112,8 +112,8 @@ export class RegionServer {
     const unclear: number[] = []
     const read = wanted.flatMap(([shard, bytes]) => {
       const { since, lacking, isUnclear } = readForeignVector(
-        { known: shards.known(shard), floor: shards.floor(shard) },
-        shaped('a state vector', () => decodeStateVector(bytes, limits))
+        { known: shards.known(shard), horizon: shards.horizon(shard) },
+        decodeOrRefuse('a state vector', () => decodeStateVector(bytes, limits))
       )
       if (!isUnclear || spelled.includes(shard)) {
         return [{ shard, since: encodeStateVector(since), lacking }]
@@ -134,33 +134,34 @@ export class RegionServer {
       throw new UnavailableError(`placement group ${group} moved during the request`)
     }
     const [large, left] = [new Map(tooLarge), new Set([...rest, ...unread])]
-    const sent = diffs.filter(({ update, floor }) => floor || update.length > EMPTY_UPDATE_BYTES)
+    const sent = diffs.filter(({ update, floor: horizon }) => horizon || update.length > EMPTY_UPDATE_BYTES)
     for (const { shard } of sent) onServed(shard)
     return {
       nowMs: Math.round(this.context.membership.time.nowMs()),
-      diffs: sent.map(({ shard, update, known, floor }) => [shard, update, known, floor]),
+      diffs: sent.map(({ shard, update, known, floor: horizon }) => [shard, update, known, horizon]),
       eras: read.filter(({ shard }) => !left.has(shard)).flatMap(({ shard, lacking }) =>
         lacking.map((members): [number, Uint8Array] => [shard, encodeStateVector(members)])
       ),
       large: read.filter(({ shard }) => large.has(shard)).map(({ shard, since }) => [shard, since]),
       unclear,
-      // After a read that hangs, the shards behind it are given up without a try.
+      // After a read that hangs, the remaining shards were skipped untried, so report only the
+      // first.
       unread: unread[0] ?? null,
       rest: [...rest, ...unread.slice(1)]
     }
   }
 
-  async #blocks (question: AskedFor<'blocks'>): Promise<RegionAnswer<'blocks'>> {
-    const [{ shards }, { shard }] = [this.#parts, question]
-    const limits = this.#limitsFor(question.maxBytes)
+  async #blocks (request: AskedFor<'blocks'>): Promise<RegionAnswer<'blocks'>> {
+    const [{ shards }, { shard }] = [this.#parts, request]
+    const limits = this.#limitsFor(request.maxBytes)
     this.#assertShards([shard], 1)
-    // The end of a transfer is cut into blocks too. As one answer it would fill a narrow link.
-    const position = shaped(
+    // The last part of a transfer is cut into blocks too. As one reply it would fill a narrow link.
+    const position = decodeOrRefuse(
       'a position',
-      () => decodePosition({ ...question, cutsRest: true }, limits)
+      () => decodePosition({ ...request, cutsRest: true }, limits)
     )
     this.#parts.spared.askedFor(shard)
-    return await shards.visit(shard, needOfBlocks(shards, shard, position), upTo => {
+    return await shards.withShard(shard, needOfBlocks(shards, shard, position), upTo => {
       this.#assertShards([shard], 1)
       const found = shards.withRecords(shard)
       if (found === undefined) throw new UnavailableError(`shard ${shard} is empty on this node`)
@@ -169,11 +170,11 @@ export class RegionServer {
     })
   }
 
-  async #tombstones (question: AskedFor<'tombstones'>): Promise<RegionAnswer<'tombstones'>> {
-    this.#assertShards([question.shard], 1)
-    this.#parts.spared.askedFor(question.shard)
-    const limits = this.#limitsFor(question.maxBytes)
-    const sent = await tombstonePiece(this.#parts.shards, question, limits)
+  async #tombstones (request: AskedFor<'tombstones'>): Promise<RegionAnswer<'tombstones'>> {
+    this.#assertShards([request.shard], 1)
+    this.#parts.spared.askedFor(request.shard)
+    const limits = this.#limitsFor(request.maxBytes)
+    const sent = await tombstoneChunk(this.#parts.shards, request, limits)
     return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
   }
 
@@ -192,10 +193,10 @@ export class RegionServer {
           encodeStateVector(this.#stability.retirable(shard, stable))]
         )
     )
-    const lives = new Set([
+    const incarnations = new Set([
       ...[self, ...membership.members.values()].map(({ incarnation }) => incarnation),
       ...ofGroup.map(shard => shards.incarnationOf(shard))
     ])
-    return { vectors, lives: [...lives], fartherLives: fartherLives() }
+    return { vectors, lives: [...incarnations], fartherLives: fartherLives() }
   }
 }

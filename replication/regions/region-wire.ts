@@ -1,41 +1,43 @@
 /**
- * The messages of one cache to and from one other region. They have a Messenger of their own, whose
- * answers come on subjects of the link. So the other region needs no right to publish on an inbox
- * of this cluster, and its messages use up no room of the cluster's own (SPEC R55, R57).
+ * The channel for one cache to one other region. It has its own Messenger, whose replies arrive on
+ * subjects of the link. So the other region needs no permission to publish to an inbox of this
+ * cluster, and its messages use none of the capacity for the cluster's own (SPEC R55, R57).
  *
- * On a narrow link an answer may wait behind many others. To ask again would fill the link with
- * answers that are all too late. So the asker waits, and sends reminders. The other side says
- * `missing` to a reminder of a question that it has not got, or answered a while ago. That word
- * travels behind the answer: where it comes first, the answer was lost (SPEC R59).
+ * On a narrow link a reply may queue behind many others. Repeating the request would fill the link
+ * with replies that all come too late, so the requester waits and sends reminders. The other side
+ * answers `missing` to a reminder of a request that it never got, or answered a while ago. That
+ * message travels behind the reply, so if it arrives first, the reply was lost (SPEC R59).
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import { RemoteError, TimeoutError, UnavailableError } from '../../engine/errors.js'
-import { regionAnswerMs, regionBeatMs } from '../../engine/timing.js'
+import { regionAnswerMs, regionHeartbeatMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 import { Messenger } from '../messages/messenger.js'
 import { MISSING, NO_ANSWER } from '../messages/request-reply.js'
 import { regionSubjectsOf } from '../messages/subjects.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isUnreachable } from '../peers/peer-client.js'
 import type { Subscription, Transport } from '../transport/transport.js'
-import { AskedOfRegion, hasShape, packValue, RegionAnswers, regionShapeOf, unpackValue,
-  type RegionAnswer, type RegionQuestion, type RegionShape } from './region-protocol.js'
+import { RegionRequestEnvelope, hasShape, packValue, RegionAnswers, regionShapeOf, unpackValue,
+  type RegionAnswer, type RegionRequest, type RegionShape } from './region-protocol.js'
 
-/** No message comes to the node that was asked. */
+/** The requested node is unreachable. */
 export class OutOfReachError extends UnavailableError {}
 
-export interface WireListener {
+export interface ChannelListener {
   readonly onOffer: (offer: unknown) => void
-  readonly answer: (question: RegionQuestion) => Promise<unknown>
+  readonly answer: (request: RegionRequest) => Promise<unknown>
 }
 
-export class RegionWire {
-  /** Of the answers that came: as they travelled, and before compression. */
+export class RegionChannel {
+  /** The size of the received replies, on the wire and uncompressed. */
   readonly received = { bytes: 0, plainBytes: 0 }
   readonly #context: CacheContext
   readonly #subjects: ReturnType<typeof regionSubjectsOf>
   readonly #messenger: Messenger
   readonly #subscriptions: readonly Subscription[]
-  /** By asker and number, the questions at work, and those whose answers may not have left yet. */
+  /**
+   * By requester and number: the running requests, and those whose replies may not have left yet.
+   */
   readonly #served = new Map<string, { untilMs: number }>()
   #asked = 0
 
@@ -43,7 +45,7 @@ export class RegionWire {
     context: CacheContext,
     cluster: string,
     readonly region: string,
-    listener: WireListener
+    listener: ChannelListener
   ) {
     const { cache, self: { incarnation } } = context
     this.#context = context
@@ -53,34 +55,34 @@ export class RegionWire {
     const messenger = this.#messenger = new Messenger({ ...context, transport })
     this.#subscriptions = [
       messenger.on(theirs.offers(cache), 'hint', listener.onOffer),
-      messenger.serve(theirs.questions(cache, incarnation), (message, _, asker) => {
+      messenger.serve(theirs.requests(cache, incarnation), (message, _, client) => {
         const nowMs = context.ports.clock.monotonicMs()
         for (const [name, { untilMs }] of this.#served) {
           if (untilMs < nowMs) this.#served.delete(name)
         }
-        if (typeof message !== 'number') return this.#answer(asker, message, listener)
-        return this.#served.has(`${asker} ${message}`) ? NO_ANSWER : MISSING
+        if (typeof message !== 'number') return this.#answer(client, message, listener)
+        return this.#served.has(`${client} ${message}`) ? NO_ANSWER : MISSING
       })
     ]
   }
 
-  async #answer (asker: string, packed: unknown, listener: WireListener): Promise<Uint8Array> {
+  async #answer (client: string, packed: unknown, listener: ChannelListener): Promise<Uint8Array> {
     const { limits, ports, timing } = this.#context
-    const [number, shape, question] = unpackValue(AskedOfRegion, packed, limits).value
+    const [number, shape, request] = unpackValue(RegionRequestEnvelope, packed, limits).value
     const served = { untilMs: Infinity }
-    this.#served.set(`${asker} ${number}`, served)
+    this.#served.set(`${client} ${number}`, served)
     try {
       this.#assertTopology(shape)
-      const answer = await listener.answer(question)
+      const answer = await listener.answer(request)
       this.#assertTopology(shape)
       return packValue(answer, limits)
     } finally {
-      // A short message may pass a long one within this process.
-      served.untilMs = ports.clock.monotonicMs() + regionBeatMs(timing)
+      // Within this process, a short message may overtake a long one.
+      served.untilMs = ports.clock.monotonicMs() + regionHeartbeatMs(timing)
     }
   }
 
-  /** Before the work and after it: a split voids the answers that are on their way. */
+  /** Checked before and after the work, because a split invalidates replies in flight. */
   #assertTopology (meant: RegionShape): void {
     const { cache, topology } = this.#context
     if (hasShape(topology.shape, meant)) return
@@ -94,35 +96,35 @@ export class RegionWire {
   }
 
   /**
-   * @param timeoutMs default: as long as an answer may be on a narrow link
+   * @param timeoutMs default: the time that a reply may take on a narrow link
    * @throws TimeoutError, also for a lost message; OutOfReachError, RemoteError, EnvelopeError
    */
-  async ask<Q extends RegionQuestion> (
-    life: number,
-    question: Q,
+  async ask<Q extends RegionRequest> (
+    incarnation: number,
+    request: Q,
     timeoutMs = regionAnswerMs(this.#context.timing)
   ): Promise<RegionAnswer<Q['op']> & { readonly plainBytes: number }> {
     const { cache, topology, limits, ports: { clock } } = this.#context
     const shape = regionShapeOf(topology.shape)
     const [number, askedMs] = [this.#asked++, clock.monotonicMs()]
-    const what = `${question.op} request to region ${this.region}`
+    const what = `${request.op} request to region ${this.region}`
     let isLost = false
-    const messageAgain = (isMissing: boolean): number | undefined => {
+    const retryMessage = (isMissing: boolean): number | undefined => {
       isLost = isMissing
       return isMissing ? undefined : number
     }
     const packed = await this.#messenger.request(
-      this.#subjects.questions(cache, life),
-      packValue([number, shape, question], limits),
+      this.#subjects.requests(cache, incarnation),
+      packValue([number, shape, request], limits),
       timeoutMs,
-      { what, changes: false, isPatient: true, messageAgain }
+      { what, changes: false, extendsTimeout: true, retryMessage }
     ).catch((error: unknown) => {
       if (isLost) throw new TimeoutError(what, Math.ceil(clock.monotonicMs() - askedMs))
-      const isAway = isOutOfReach(error) && !(error instanceof RemoteError)
+      const isAway = isUnreachable(error) && !(error instanceof RemoteError)
       throw isAway ? new OutOfReachError(messageOf(error), error) : error
     })
     this.#assertTopology(shape)
-    const { value, bytes, plainBytes } = unpackValue(RegionAnswers[question.op], packed, limits)
+    const { value, bytes, plainBytes } = unpackValue(RegionAnswers[request.op], packed, limits)
     this.received.bytes += bytes
     this.received.plainBytes += plainBytes
     return { ...value as RegionAnswer<Q['op']>, plainBytes }

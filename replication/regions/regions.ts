@@ -7,26 +7,26 @@
  *   a shard changes --> Offers ---- offer -------> RegionSources --> RegionBacklog
  *                 RegionServer <--- state vector -- RegionForwarder <--'
  *                              ---- diff --------> Arrivals --> a delta for the other replicas
- *                 RegionServer <--- seen? --------- SeenThere <-- upkeep
+ *                 RegionServer <--- seen? --------- RemoteProgress <-- maintenance
  */
-import { everyStep } from '../../engine/base/every-step.js'
+import { runAllSteps } from '../../engine/base/every-step.js'
 import { EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import type { Timer } from '../../engine/ports.js'
-import { regionBeatMs } from '../../engine/timing.js'
+import { regionHeartbeatMs } from '../../engine/timing.js'
 import type { CacheContext, RegionNames } from '../contexts.js'
-import { isOutOfReach } from '../peers/peer-client.js'
-import { SparedShards } from '../upkeep/spared-shards.js'
+import { isUnreachable } from '../peers/peer-client.js'
+import { TombstonePins } from '../upkeep/spared-shards.js'
 import type { OtherRegions, StabilityParts } from '../upkeep/stability.js'
-import type { ArrivalsParts } from './arrivals.js'
-import { Election, type ElectionParts } from './election.js'
+import type { RegionDiffApplierParts } from './arrivals.js'
+import { ForwarderElection, type ElectionParts } from './election.js'
 import { Offers } from './offers.js'
 import { RegionLink, type RegionLinkParts } from './region-link.js'
 
 export class Regions implements OtherRegions {
   readonly leads: boolean
-  readonly election: Election
+  readonly election: ForwarderElection
   readonly offers: Offers
-  readonly spared: SparedShards
+  readonly spared: TombstonePins
   readonly #context: CacheContext
   readonly #links: readonly RegionLink[]
   #timer: Timer | undefined
@@ -35,18 +35,18 @@ export class Regions implements OtherRegions {
   constructor (
     context: CacheContext,
     { cluster, others }: RegionNames,
-    parts: ArrivalsParts & ElectionParts & Omit<StabilityParts, 'regions'>
+    parts: RegionDiffApplierParts & ElectionParts & Omit<StabilityParts, 'regions'>
   ) {
     this.#context = context
     this.leads = others.every(other => cluster < other)
-    const spared = this.spared = new SparedShards(context)
-    const election = this.election = new Election(context, parts)
+    const spared = this.spared = new TombstonePins(context)
+    const election = this.election = new ForwarderElection(context, parts)
     const offers = this.offers = new Offers(context, { ...parts, election }, offer => {
       for (const { wire } of this.#links) wire.offer(offer)
     })
     const claims: RegionLinkParts['claims'] = { diffs: new Map(), blocks: new Map() }
     let turn = 0
-    // Each region is first in turn: a busy one would keep its shards from the others.
+    // Regions take turns to go first, or a busy one would keep its shards leased from the others.
     const onDone = (): void => {
       const first = turn++ % others.length
       for (const link of [...this.#links.slice(first), ...this.#links.slice(0, first)]) {
@@ -69,7 +69,7 @@ export class Regions implements OtherRegions {
 
   #plan (): void {
     const { ports, timing } = this.#context
-    this.#timer = ports.timers.after(regionBeatMs(timing), () => {
+    this.#timer = ports.timers.after(regionHeartbeatMs(timing), () => {
       this.#plan()
       this.election.look()
       this.offers.send()
@@ -77,7 +77,7 @@ export class Regions implements OtherRegions {
     })
   }
 
-  /** The shards have other numbers: all that is kept by shard is of parents (SPEC R56). */
+  /** Drops all per-shard state, which refers to parent shards after a split (SPEC R56). */
   followSplit (): void {
     for (const part of [this.offers, this.spared, ...this.#links]) part.followSplit()
   }
@@ -90,7 +90,7 @@ export class Regions implements OtherRegions {
     const there = await Promise.all(
       this.#links.map(({ seen, region }) =>
         seen.ask(group, [...here.keys()]).catch((error: unknown) => {
-          if (!this.#closed && !isOutOfReach(error)) {
+          if (!this.#closed && !isUnreachable(error)) {
             onEvent({ type: 'region-failed', cache, region, error })
           }
           return undefined
@@ -121,6 +121,6 @@ export class Regions implements OtherRegions {
   close (): void {
     this.#closed = true
     this.#timer?.cancel()
-    everyStep([this.offers, ...this.#links].map(part => () => part.close()))
+    runAllSteps([this.offers, ...this.#links].map(part => () => part.close()))
   }
 }

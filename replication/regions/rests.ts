@@ -1,40 +1,40 @@
-/** Pauses after failures, by a number: each is twice as long as the last, up to a bound. */
-import { regionBeatMs } from '../../engine/timing.js'
+/** Exponential backoff by id: each pause after a failure is twice the last, up to a bound. */
+import { regionHeartbeatMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 
-export class Rests {
+export class KeyedBackoff {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
-  readonly #mostBeats: number
-  readonly #rests = new Map<number, { readonly beats: number, readonly untilMs: number }>()
+  readonly #maxHeartbeats: number
+  readonly #pauses = new Map<number, { readonly heartbeats: number, readonly untilMs: number }>()
 
-  constructor (context: Pick<CacheContext, 'ports' | 'timing'>, mostBeats: number) {
+  constructor (context: Pick<CacheContext, 'ports' | 'timing'>, maxHeartbeats: number) {
     this.#context = context
-    this.#mostBeats = mostBeats
+    this.#maxHeartbeats = maxHeartbeats
   }
 
   hasFailed (id: number): boolean {
-    return this.#rests.has(id)
+    return this.#pauses.has(id)
   }
 
-  isResting (id: number): boolean {
-    const rest = this.#rests.get(id)
-    return rest !== undefined && rest.untilMs > this.#context.ports.clock.monotonicMs()
+  isInBackoff (id: number): boolean {
+    const current = this.#pauses.get(id)
+    return current !== undefined && current.untilMs > this.#context.ports.clock.monotonicMs()
   }
 
   failed (id: number): void {
     const { ports, timing } = this.#context
-    const beats = Math.min(this.#mostBeats, 2 * (this.#rests.get(id)?.beats ?? 0.25))
-    this.#rests.set(id, {
-      beats,
-      untilMs: ports.clock.monotonicMs() + beats * regionBeatMs(timing)
+    const heartbeats = Math.min(this.#maxHeartbeats, 2 * (this.#pauses.get(id)?.heartbeats ?? 0.25))
+    this.#pauses.set(id, {
+      heartbeats,
+      untilMs: ports.clock.monotonicMs() + heartbeats * regionHeartbeatMs(timing)
     })
   }
 
   succeeded (id: number): void {
-    this.#rests.delete(id)
+    this.#pauses.delete(id)
   }
 
   keepOnly (stays: (id: number) => boolean): void {
-    for (const id of this.#rests.keys()) if (!stays(id)) this.#rests.delete(id)
+    for (const id of this.#pauses.keys()) if (!stays(id)) this.#pauses.delete(id)
   }
 }

@@ -1,53 +1,57 @@
 /**
- * The entries that one other region has seen, for upkeep here (SPEC R53, R54). A region counts like
- * a replica: while it does not answer, nothing is stable.
+ * Tracks which entries one other region has seen, for local maintenance (SPEC R53, R54). A region
+ * counts like a replica: while it does not reply, nothing is stable.
  *
- * Its report counts once all entries that it names are here: a tombstone may hide one of them.
- * A region that is written to is always a moment ahead. So a report that does not count yet is kept
- * until the next one comes, and may count then.
+ * Its report counts only once all entries that it names have arrived here, because a tombstone may
+ * hide one of them. A region that takes writes is always slightly ahead. So a report that does not
+ * count yet is kept until the next one arrives, and may count then.
  */
 import { decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
-import { shaped } from '../sketch/round-bytes.js'
-import type { RegionWire } from './region-wire.js'
+import { decodeOrRefuse } from '../sketch/round-bytes.js'
+import type { RegionChannel } from './region-wire.js'
 import type { RegionSources } from './sources.js'
 
-interface SeenThereParts {
+interface RemoteProgressParts {
   readonly shards: ShardSet
-  readonly wire: RegionWire
+  readonly wire: RegionChannel
   readonly sources: RegionSources
 }
 
-export class SeenThere {
-  /** The process lives of that region, by its last report. */
+export class RemoteProgress {
+  /** The incarnations of that region, from its last report. */
   lives: readonly number[] = []
-  /** Those of the regions that it is linked to, without this one. */
+  /** The incarnations of the regions that it is linked to, except this one. */
   fartherLives: readonly number[] = []
   /** By shard, the entries that its consumer groups had seen at the last report. */
   readonly read = new Map<number, StateVector>()
   readonly #context: CacheContext
-  readonly #parts: SeenThereParts
+  readonly #parts: RemoteProgressParts
   readonly #early = new Map<number, StateVector>()
 
-  constructor (context: CacheContext, parts: SeenThereParts) {
+  constructor (context: CacheContext, parts: RemoteProgressParts) {
     this.#context = context
     this.#parts = parts
   }
 
-  /** @returns by shard, what all its replicas have seen. @throws as RegionWire.ask */
+  /**
+   * @returns by shard, what all its replicas have seen
+   * @throws whatever RegionChannel.ask throws
+   */
   async ask (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
     const { limits, timing, topology } = this.#context
     const { shards, wire, sources } = this.#parts
     const [source, seen] = [sources.of(group), new Map<number, StateVector>()]
     if (source === undefined || page.some(shard => topology.isParent(shard))) return seen
-    // Upkeep of the next shards waits for it, and can do without.
-    const question = { op: 'seen' as const, group, shards: [...page] }
-    const answer = await wire.ask(source.life, question, timing.requestTimeoutMs)
+    // Use a short timeout: maintenance of the next shards waits for the reply, and can do without
+    // it.
+    const request = { op: 'seen' as const, group, shards: [...page] }
+    const answer = await wire.ask(source.life, request, timing.requestTimeoutMs)
     this.lives = answer.lives.slice(0, limits.maxMembers * 2)
     this.fartherLives = answer.fartherLives.slice(0, limits.maxMembers * limits.maxRegions)
     for (const [shard, ...vectors] of answer.vectors.filter(([its]) => page.includes(its))) {
-      const [latest, read] = shaped(
+      const [latest, read] = decodeOrRefuse(
         'a state vector',
         () =>
           [decodeStateVector(vectors[0], limits), decodeStateVector(vectors[1], limits)] as const
@@ -63,7 +67,7 @@ export class SeenThere {
     return seen
   }
 
-  /** Nothing of an heir is stable before the other region has told of that heir. */
+  /** Nothing in a child shard is stable until the other region has reported on that shard. */
   followSplit (): void {
     this.#early.clear()
     this.read.clear()

@@ -1,9 +1,9 @@
 /**
- * The nodes of one other region by their offers: which of them answers for each placement group.
- * One stays the source until it gives the group up or falls silent. Two that offer it at once would
- * else take turns, and each turn compares all its shards.
+ * Tracks, from their offers, which node of another region is the source of each placement group. A
+ * node stays the source until it gives the group up or falls silent. Otherwise two nodes that both
+ * offer it would alternate, and each switch compares all its shards.
  *
- *   silent --an offer--> linked --none for three beats--> silent
+ *   silent --an offer--> linked --none for three heartbeats--> silent
  *      `--an offer with other shards, or from a time far ahead--> refused (SPEC R55, R56)
  */
 import * as v from '../../engine/checks/schema.js'
@@ -11,15 +11,15 @@ import { intervals } from '../../engine/timing.js'
 import { historyWithin, SPLIT } from '../../engine/topology/generations.js'
 import { firstShards, type TopologyShape } from '../../engine/topology/topology.js'
 import type { CacheContext } from '../contexts.js'
-import { shaped } from '../sketch/round-bytes.js'
+import { decodeOrRefuse } from '../sketch/round-bytes.js'
 import { decodeChangedShards, hasShape, RegionOffer, type ChangedShard,
   type RegionShape } from './region-protocol.js'
 
-const SILENT_BEATS = 3
+const SILENT_HEARTBEATS = 3
 
 export interface RegionSource {
   readonly life: number
-  /** Of its latest offer. */
+  /** The number of its latest offer. */
   readonly number: number
   readonly bits: Uint8Array
   readonly history: string
@@ -27,7 +27,7 @@ export interface RegionSource {
   readonly silentAtMs: number
 }
 
-export interface HeardOffer extends RegionSource {
+export interface ReceivedOffer extends RegionSource {
   readonly changes: readonly ChangedShard[]
 }
 
@@ -37,44 +37,44 @@ export type RegionLinkState =
 
 export class RegionSources {
   readonly #context: CacheContext
-  readonly #byLife = new Map<number, RegionSource>()
-  readonly #lifeOfGroup = new Map<number, number>()
+  readonly #byIncarnation = new Map<number, RegionSource>()
+  readonly #incarnationOfGroup = new Map<number, number>()
   #refused: { readonly detail: string, readonly untilMs: number } | undefined
 
   constructor (context: CacheContext, readonly region: string) {
     this.#context = context
   }
 
-  /** @returns null where it is refused. @throws EnvelopeError */
-  hear (value: unknown): HeardOffer | null {
+  /** Handles an offer. @returns null if it is refused. @throws EnvelopeError */
+  hear (value: unknown): ReceivedOffer | null {
     const { topology: { shape, history }, limits, ports } = this.#context
-    const [life, number, theirs, nowMs, beatMs, bits, changes] = shaped(
+    const [life, number, theirs, nowMs, heartbeatMs, bits, changes] = decodeOrRefuse(
       'a change notification',
       () => v.parse(RegionOffer, value)
     )
     const silentAtMs = ports.clock.monotonicMs() +
-      SILENT_BEATS * Math.min(beatMs, intervals.maxRegionBeatMs)
+      SILENT_HEARTBEATS * Math.min(heartbeatMs, intervals.maxRegionBeatMs)
     const detail = hasShape(shape, theirs)
       ? this.refusalOfTime(nowMs)
       : this.#refusalOfShape(shape, theirs)
     if (detail !== undefined) {
       this.#refused = { detail, untilMs: silentAtMs }
-      this.#byLife.delete(life)
+      this.#byIncarnation.delete(life)
       return null
     }
     const own = bits.slice(0, Math.ceil(shape.groups / 8))
     const source = { life, number, silentAtMs, history, bits: own }
     const offer = { ...source, changes: decodeChangedShards(changes, limits) }
-    const known = this.#byLife.get(life)
-    if (known === undefined && this.#byLife.size >= limits.maxMembers) return null
-    if (known === undefined || known.number < number) this.#byLife.set(life, source)
+    const known = this.#byIncarnation.get(life)
+    if (known === undefined && this.#byIncarnation.size >= limits.maxMembers) return null
+    if (known === undefined || known.number < number) this.#byIncarnation.set(life, source)
     return offer
   }
 
-  /** @throws EnvelopeError on a history that cannot be */
+  /** @throws EnvelopeError if the history is invalid */
   #refusalOfShape (here: TopologyShape, [shards, groups, history]: RegionShape): string {
     const [{ cache, limits }, { region }] = [this.#context, this]
-    shaped('a change notification', () => v.parse(v.nullable(historyWithin(limits)), history))
+    decodeOrRefuse('a change notification', () => v.parse(v.nullable(historyWithin(limits)), history))
     const first = firstShards({ shards, history: history ?? undefined })
     const [ours, theirs] = [here.history ?? '', history ?? '']
     if (first !== firstShards(here) || groups !== here.groups) {
@@ -103,9 +103,9 @@ export class RegionSources {
   }
 
   /**
-   * A region whose time is far ahead unsets what has yet to expire, and its writes beat all others.
-   * A message that is late only makes it seem behind.
-   * @returns the reason in words; undefined where its time will do
+   * Refuses a region whose time is far ahead: it would expire fields early, and its writes would
+   * beat all others. A delayed message only makes a region seem behind.
+   * @returns the reason, or undefined if its time is acceptable
    */
   refusalOfTime (nowMs: number): string | undefined {
     const { membership, limits: { maxFutureMs } } = this.#context
@@ -121,29 +121,29 @@ export class RegionSources {
     const offers = (source: RegionSource | undefined): boolean =>
       source?.history === topology.history && source.silentAtMs > nowMs &&
       ((source.bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
-    const last = this.#byLife.get(this.#lifeOfGroup.get(group) ?? -1)
+    const last = this.#byIncarnation.get(this.#incarnationOfGroup.get(group) ?? -1)
     if (offers(last)) return last
-    for (const source of this.#byLife.values()) {
+    for (const source of this.#byIncarnation.values()) {
       if (!offers(source)) continue
-      this.#lifeOfGroup.set(group, source.life)
+      this.#incarnationOfGroup.set(group, source.life)
       return source
     }
     return undefined
   }
 
-  has (life: number): boolean {
-    return this.#byLife.has(life)
+  has (incarnation: number): boolean {
+    return this.#byIncarnation.has(incarnation)
   }
 
   /** Forgets the nodes that have fallen silent. */
   look (): RegionLinkState {
     const nowMs = this.#context.ports.clock.monotonicMs()
-    for (const { life, silentAtMs } of this.#byLife.values()) {
-      if (silentAtMs <= nowMs) this.#byLife.delete(life)
+    for (const { life, silentAtMs } of this.#byIncarnation.values()) {
+      if (silentAtMs <= nowMs) this.#byIncarnation.delete(life)
     }
     if (this.#refused !== undefined && this.#refused.untilMs > nowMs) {
       return { state: 'refused', detail: this.#refused.detail }
     }
-    return { state: this.#byLife.size > 0 ? 'linked' : 'silent' }
+    return { state: this.#byIncarnation.size > 0 ? 'linked' : 'silent' }
   }
 }

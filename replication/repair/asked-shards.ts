@@ -1,30 +1,31 @@
 /**
- * The syncing and stale shards for which a question is on its way. A diff is made for the state
- * vector in the question, so holders that are asked at once would each send all that the shard
- * lacks. That is the rule after a cut, and under load: each holder has its gap repaired beside the
- * fetch.
+ * Locks on the syncing and stale shards that have a request in flight. A diff is computed from the
+ * state vector in the request, so replicas that are asked concurrently would each send all that the
+ * shard lacks. That is common after a partition and under load, when gaps are repaired from each
+ * replica while the fetch runs.
  *
- *   free --asked of one holder--> taken --its answer is merged, or none came in time--> free
+ *   free --requested from one replica--> taken --reply merged, or timeout--> free
  *
- * The next holder is asked with the state vector that the first one has left, and sends the rest.
+ * The next replica is asked with the updated state vector, and sends only the remainder.
  *
- *   invariants   an open question keeps a shard for timing.requestTimeoutMs at most. A silent
- *                holder costs the others that once, and a slow one with each of its answers
+ * An unanswered request holds a shard for at most timing.requestTimeoutMs. A silent replica delays
+ * the others by that much once, and a slow one with each of its replies.
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { CacheContext } from '../contexts.js'
 import type { Phase } from '../membership/phase-names.js'
-import { isPlaced, type Whereabouts } from '../places/nearness.js'
+import { hasLocality, type Locality } from '../places/nearness.js'
 
 /**
- * A proven holder or a stray waits for no silent holder: writes may depend on it. Turns cost a
- * reunion about two trips, which is worth it where its bytes may cross zones or hosts.
+ * Whether fetches lock the shard. An in-sync or stray replica never waits for a silent peer,
+ * because writes may depend on it. Locking costs a resync about two round trips, which pays off if
+ * its bytes may cross zones or hosts.
  */
-export function takesTurns (phase: Phase | undefined, self: Whereabouts): boolean {
-  return phase === 'syncing' || (phase === 'stale' && isPlaced(self))
+export function locksShards (phase: Phase | undefined, self: Locality): boolean {
+  return phase === 'syncing' || (phase === 'stale' && hasLocality(self))
 }
 
-export class AskedShards {
+export class ShardFetchLocks {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
   readonly #taken = new Map<number, Promise<void>>()
 
@@ -36,15 +37,18 @@ export class AskedShards {
     return this.#taken.has(shard)
   }
 
-  /** Resolves when one of these shards was let go of. Another question may have taken it since. */
+  /**
+   * Resolves when one of these shards is released. Another request may have taken it again by then.
+   */
   async freed (shards: readonly number[]): Promise<void> {
     await Promise.race(new Set(shards.map(shard => this.#taken.get(shard) ?? Promise.resolve())))
   }
 
   /**
-   * @param shards free ones
-   * @param work the question for them, and the merge of its answer
-   * @param isAnswered from then on the time is this node's own: a second answer would add to it
+   * @param shards must be free
+   * @param work the request for them, and the merge of its reply
+   * @param isAnswered whether the reply has arrived. The lock then outlasts the timeout: the delay
+   *   is this node's own, and a second reply would add to it
    */
   take (shards: readonly number[], work: Promise<unknown>, isAnswered: () => boolean): void {
     if (shards.length === 0) return

@@ -1,7 +1,6 @@
 /**
- * Compares the heartbeats of a peer with what this node has. A batch that got lost is asked for
- * again, a difference that stands still is repaired, and a confirmation that got lost is made up
- * for.
+ * Compares the heartbeats of a peer with the local state. This requests lost batches again, repairs
+ * differences that persist, and makes up for lost confirmations.
  */
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Acks } from '../deltas/acks.js'
@@ -12,10 +11,10 @@ import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Member } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
-import type { NamedShards } from '../peers/named-shards.js'
-import type { Repairs } from './repairs.js'
+import type { OfferedShards } from '../peers/named-shards.js'
+import type { RepairScheduler } from './repairs.js'
 
-export interface BeatComparisonParts {
+export interface HeartbeatComparisonParts {
   readonly shards: Pick<ShardSet, 'loggedRoot' | 'cursorRoot' | 'cursors'>
   readonly peers: Pick<CachePeers, 'cacheOf'>
   readonly held: Pick<HeldGroups, 'has'>
@@ -23,26 +22,26 @@ export interface BeatComparisonParts {
   readonly outbox: Pick<Outbox, 'sequence'>
   readonly acks: Pick<Acks, 'confirm' | 'waiting' | 'review'>
   readonly digests: Pick<DigestWatch, 'differs'>
-  readonly named: Pick<NamedShards, 'of'>
-  readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'heard' | 'isMoving' | 'isNeedless'>
+  readonly named: Pick<OfferedShards, 'of'>
+  readonly repairs: Pick<RepairScheduler, 'missing' | 'differing' | 'heard' | 'isMoving' | 'skipsRepair'>
   readonly flushes: Pick<FlushSchedule, 'soon'>
 }
 
-export class BeatComparison {
-  readonly #parts: BeatComparisonParts
+export class HeartbeatComparison {
+  readonly #parts: HeartbeatComparisonParts
 
-  constructor (parts: BeatComparisonParts) {
+  constructor (parts: HeartbeatComparisonParts) {
     this.#parts = parts
   }
 
-  /** Takes a heartbeat of a peer that runs this cache. */
+  /** Handles a heartbeat of a peer that runs this cache. */
   heard (member: Member): void {
     const { inbox, repairs, acks, flushes } = this.#parts
     for (const group of inbox.heard(member)) repairs.missing(member.id, group)
     this.#compare(member)
     repairs.heard(member.id)
-    acks.review() // the peer may have given a group up
-    if (acks.waiting > 0) flushes.soon() // confirmations are asked for again that got lost
+    acks.review() // the peer may have dropped a group
+    if (acks.waiting > 0) flushes.soon() // the flush requests lost confirmations again
   }
 
   /** Compares the digests in a heartbeat with those of the groups held here. */
@@ -52,12 +51,13 @@ export class BeatComparison {
     for (const [group, theirs] of theirHeld) {
       if (!held.has(group)) continue
       const root = shards.loggedRoot(group)
-      // The peer has all that is here. Its confirmation may have been lost on the way, and is sent
-      // only once. One that is about to end has to say so itself: it may have given its name up.
+      // The peer has stored all that is here, so count this as a confirmation: the real one is sent
+      // only once and may have been lost. A draining peer must confirm explicitly, because it may
+      // have lost its name to another process.
       if (isStored && theirs.root === root && member.weight > 0) {
         acks.confirm(member.id, group, outbox.sequence(group))
       }
-      const differs = !repairs.isMoving(group) && !repairs.isNeedless(group) &&
+      const differs = !repairs.isMoving(group) && !repairs.skipsRepair(group) &&
         shards.cursors.isRead(group) &&
         digests.differs(member.id, group, theirs, root, shards.cursorRoot(group))
       const isNamed = named.of(member.id, group).length > 0

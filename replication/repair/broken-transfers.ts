@@ -1,27 +1,27 @@
 /**
- * Transfers that broke off, or that the last life of the node had not finished. The next fetch of
- * the shard goes on with one, from whichever holder (SPEC R31).
+ * Transfers that were interrupted, or that the previous incarnation of the node did not finish. The
+ * next fetch of the shard resumes one, from any replica (SPEC R31).
  *
- *   invariants   each is kept for intervals.brokenTransferMs, and while its fetch waits for its
- *                turn; limits.maxBrokenTransfers at most
+ * Each is kept for intervals.brokenTransferMs, and for as long as its fetch is queued. At most
+ * limits.maxBrokenTransfers are kept.
  */
 import { covers, type StateVector } from '../../engine/base/state-vector.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import type { KeptTransfer, TransfersContext } from './kept-transfer.js'
+import type { ResumableTransfer, TransfersContext } from './kept-transfer.js'
 
-export class BrokenTransfers {
+export class InterruptedTransfers {
   readonly #context: TransfersContext
   readonly #isAwaited: (shard: number) => boolean
   /** The oldest first. */
-  readonly #timers = new Map<KeptTransfer, Timer>()
+  readonly #timers = new Map<ResumableTransfer, Timer>()
 
   constructor (context: TransfersContext, isAwaited: (shard: number) => boolean = () => false) {
     this.#isAwaited = isAwaited
     this.#context = context
   }
 
-  keep (kept: KeptTransfer): void {
+  keep (kept: ResumableTransfer): void {
     const { limits, ports: { timers } } = this.#context
     const expire = (): void =>
       this.#isAwaited(kept.shard) ? this.keep(kept) : this.#take(kept).end()
@@ -30,25 +30,28 @@ export class BrokenTransfers {
     if (this.#timers.size > limits.maxBrokenTransfers) this.#take(oldest).end()
   }
 
-  /** Takes out the one of a shard that has come furthest. The shard may have been dropped since. */
-  take (shard: number, known: StateVector): KeptTransfer | undefined {
+  /**
+   * Removes and returns the most advanced transfer of a shard. It first discards those that no
+   * longer fit, because the shard may have been dropped since.
+   */
+  take (shard: number, known: StateVector): ResumableTransfer | undefined {
     this.forget(each => each.shard === shard && !covers(known, each.incoming.since))
     const [kept] = [...this.#timers.keys()].filter(each => each.shard === shard)
       .sort((a, b) => b.incoming.blockBytes - a.incoming.blockBytes)
     return kept && this.#take(kept)
   }
 
-  forget (isMeant: (kept: KeptTransfer) => boolean): void {
-    for (const kept of this.#timers.keys()) if (isMeant(kept)) this.#take(kept).end()
+  forget (matches: (kept: ResumableTransfer) => boolean): void {
+    for (const kept of this.#timers.keys()) if (matches(kept)) this.#take(kept).end()
   }
 
-  #take (kept: KeptTransfer): KeptTransfer {
+  #take (kept: ResumableTransfer): ResumableTransfer {
     this.#timers.get(kept)?.cancel()
     this.#timers.delete(kept)
     return kept
   }
 
-  /** Their journals stay, for the next life. */
+  /** Keeps their journals, for the next incarnation. */
   close (): void {
     for (const kept of this.#timers.keys()) this.#take(kept)
   }

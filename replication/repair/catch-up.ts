@@ -1,28 +1,28 @@
 /**
- * Makes placement groups whole that were fetched while their holders went on. A delta that arrives
- * before the entries that it follows is refused, and so are those behind it, whichever holder sent
- * them. A group has all that was acknowledged once no batch is missing that a holder was heard to
- * have published.
+ * Catch-up: completes placement groups that were fetched while their replicas kept taking writes. A
+ * delta that arrives before the entries that it depends on is rejected, and so are the deltas after
+ * it, whichever replica sent them. A group has all acknowledged writes once it lacks no batch that
+ * a replica is known to have published.
  *
- *   fetched --> is a batch of any holder missing? --no--> whole
+ *   fetched --> is a batch of any replica missing? --no--> complete
  *                    ^                    | yes
- *                    +----- asked for ----+      at most limits.maxCatchUpRounds times
+ *                    +----- requested ----+      at most limits.maxCatchUpRounds times
  */
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
 import type { CachePeers } from '../groups/cache-peers.js'
-import type { RepairRest } from './repair-rest.js'
-import type { Repairs } from './repairs.js'
+import type { RepairBackoff } from './repair-rest.js'
+import type { RepairScheduler } from './repairs.js'
 
 export interface CatchUpParts {
   readonly peers: CachePeers
   readonly inbox: Pick<Inbox, 'missing'>
-  readonly repairs: Pick<Repairs, 'now'>
-  readonly rest: Pick<RepairRest, 'groupRests'>
+  readonly repairs: Pick<RepairScheduler, 'now'>
+  readonly rest: Pick<RepairBackoff, 'isGroupInBackoff'>
 }
 
-/** Fetches groups from where they came. @returns those that were fetched */
+/** Fetches groups again from their original source. @returns the groups that were fetched */
 export type FetchAgain = (groups: readonly number[]) => Promise<readonly number[]>
 
 export class CatchUp {
@@ -35,15 +35,15 @@ export class CatchUp {
   }
 
   /**
-   * @param isPatient whether a group goes on waiting for a holder that does not answer
-   * @param failed hears why a holder did not
-   * @param fetchAgain for groups that wait no longer: the wait took seconds, and others have what
-   *   the holder published meanwhile. Default: there is no other to ask
-   * @returns the groups that are whole
+   * @param keepsWaiting whether a group keeps waiting for a replica that does not reply
+   * @param failed called with the error of a replica that did not reply
+   * @param fetchAgain called for the groups that stop waiting. The wait took seconds, and other
+   *   replicas have what the silent one published meanwhile. Default: there is no other source
+   * @returns the groups that are complete
    */
   async whole (
     groups: readonly number[],
-    isPatient: (group: number) => boolean,
+    keepsWaiting: (group: number) => boolean,
     failed: (peer: string, error: unknown) => void,
     fetchAgain: FetchAgain = some => Promise.resolve(some)
   ): Promise<Set<number>> {
@@ -57,13 +57,13 @@ export class CatchUp {
     for (let round = 0; round < maxCatchUpRounds; round++) {
       const asked = [...this.#behind(groups)].filter(([peer]) => !silent.has(peer))
       if (asked.length === 0) break
-      for (const some of piecesOf(asked, maxPeersAtOnce)) await Promise.all(some.map(ask))
+      for (const some of chunksOf(asked, maxPeersAtOnce)) await Promise.all(some.map(ask))
     }
     const whole = new Set(groups)
     const lacking = new Set<number>()
     for (const [peer, some] of this.#behind(groups)) {
       for (const group of some) {
-        if (!silent.has(peer) || isPatient(group)) whole.delete(group)
+        if (!silent.has(peer) || keepsWaiting(group)) whole.delete(group)
         else lacking.add(group)
       }
     }
@@ -73,13 +73,15 @@ export class CatchUp {
     return whole
   }
 
-  /** By holder: the groups of which it has published more than is here, as far as was heard. */
+  /**
+   * By replica, the groups in which it is known to have published batches that are missing here.
+   */
   #behind (groups: readonly number[]): Map<string, number[]> {
-    const { peers, inbox, rest } = this.#parts
+    const { peers, inbox, rest: backoff } = this.#parts
     const behind = new Map<string, number[]>()
     for (const peer of peers.all()) {
       const some = groups.filter(group =>
-        peers.groupAt(peer, group) !== undefined && !rest.groupRests(peer.id, group) &&
+        peers.groupAt(peer, group) !== undefined && !backoff.isGroupInBackoff(peer.id, group) &&
         inbox.missing(peer.id, peer.incarnation, group).state !== 'none'
       )
       if (some.length > 0) behind.set(peer.id, some)

@@ -1,7 +1,7 @@
 /**
- * The second trip of an exchange: asks a peer for the diffs above our state vectors, and merges
- * them. It asks again while some did not fit into the answer. Those that are too large for any
- * answer come last, in blocks (transfers.ts): no large shard holds up the small ones.
+ * The second round trip of an exchange: requests the diffs above the local state vectors and merges
+ * them. It asks again for shards that did not fit into the reply. Diffs that are too large for any
+ * reply are fetched last, in blocks (transfers.ts), so that no large shard delays the small ones.
  */
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
@@ -10,75 +10,78 @@ import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Steps } from '../../engine/steps.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
-import { StorePace } from '../../storage/write-behind/store-pace.js'
+import { StoreBackpressure } from '../../storage/write-behind/store-pace.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { asManyAsFit, splitIntoRequests } from '../messages/shard-lists.js'
 import { BYTES_OF } from '../peers/answer-bytes.js'
-import type { NamedShards } from '../peers/named-shards.js'
-import type { AskedVectors } from '../peers/packed-diffs.js'
-import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
+import type { OfferedShards } from '../peers/named-shards.js'
+import type { RequestedVectors } from '../peers/packed-diffs.js'
+import { isUnreachable, type PeerClient } from '../peers/peer-client.js'
 import type { DiffsAnswer, ShardBlocks } from '../peers/peer-protocol.js'
-import type { SketchTrips } from '../rounds/sketch-trips.js'
-import type { RepairTally } from '../rounds/repair-tally.js'
-import { applyDiff, applyInPieces, retireAsSender, type FetchedDiff } from './apply-diff.js'
-import { AskedShards, takesTurns } from './asked-shards.js'
+import type { SketchRoundTrips } from '../rounds/sketch-trips.js'
+import type { RepairCounters } from '../rounds/repair-tally.js'
+import { applyDiff, applyInChunks, retireAsSender, type FetchedDiff } from './apply-diff.js'
+import { ShardFetchLocks, locksShards } from './asked-shards.js'
 import type { ShardsLeft } from './fetch-progress.js'
 import { LargeDiffs } from './large-diffs.js'
-import type { RepairRest } from './repair-rest.js'
+import type { RepairBackoff } from './repair-rest.js'
 import type { Transfers } from './transfers.js'
 
 export interface DiffFetchParts {
   readonly client: PeerClient
-  readonly trips: Pick<SketchTrips, 'compare' | 'diffs'>
-  readonly tally: Pick<RepairTally, 'spent' | 'round'>
+  readonly roundTrips: Pick<SketchRoundTrips, 'compare' | 'diffs'>
+  readonly tally: Pick<RepairCounters, 'spent' | 'round'>
   readonly shards: ShardSet
   readonly held: HeldGroups
-  readonly rest: RepairRest
-  readonly named: NamedShards
-  /** Hears of each shard that has taken entries from a peer, for the votes of the scrub. */
+  readonly rest: RepairBackoff
+  readonly named: OfferedShards
+  /** Records each shard that has merged entries from a peer, for the scrub's vote. */
   readonly sources?: { add(shard: number, peer: string): void }
   readonly transfers: Transfers
   readonly persister: Pick<Persister, 'unstoredBytes' | 'synced'>
 }
 
-/** A fetch keeps them up to date, so they are known also where it fails. */
-export interface FetchGains {
-  /** The shards that were given something new. */
+/** Updated while a fetch runs, so that the results are known even if it fails. */
+export interface FetchTotals {
+  /** The shards that received something new. */
   readonly merged: number[]
-  /** Of the entries that were new. */
+  /** The size of the new entries. */
   entryBytes: number
 }
 
-interface DiffOrder {
-  readonly peer: NodeLife
+interface DiffRequest {
+  readonly peer: NodeIncarnation
   readonly wanted: readonly number[]
-  /** The answer to the first question, where it came with the round. */
+  /** The reply to the first request, if it came with the round. */
   readonly came: DiffsAnswer | undefined
   readonly left: ShardsLeft
-  readonly gains: FetchGains
-  /** As Exchange.exchange has it. */
-  readonly putOff: Set<number> | undefined
+  readonly gains: FetchTotals
+  /** See Exchange.exchange. */
+  readonly postponed: Set<number> | undefined
 }
 
-/** A shard that did not fit is asked for again, with its vector: so few more are asked for. */
+/**
+ * A shard that did not fit must be requested again with its vector, so a request names only a few
+ * times as many shards as fitted into the last reply.
+ */
 const PAGE_GROWTH = 4
-const LEAST_PAGE_SHARDS = 64
+const MIN_PAGE_SHARDS = 64
 
-interface Fetched {
+interface FetchResult {
   readonly bytes: number
   readonly failed: Set<number>
   readonly refused: Set<number>
-  /** Groups that were left out, in whole or in part: they went back to their owners. */
+  /** Groups that were skipped, in whole or in part, because they went back to their owners. */
   readonly givenBack: Set<number>
-  /** Groups in which the peer was not proven when it answered. */
+  /** Groups in which the peer was not in sync when it replied. */
   readonly unproven: Set<number>
   /**
-   * Groups in which the peer may still have what was deleted: it is told to fetch from here first.
+   * Groups in which the peer may still have deleted records. It is asked to fetch from here first.
    */
   readonly below: Set<number>
-  /** Of the first transfer that failed for a reason of its own shard. */
+  /** The error of the first transfer that failed because of its own shard. */
   readonly failure: Error | undefined
 }
 
@@ -91,13 +94,13 @@ export function hasNothingOf (
 }
 
 /**
- * Another shard would be opened and stored, also one that the cache does not have. Another rest
- * would be asked for without end.
- * @throws EnvelopeError where the answer names a shard that was not asked for, or a rest twice
+ * Rejects a reply about shards that were not requested. Such a shard would be opened and stored
+ * even if the cache does not have it, and a wrong entry in `rest` would be requested for ever.
+ * @throws EnvelopeError if the reply names a shard that was not requested, or one twice in `rest`
  */
 function assertAsked (
-  peer: NodeLife,
-  page: AskedVectors,
+  peer: NodeIncarnation,
+  page: RequestedVectors,
   { diffs, rest, tooLarge }: DiffsAnswer
 ): void {
   const asked = new Set(page.map(([shard]) => shard))
@@ -113,31 +116,31 @@ function assertAsked (
 export class DiffFetch {
   readonly #context: CacheContext
   readonly #parts: DiffFetchParts
-  readonly #asked: AskedShards
+  readonly #asked: ShardFetchLocks
   #closed = false
 
   constructor (context: CacheContext, parts: DiffFetchParts) {
     this.#context = context
     this.#parts = parts
-    this.#asked = new AskedShards(context)
+    this.#asked = new ShardFetchLocks(context)
   }
 
   /**
-   * Merges diffs of these shards, in as many requests as that takes.
-   * @returns also the groups where one was not merged, or which the peer has given up; in those of
-   *   `refused` it was refused, now or a short while ago
+   * Fetches and merges the diffs of these shards, in as many requests as needed.
+   * @returns among other things, `failed`: the groups with a diff that was not merged, or that the
+   *   peer has dropped; and `refused`: the groups with a diff that was rejected, now or recently
    */
-  async fetch ({ peer, wanted, came, left, gains, putOff }: DiffOrder): Promise<Fetched> {
-    const { client, trips, tally, shards, held, rest, transfers, persister } = this.#parts
+  async fetch ({ peer, wanted, came, left, gains, postponed }: DiffRequest): Promise<FetchResult> {
+    const { client, roundTrips, tally, shards, held, rest, transfers, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
     const unproven = new Set<number>()
     const below: number[] = []
-    const isAwake = (shard: number): boolean => !rest.shardRests(peer.id, shard)
+    const isDue = (shard: number): boolean => !rest.isShardInBackoff(peer.id, shard)
     const refused = new Set(
-      wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
+      wanted.filter(shard => !isDue(shard)).map(shard => topology.groupOf(shard))
     )
-    const pace = new StorePace(this.#context, persister)
+    const pace = new StoreBackpressure(this.#context, persister)
     const large = new LargeDiffs()
     let failure: Error | undefined
     const givenBack = new Set<number>()
@@ -173,25 +176,25 @@ export class DiffFetch {
     let answered: unknown
     /** @returns the shards that did not fit into the answer */
     const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
-      const roomBytes = client.roomAt(peer)
+      const capacityBytes = client.replyBytesFor(peer)
       const { diffs, rest: unsent, ...now } = answered === undefined && came !== undefined
         ? came
-        : await trips.diffs(peer, page)
+        : await roundTrips.diffs(peer, page)
       assertAsked(peer, page, { diffs, rest: unsent, ...now })
       answered = page
       for (const group of now.gone) failed.add(group)
       for (const [shard, size] of now.tooLarge) {
-        shards.births.fallBehind(shard)
-        if (putOff && size > client.promptBytesAt(peer)) putOff.add(topology.groupOf(shard))
-        else large.add(shard, Math.max(size, roomBytes))
+        shards.materializer.fallBehind(shard)
+        if (postponed && size > client.promptBytesAt(peer)) postponed.add(topology.groupOf(shard))
+        else large.add(shard, Math.max(size, capacityBytes))
       }
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
       for (const { shard } of diffs) {
         unmerged.add(shard)
-        shards.births.fallBehind(shard)
+        shards.materializer.fallBehind(shard)
       }
-      await applyInPieces({ ...this.#context, shards, isClosed }, diffs, merge)
+      await applyInChunks({ ...this.#context, shards, isClosed }, diffs, merge)
       for (const shard of isClosed() ? unmerged : []) failed.add(topology.groupOf(shard))
       return unsent
     }
@@ -211,18 +214,19 @@ export class DiffFetch {
       const outcome = await (shards.isOversize(shard) ? fetch() : shards.during(shard, fetch))
         .catch(
           (error: unknown) => {
-            if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
+            // every other shard would time out too
+            if (isUnreachable(error) || error instanceof TimeoutError) throw error
             failure ??= asError(error)
           }
         )
       if (outcome === 'waited') waiting.push(shard)
       else if (outcome !== 'fetched') failed.add(group)
     }
-    let waiting = wanted.filter(isAwake)
+    let waiting = wanted.filter(isDue)
     while ((waiting = waiting.filter(isWanted)).length + large.size > 0 && !this.#closed) {
       left.shards = waiting.length + large.size
       if (pace.isAhead) await pace.wait()
-      if (waiting.length === 0) waiting = large.takeFitting(client.roomAt(peer))
+      if (waiting.length === 0) waiting = large.takeFitting(client.replyBytesFor(peer))
       if (waiting.length === 0) {
         await transfer(large.takeFirst())
         continue
@@ -235,10 +239,10 @@ export class DiffFetch {
       }
       const page = asManyAsFit(this.#vectors(free.slice(0, pageShards)), limits)
       const merging = mergePage(page)
-      const isInTurn = (shard: number): boolean =>
-        takesTurns(held.phase(topology.groupOf(shard)), this.#context.self)
+      const needsLock = (shard: number): boolean =>
+        locksShards(held.phase(topology.groupOf(shard)), this.#context.self)
       this.#asked.take(
-        free.slice(0, page.length).filter(isInTurn),
+        free.slice(0, page.length).filter(needsLock),
         merging,
         () => answered === page
       )
@@ -246,41 +250,40 @@ export class DiffFetch {
       if (unsent.length === page.length) {
         throw new Error(`${peer.id} sent none of the ${unsent.length} requested shards`)
       }
-      pageShards = Math.max(LEAST_PAGE_SHARDS, PAGE_GROWTH * (page.length - unsent.length))
+      pageShards = Math.max(MIN_PAGE_SHARDS, PAGE_GROWTH * (page.length - unsent.length))
       waiting = unsent.concat(free.slice(page.length), taken)
     }
-    for (const shard of [...waiting, ...large.all]) failed.add(topology.groupOf(shard)) // closed
+    // left over only after close
+    for (const shard of [...waiting, ...large.all]) failed.add(topology.groupOf(shard))
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
     return { bytes, failed, refused, givenBack, unproven, below: groupsBelow, failure }
   }
 
   /**
-   * A short cut gives a node more groups, and takes them back before they are fetched. To go on
-   * would take seconds from the reunion, and leave a copy that has to be handed over. A stray that
-   * has something goes on: below the floor of its owners it could not give them that.
+   * Whether to stop fetching a group that has gone back to its owners. A short partition assigns a
+   * node more groups, and takes them back before they are fetched. Continuing would delay the
+   * resync by seconds, and leave a copy that must be handed over. A stray replica that has data
+   * does continue: while it is below the GC horizon of the owners, it cannot give them that data.
    */
   #isGivenBack (peer: string, group: number): boolean {
     const { held, named, shards } = this.#parts
     const phase = held.phase(group)
     if (phase === undefined) return true
-    if (phase === 'stale') return named.of(peer, group).length === 0 && held.passesOver(group)
+    if (phase === 'stale') return named.of(peer, group).length === 0 && held.skipsResync(group)
     return phase === 'stray' && named.of(peer, group).length === 0 &&
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }
 
-  /**
-   * Asks the peer to fetch these shards from here. Where that fails, the next exchange asks
-   * again.
-   */
-  async #offer (peer: NodeLife, offered: readonly number[]): Promise<void> {
+  /** Asks the peer to fetch these shards from here. If that fails, the next exchange asks again. */
+  async #offer (peer: NodeIncarnation, offered: readonly number[]): Promise<void> {
     const { self, limits } = this.#context
-    for (const shards of questionsOf([...this.#vectors(offered)], limits)) {
+    for (const shards of splitIntoRequests([...this.#vectors(offered)], limits)) {
       await this.#parts.client.ask(peer, 'takes', { from: self.id, shards }).catch(() => {})
     }
   }
 
-  /** All that was seen here of these shards. */
+  /** The local state vectors of these shards. */
   *#vectors (shards: readonly number[]): Generator<[shard: number, known: Uint8Array]> {
     for (const shard of shards) yield [shard, encodeStateVector(this.#parts.shards.known(shard))]
   }

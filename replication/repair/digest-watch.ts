@@ -1,31 +1,34 @@
 /**
  * Decides when a difference between two replicas is worth an exchange. Under load their digests
- * nearly always differ, because deltas are on their way.
+ * nearly always differ, because deltas are in flight.
  *
- *   stands still              no delta will mend it: repaired after intervals.stillBeats
- *   keeps moving              deltas may mend it: repaired after intervals.movingBeats all the same
- *   is as a repair left it    the peer lacks something, or this node cannot take what the peer has:
- *                             repaired again after intervals.movingBeats
- *   is on this side only      the peer's root is the last one that both had. The peer will ask, and
- *                             this node does after intervals.movingBeats
+ *   the difference           what it means                      heartbeats until repair
+ *   does not change          no delta will fix it               intervals.stillBeats
+ *   keeps changing           deltas may fix it                  intervals.movingBeats
+ *   survived a repair        the peer lacks something, or       intervals.movingBeats
+ *                            this node rejects its data
+ *   is only on this side     the peer has the last common       intervals.movingBeats
+ *                            root, and will ask by itself
  */
 import { intervals } from '../../engine/timing.js'
 import type { HeldGroup } from '../membership/heartbeat.js'
 
-interface Seen {
+interface DifferenceState {
   readonly difference: string
   readonly still: number
   readonly moving: number
-  /** The difference that the last repair was meant to end; null when none was, or it failed. */
+  /**
+   * The difference that the last repair should have fixed. Null if there was none, or it failed.
+   */
   readonly repaired: string | null
 }
 
 export class DigestWatch {
-  readonly #seen = new Map<string, Map<number, Seen>>()
-  /** By peer and placement group, the last root that both had. This node has only gained since. */
+  readonly #seen = new Map<string, Map<number, DifferenceState>>()
+  /** By peer and placement group, the last root that both had. This node has lost nothing since. */
   readonly #agreed = new Map<string, Map<number, string>>()
 
-  /** Takes a peer's heartbeat for one group; true when the difference should be repaired now. */
+  /** Handles one group of a peer's heartbeat. @returns whether to repair the difference now */
   differs (
     peer: string,
     group: number,
@@ -34,7 +37,7 @@ export class DigestWatch {
     cursorRoot: string
   ): boolean {
     let groups = this.#seen.get(peer)
-    if (groups === undefined) this.#seen.set(peer, groups = new Map<number, Seen>())
+    if (groups === undefined) this.#seen.set(peer, groups = new Map<number, DifferenceState>())
     const agreed = this.#agreed.get(peer) ?? new Map<number, string>()
     if (theirs.root === root) this.#agreed.set(peer, agreed.set(group, root))
     if (theirs.root === root && theirs.cursorRoot === cursorRoot) {
@@ -56,13 +59,15 @@ export class DigestWatch {
     return true
   }
 
-  /** A repair with the peer failed: what differs is repaired as if it had not been tried. */
+  /**
+   * After a failed repair, the differences with the peer are treated as if it had not been tried.
+   */
   repairFailed (peer: string): void {
-    const groups = this.#seen.get(peer) ?? new Map<number, Seen>()
+    const groups = this.#seen.get(peer) ?? new Map<number, DifferenceState>()
     for (const [group, seen] of groups) groups.set(group, { ...seen, repaired: null })
   }
 
-  /** This node has lost something of a placement group, or all of it. */
+  /** Call it if this node has lost some or all of a placement group. */
   lost (group: number): void {
     for (const agreed of this.#agreed.values()) agreed.delete(group)
   }

@@ -13,10 +13,10 @@
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { isProven } from '../membership/phase-names.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { isInSync } from '../membership/phase-names.js'
 import type { RepairCause } from '../rounds/repair-tally.js'
-import { DiffFetch, type DiffFetchParts, type FetchGains } from './diff-fetch.js'
+import { DiffFetch, type DiffFetchParts, type FetchTotals } from './diff-fetch.js'
 import { FetchProgress } from './fetch-progress.js'
 import { MovingGroups } from './moving-groups.js'
 import { Transfers } from './transfers.js'
@@ -48,51 +48,51 @@ export class Exchange {
   }
 
   /**
-   * Afterwards everything that the peer had published of these groups before is merged here, except
-   * where one of its updates was refused. Groups that rest are left out, and so are those that
-   * have gone back to their owners, also half-way.
-   * @param fetched hears of each group that the peer holds and of which everything was merged, as
-   *   soon as it was: what was fetched stays fetched where the rest fails. It is told whether the
-   *   peer had all that was acknowledged of the group, by its own word when it was asked: the
-   *   heartbeat by which it was chosen may have been an old one
-   * @param putOff is given the groups with a diff above PeerClient.promptBytesAt, which is not
-   *   fetched then. Default: all are fetched
-   * @returns how much came, in full answers (limits.maxDiffReplyBytes); it may be a fraction
-   * @throws UnavailableError when the peer has left; as PeerClient.ask does; in the end as
-   *   Transfers.fetch does
+   * Afterwards, everything that the peer had published in these groups before the call is merged
+   * here, unless an update was rejected. Groups in backoff are skipped, and so are groups that go
+   * back to their owners, even half-way.
+   * @param fetched called as soon as a group that the peer holds is fully merged, so that progress
+   *   survives a later failure. `wasInSync` says whether the peer had all acknowledged writes of
+   *   the group. It comes from the reply, because the heartbeat by which the peer was chosen may be
+   *   old
+   * @param postponed collects the groups with a diff above PeerClient.promptBytesAt, which is then
+   *   not fetched. By default all diffs are fetched
+   * @returns the amount received, in units of limits.maxDiffReplyBytes. It may be a fraction
+   * @throws UnavailableError if the peer has left; whatever PeerClient.ask throws; after all
+   *   groups, whatever Transfers.fetch has thrown
    */
   async exchange (
     peer: string,
     groups: readonly number[],
-    fetched: (group: number, wasProven: boolean) => void = () => {},
-    putOff?: Set<number>
+    fetched: (group: number, wasInSync: boolean) => void = () => {},
+    postponed?: Set<number>
   ): Promise<number> {
     const { cache, limits, topology, onEvent } = this.#context
-    const { client, shards, inbox, rest, named, trips, tally } = this.#parts
+    const { client, shards, inbox, rest, named, roundTrips, tally } = this.#parts
     const [asked, { history }] = [client.life(peer), topology]
     let [repaired, bytes] = [0, 0]
     let failure: Error | undefined
-    let open: readonly number[] = groups.filter(group => !rest.groupRests(peer, group))
+    let open: readonly number[] = groups.filter(group => !rest.isGroupInBackoff(peer, group))
     while (open.length > 0) {
-      shards.assertRoom()
+      shards.assertCapacity()
       const causes = new Map(open.map(group => [group, causeOf(this.#parts, asked, group)]))
-      const found = await trips.compare(asked, open)
+      const found = await roundTrips.compare(asked, open)
       open = found.left
       const offered = [...found.facts.keys()].flatMap(group => named.of(peer, group))
       const wanted = [...new Set([...found.shards, ...offered])]
       const came = wanted.length === found.shards.length ? found.diffs : undefined
-      const gains: FetchGains = { merged: [], entryBytes: 0 }
+      const gains: FetchTotals = { merged: [], entryBytes: 0 }
       const causeIn = (shard: number) => causes.get(topology.groupOf(shard)) ?? 'no-gap'
-      const { failed, refused, givenBack, unproven, below, ...rests } = await this.progress
-        .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, putOff }))
+      const { failed, refused, givenBack, unproven, below, ...outcome } = await this.progress
+        .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, postponed }))
         .finally(() => tally.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
       assertHistory(topology, history)
-      const isLeft = (group: number): boolean => givenBack.has(group) || putOff?.has(group) === true
+      const isLeft = (group: number): boolean => givenBack.has(group) || postponed?.has(group) === true
       named.fetched(peer, wanted.filter(shard => !isLeft(topology.groupOf(shard))))
       repaired += gains.merged.length
-      bytes += rests.bytes
-      failure ??= rests.failure
-      for (const [group, { sequence, isProven: wasProven }] of found.facts) {
+      bytes += outcome.bytes
+      failure ??= outcome.failure
+      for (const [group, { sequence, isProven: wasInSync }] of found.facts) {
         if (isLeft(group)) continue
         if (failed.has(group)) rest.failed(peer, group)
         else if (refused.has(group)) rest.begin(peer, group)
@@ -100,10 +100,10 @@ export class Exchange {
         else rest.fetched(peer, group)
         if (failed.has(group) || refused.has(group) || below.has(group)) continue
         inbox.caughtUp(peer, asked.incarnation, group, sequence)
-        if (wasProven) {
+        if (wasInSync) {
           this.transfers.broken.forget(({ shard }) => topology.groupOf(shard) === group)
         }
-        fetched(group, wasProven && !unproven.has(group))
+        fetched(group, wasInSync && !unproven.has(group))
       }
     }
     if (repaired > 0) onEvent({ type: 'digest-repaired', cache, node: peer, shards: repaired })
@@ -112,13 +112,14 @@ export class Exchange {
   }
 
   /**
-   * Whether what the peer has offered may be on its way. A refused diff is fetched again and
-   * again: under a limit of repair, or over a slow link, that work has no pause.
+   * Whether data that the peer has offered may be in transit. Groups whose fetches keep failing do
+   * not count: a rejected diff is fetched again and again, and under a rate limit or over a slow
+   * link that would look like constant progress.
    */
   isTakingFrom (peer: string): boolean {
     const { named, held, rest } = this.#parts
-    return this.progress.isAtWorkWith(peer) &&
-      named.groups(peer).some(group => held.has(group) && !rest.isInVain(peer, group))
+    return this.progress.hasLongFetchFrom(peer) &&
+      named.groups(peer).some(group => held.has(group) && !rest.keepsFailing(peer, group))
   }
 
   close (): void {
@@ -130,11 +131,11 @@ export class Exchange {
 /** Why a placement group may lack something that the peer has. */
 function causeOf (
   { held, inbox, named }: ExchangeParts,
-  peer: NodeLife,
+  peer: NodeIncarnation,
   group: number
 ): RepairCause {
   const phase = held.phase(group)
-  if (!isProven(phase)) return phase === 'stale' ? 'cut-off' : 'syncing'
+  if (!isInSync(phase)) return phase === 'stale' ? 'cut-off' : 'syncing'
   if (named.of(peer.id, group).length > 0) return 'offered'
   return inbox.missing(peer.id, peer.incarnation, group).state === 'none'
     ? 'no-gap'

@@ -1,18 +1,18 @@
-/** How far the fetches of a cache are, for its status: one that takes minutes is seen to move. */
+/** The progress of a cache's fetches, so that the status shows movement during a long one. */
 import type { PeerClient } from '../peers/peer-client.js'
-import type { RateFigures } from '../peers/rates/rated-questions.js'
+import type { RateLimitStats } from '../peers/rates/rated-questions.js'
 import type { TransferProgress, Transfers } from './transfers.js'
 
-/** A fetch keeps it up to date. */
+/** Updated by a running fetch. */
 export interface ShardsLeft {
   shards: number
 }
 
-export interface FetchFigures {
+export interface FetchStats {
   readonly fetchedBytes: number
   readonly shardsToFetch: number
   readonly transfers: TransferProgress[]
-  readonly repairLimits?: RateFigures
+  readonly repairLimits?: RateLimitStats
 }
 
 export class FetchProgress {
@@ -38,13 +38,13 @@ export class FetchProgress {
     }
   }
 
-  /** Whether a fetch from the peer goes on that may finish no shard for minutes. */
-  isAtWorkWith (peer: string): boolean {
+  /** Whether a fetch from the peer is running that may take minutes to finish any shard. */
+  hasLongFetchFrom (peer: string): boolean {
     return this.#client.rated?.hasWaiting(peer) === true ||
       this.#transfers.progress.some(({ node }) => node === peer)
   }
 
-  get figures (): FetchFigures {
+  get figures (): FetchStats {
     return {
       ...this.#client.rated && { repairLimits: { ...this.#client.rated.figures } },
       fetchedBytes: this.#client.fetchedBytes,

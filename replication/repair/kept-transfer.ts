@@ -1,7 +1,7 @@
 /**
- * All that has come of one transfer. Once it has lasted requestTimeoutMs, its answers go into the
- * store as well, and the next life of the node hears them again (storage/journals.ts, SPEC R31).
- * A shorter one is not worth writing its shard once more.
+ * The data received so far in one transfer. Once a transfer has lasted requestTimeoutMs, its
+ * replies are also written to a journal in the store, which the next incarnation of the node
+ * replays (storage/journals.ts, SPEC R31). A shorter transfer is not worth writing its shard twice.
  */
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { IncomingDiff } from '../../engine/blocks/transfer.js'
@@ -13,15 +13,15 @@ import { ShardBlocks } from '../peers/peer-protocol.js'
 
 export type TransfersContext = Pick<CacheContext, 'limits' | 'ports' | 'timing'>
 
-const Page = v.object({ place: v.count, since: v.bytes, answer: ShardBlocks })
+const JournalPage = v.object({ place: v.count, since: v.bytes, answer: ShardBlocks })
 
-export class KeptTransfer {
-  /** Answers from the store that were not heard again yet. */
+export class ResumableTransfer {
+  /** Replies from the journal that have not been replayed yet. */
   readonly restored: ShardBlocks[] = []
   readonly #context: TransfersContext
   readonly #journals: Journals
   readonly #beganMs: number
-  /** Null where another transfer has the journal of the shard, or that is cold. */
+  /** Null if the journal is unavailable: another transfer uses it, or the shard is cold. */
   #unwritten: ShardBlocks[] | null = []
   #pages = 0
 
@@ -36,30 +36,33 @@ export class KeptTransfer {
     this.#beganMs = context.ports.clock.monotonicMs()
   }
 
-  /** The last transfer of a journal; undefined where a fold took its start, or it is unreadable. */
+  /**
+   * Restores the last transfer of a journal. Returns undefined if a compaction has removed its
+   * start, or if it is unreadable.
+   */
   static from (
     context: TransfersContext,
     journals: Journals,
     shard: number,
     stored: readonly Uint8Array[]
-  ): KeptTransfer | undefined {
+  ): ResumableTransfer | undefined {
     const { limits } = context
     try {
-      const all = stored.map(page => v.parse(Page, decodeCbor(page)))
+      const all = stored.map(page => v.parse(JournalPage, decodeCbor(page)))
       const pages = all.slice(all.findLastIndex(({ place }) => place === 0))
       if (pages[0] === undefined || pages.some(({ place }, i) => place !== i)) return undefined
       const incoming = new IncomingDiff(decodeStateVector(pages[0].since, limits), limits)
-      incoming.cutsRest = true // no other rest is kept
-      const kept = new KeptTransfer(context, journals, shard, incoming)
+      incoming.cutsRest = true // only a remainder that was cut into blocks is journaled
+      const kept = new ResumableTransfer(context, journals, shard, incoming)
       for (const { answer } of pages) kept.restored.push(answer)
       kept.#pages = pages.length
       return kept
     } catch {
-      return undefined // a peer has all of it
+      return undefined // the data can be fetched from a peer again
     }
   }
 
-  /** Takes an answer of a peer whose blocks are kept, and that is not the last. */
+  /** Records a reply whose blocks were accepted. It must not be the last one. */
   note (answer: ShardBlocks): void {
     const { ports, timing } = this.#context
     this.#unwritten?.push(answer)
@@ -73,7 +76,7 @@ export class KeptTransfer {
     }
   }
 
-  /** It was merged, or is of no more use. */
+  /** Deletes the journal, once the transfer is merged or no longer useful. */
   end (): void {
     if (this.#pages > 0) this.#journals.end(this.shard)
   }

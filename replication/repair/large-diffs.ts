@@ -1,14 +1,19 @@
 /**
- * The shards of one fetch whose diffs did not fit into an answer. Each travels in blocks, at a trip
- * or more. The first answers are small (peers/answer-size.ts), so shards of a usual size are among
- * them. These are asked for together again once answers have grown.
+ * The shards of one fetch whose diffs did not fit into a reply. Each is sent in blocks, which costs
+ * at least one round trip. The first replies are small (peers/answer-size.ts), so shards of
+ * ordinary size end up here too. Those are requested together again once replies have grown.
  */
 
-/** With less, a size that wavers would have the same shards asked for again and again. */
-const LEAST_GROWTH = 2
+/**
+ * With a smaller factor, a fluctuating reply size would request the same shards again and again.
+ */
+const MIN_GROWTH = 2
 
 export class LargeDiffs {
-  /** By shard, the size of the answer that it did not fit into, or its least bytes if greater. */
+  /**
+   * By shard, the size of the reply that it did not fit into, or its minimum size if that is
+   * greater.
+   */
   readonly #shards = new Map<number, number>()
 
   get size (): number {
@@ -23,14 +28,14 @@ export class LargeDiffs {
     this.#shards.set(shard, bytes)
   }
 
-  /** Takes out those that may fit into an answer of this size. */
+  /** Removes and returns the shards that may fit into a reply of this size. */
   takeFitting (answerBytes: number): number[] {
-    const fitting = [...this.#shards].filter(([, bytes]) => bytes * LEAST_GROWTH <= answerBytes)
+    const fitting = [...this.#shards].filter(([, bytes]) => bytes * MIN_GROWTH <= answerBytes)
     for (const [shard] of fitting) this.#shards.delete(shard)
     return fitting.map(([shard]) => shard)
   }
 
-  /** Takes out the first one. There has to be one. */
+  /** Removes and returns the first shard. There must be one. */
   takeFirst (): number {
     const [shard] = this.#shards.keys()
     this.#shards.delete(shard as number)

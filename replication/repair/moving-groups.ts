@@ -1,19 +1,19 @@
 /**
- * The placement groups that are fetched whole (moves/whole-fetch.ts): a repair beside that would
- * fetch them again. Several fetches may have the same group, so each has marks of its own.
+ * The placement groups that are being fetched in full (moves/whole-fetch.ts). A concurrent repair
+ * would fetch them again. Several fetches may include the same group, so each has its own states.
  */
-export type FetchMark = 'waits' | 'is fetched'
+export type FetchState = 'waits' | 'is fetched'
 
 export class MovingGroups {
-  /** By fetch that is under way, the groups that it has yet to bring. */
-  readonly fetches = new Set<ReadonlyMap<number, FetchMark>>()
-  /** By join or reunion, those that wait because they are large. */
-  readonly putOff = new Set<ReadonlySet<number>>()
+  /** For each running fetch, the groups that it has not finished. */
+  readonly fetches = new Set<ReadonlyMap<number, FetchState>>()
+  /** For each join or resync, the groups that were postponed because they are large. */
+  readonly postponed = new Set<ReadonlySet<number>>()
 
-  /** The mark of the fetch that is furthest on; undefined where none has the group. */
-  get (group: number): FetchMark | undefined {
-    let found: FetchMark | undefined
-    for (const groups of this.putOff) if (groups.has(group)) found = 'waits'
+  /** The state in the most advanced fetch, or undefined if no fetch includes the group. */
+  get (group: number): FetchState | undefined {
+    let found: FetchState | undefined
+    for (const groups of this.postponed) if (groups.has(group)) found = 'waits'
     for (const marks of this.fetches) if (found !== 'is fetched') found = marks.get(group) ?? found
     return found
   }

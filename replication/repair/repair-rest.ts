@@ -1,48 +1,47 @@
 /**
- * Rest between repairs that bring nothing, because this node refuses what the peer has. Without
- * rest every heartbeat of every peer would fetch the same difference, to refuse it again.
+ * Backoff for repairs that achieve nothing because this node rejects the peer's data. Without it,
+ * every heartbeat of every peer would fetch the same diff, only to reject it again.
  *
- *   an upgrade is needed  the shard stands before an entry of a newer release. It is asked
- *                         of a peer again once a minute: its entry may be history by then
- *   any other refusal     the diff was damaged or too large. The shard
- *                         is asked of a peer again after 10 s
+ *   an upgrade is needed  the shard is blocked by an entry of a newer release. It is requested
+ *                         again once a minute, as that entry may have been superseded by then
+ *   any other rejection   the diff was damaged or too large. It is requested again after 10 s
  *
- * A placement group of which only such shards are left is compared with the peer every 10 s, for
- * the sake of its other shards; at once when one of those shows a gap. A group that two
- * fetches in a row did not bring whole, for whatever reason, rests in the same way; so does one in
- * which the peer has to fetch from here first, and does not.
+ * A placement group in which only such shards differ is compared with the peer every 10 s, for the
+ * sake of its other shards, and at once if one of those has a gap. A group backs off in the same
+ * way if two fetches in a row were incomplete for any reason, or if the peer must fetch from this
+ * node first and does not.
  */
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 
-interface ShardRest {
+interface ShardBackoff {
   /** By the monotonic clock. */
   readonly untilMs: number
   /**
-   * Whether an entry of a newer release was in the way: once it is not, the rest is over as well.
+   * Whether an entry of a newer release blocked the shard. If so, the backoff ends with the block.
    */
   readonly needsUpgrade: boolean
 }
 
-interface Resting {
-  /** Until when, by the monotonic clock. */
+interface PeerBackoff {
+  /** The end of each group's backoff, on the monotonic clock. */
   readonly groups: Map<number, number>
-  readonly shards: Map<number, ShardRest>
-  /** Groups whose last repair brought not all that there was, for a reason that may pass. */
+  readonly shards: Map<number, ShardBackoff>
+  /** Groups whose last repair was incomplete, for a reason that may be temporary. */
   readonly failed: Set<number>
   /** Groups in which the peer has yet to fetch from here, and since when. */
   readonly below: Map<number, number>
-  /** Groups that have had to rest, and were not fetched whole since. */
-  readonly inVain: Set<number>
+  /** Groups that have backed off, and have not been fetched completely since. */
+  readonly failing: Set<number>
 }
 
-export class RepairRest {
+export class RepairBackoff {
   readonly #clock: Clock
   readonly #membership: Pick<CacheContext['membership'], 'pace'>
   readonly #shards: Pick<ShardSet, 'blockedBy'>
-  readonly #peers = new Map<string, Resting>()
+  readonly #peers = new Map<string, PeerBackoff>()
 
   constructor ({ ports, membership }: CacheContext, shards: Pick<ShardSet, 'blockedBy'>) {
     this.#clock = ports.clock
@@ -53,25 +52,27 @@ export class RepairRest {
   /** A diff of the shard was refused. */
   refused (peer: string, shard: number): void {
     const needsUpgrade = this.#shards.blockedBy(shard) !== null
-    const restMs = needsUpgrade ? intervals.newerReleaseToldMs : intervals.refusedRestMs
+    const backoffMs = needsUpgrade ? intervals.newerReleaseToldMs : intervals.refusedRestMs
     this.#of(peer).shards.set(shard, {
-      untilMs: this.#clock.monotonicMs() + restMs,
+      untilMs: this.#clock.monotonicMs() + backoffMs,
       needsUpgrade
     })
   }
 
-  /** Nothing of the group is left to be fetched from the peer but shards that rest. */
+  /**
+   * Starts the backoff of a group, as when only shards in backoff are left to fetch from the peer.
+   */
   begin (peer: string, group: number): void {
     this.#of(peer).groups.set(group, this.#clock.monotonicMs() + intervals.refusedRestMs)
-    this.#of(peer).inVain.add(group)
+    this.#of(peer).failing.add(group)
   }
 
-  /** Whether the group has had to rest, and is likely to again after its next fetch. */
-  isInVain (peer: string, group: number): boolean {
-    return this.#peers.get(peer)?.inVain.has(group) === true
+  /** Whether the group has backed off before, and is likely to do so again after its next fetch. */
+  keepsFailing (peer: string, group: number): boolean {
+    return this.#peers.get(peer)?.failing.has(group) === true
   }
 
-  /** The group was not fetched whole, and not because of refusals. */
+  /** The fetch of the group was incomplete, and not because a diff was rejected. */
   failed (peer: string, group: number): void {
     const { failed } = this.#of(peer)
     if (failed.has(group)) this.begin(peer, group)
@@ -79,8 +80,8 @@ export class RepairRest {
   }
 
   /**
-   * The peer may have what was deleted here, and has to fetch first. It does so at once, or cannot:
-   * after the failure timeout the group rests.
+   * The peer may have records that were deleted here, and must fetch first. It either does so at
+   * once or cannot, so the group backs off after the failure timeout.
    */
   below (peer: string, group: number): void {
     const { below } = this.#of(peer)
@@ -94,47 +95,47 @@ export class RepairRest {
   fetched (peer: string, group: number): void {
     this.#peers.get(peer)?.failed.delete(group)
     this.#peers.get(peer)?.below.delete(group)
-    this.#peers.get(peer)?.inVain.delete(group)
+    this.#peers.get(peer)?.failing.delete(group)
   }
 
-  /** A delta of the peer left a gap. In a shard that could go on, it ends the rest of its group. */
+  /** A delta of the peer left a gap. If the shard can make progress, its group's backoff ends. */
   gap (peer: string, group: number, shard: number): void {
-    if (this.#shards.blockedBy(shard) !== null || this.shardRests(peer, shard)) return
+    if (this.#shards.blockedBy(shard) !== null || this.isShardInBackoff(peer, shard)) return
     this.#peers.get(peer)?.groups.delete(group)
   }
 
-  /** Whether the group is not to be compared with the peer yet. */
-  groupRests (peer: string, group: number): boolean {
+  /** Whether it is too early to compare the group with the peer. */
+  isGroupInBackoff (peer: string, group: number): boolean {
     const untilMs = this.#peers.get(peer)?.groups.get(group)
     return untilMs !== undefined && this.#clock.monotonicMs() < untilMs
   }
 
   /**
-   * Whether the shard is not to be asked of the peer yet. It is, once an update of any peer has
-   * brought it past the entry that it stood before.
+   * Whether it is too early to request the shard from the peer. The backoff ends early if an update
+   * from any peer has moved the shard past the entry that blocked it.
    */
-  shardRests (peer: string, shard: number): boolean {
-    const rest = this.#peers.get(peer)?.shards.get(shard)
-    if (rest === undefined || this.#clock.monotonicMs() >= rest.untilMs) return false
-    return !rest.needsUpgrade || this.#shards.blockedBy(shard) !== null
+  isShardInBackoff (peer: string, shard: number): boolean {
+    const backoff = this.#peers.get(peer)?.shards.get(shard)
+    if (backoff === undefined || this.#clock.monotonicMs() >= backoff.untilMs) return false
+    return !backoff.needsUpgrade || this.#shards.blockedBy(shard) !== null
   }
 
   forgetPeer (peer: string): void {
     this.#peers.delete(peer)
   }
 
-  #of (peer: string): Resting {
-    let resting = this.#peers.get(peer)
-    if (resting === undefined) {
-      resting = {
+  #of (peer: string): PeerBackoff {
+    let state = this.#peers.get(peer)
+    if (state === undefined) {
+      state = {
         groups: new Map(),
         shards: new Map(),
         failed: new Set(),
         below: new Map(),
-        inVain: new Set()
+        failing: new Set()
       }
-      this.#peers.set(peer, resting)
+      this.#peers.set(peer, state)
     }
-    return resting
+    return state
   }
 }

@@ -11,22 +11,22 @@
  * starts another. Groups of which this node refuses what the peer has rest
  * (repair-rest.ts). Peers take turns in a group, the nearest first (peers/repair-turns.ts).
  */
-import { gapPatienceMs } from '../../engine/timing.js'
+import { gapTimeoutMs } from '../../engine/timing.js'
 import { asError } from '../../engine/base/thrown.js'
 import { RemoteError } from '../../engine/errors.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
 import { hasNothingOf } from './diff-fetch.js'
 import type { Exchange } from './exchange.js'
-import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
+import { isUnreachable, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
-import type { PeerWork, RepairTurns } from '../peers/repair-turns.js'
-import type { RepairRest } from './repair-rest.js'
+import type { PeerWork, PeerOrder } from '../peers/repair-turns.js'
+import type { RepairBackoff } from './repair-rest.js'
 import { Urgency, type UrgencyParts } from '../peers/rates/urgency.js'
 
 /** Groups of one peer that wait for their repair. */
@@ -47,99 +47,107 @@ function workOf (missing: readonly number[] = []): RepairWork {
   }
 }
 
-export interface RepairsParts {
+export interface RepairSchedulerParts {
   readonly client: PeerClient
   readonly inbox: Inbox
   readonly exchange: Exchange
-  readonly rest: RepairRest
+  readonly rest: RepairBackoff
   readonly digests: DigestWatch
-  readonly turns: Pick<RepairTurns, 'sortOut' | 'withNearer'>
+  readonly turns: Pick<PeerOrder, 'admitGroups' | 'withNearer'>
   readonly held:
     & UrgencyParts['held']
     & Pick<
       HeldGroups,
-      'in' | 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment' | 'passesOver'
+      'in' | 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment' | 'skipsResync'
     >
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
-export class Repairs {
+export class RepairScheduler {
   readonly #context: CacheContext
-  readonly #parts: RepairsParts
+  readonly #parts: RepairSchedulerParts
   readonly #peers = new Map<string, RepairWork>()
   readonly #urgency: Urgency
   #closed = false
 
-  constructor (context: CacheContext, parts: RepairsParts) {
+  constructor (context: CacheContext, parts: RepairSchedulerParts) {
     this.#context = context
     this.#parts = parts
     const urgency = this.#urgency = new Urgency(context, parts)
     if (parts.client.rated !== undefined) parts.client.rated.isUrgent = () => urgency.isUrgent
   }
 
-  /** A writer at this peer has waited for long for batches of the group that are missing here. */
+  /**
+   * A writer at this peer has waited a long time for this node to get missing batches of the group.
+   */
   overdue (peer: string, group: number): void {
     this.#urgency.overdue(this.#parts.client.life(peer), group)
   }
 
   /**
-   * Batches of this peer are missing in a group.
-   * @param isWaitedFor whether a writer waits until they are here
+   * Schedules the repair of missing batches of this peer in a group.
+   * @param isWaitedFor whether a writer is waiting for them to arrive here
    */
   missing (peer: string, group: number, isWaitedFor = false): void {
-    const { rest, exchange: { moving } } = this.#parts
+    const { rest: backoff, exchange: { moving } } = this.#parts
     const isLeftOut = isWaitedFor ? moving.get(group) === 'is fetched' : moving.has(group)
-    if (isLeftOut || rest.groupRests(peer, group)) return
+    if (isLeftOut || backoff.isGroupInBackoff(peer, group)) return
     this.#work(peer).missing.add(group)
     if (isWaitedFor) this.#work(peer).urgent.add(group)
-    this.#start(peer, gapPatienceMs(this.#context.timing))
+    this.#start(peer, gapTimeoutMs(this.#context.timing))
   }
 
   /**
-   * The peer's state of a group differs from ours, and not because something is on its way.
-   * @param isWaitedFor whether the peer waits until this node has what it has
+   * Schedules an exchange of a group that differs from the peer's, and not just by deltas in
+   * flight.
+   * @param isWaitedFor whether the peer is waiting for this node to fetch its data
    */
   differing (peer: string, group: number, isWaitedFor = false): void {
-    if (this.isMoving(group) || this.#parts.rest.groupRests(peer, group)) return
+    if (this.isMoving(group) || this.#parts.rest.isGroupInBackoff(peer, group)) return
     this.#work(peer).differing.add(group)
     if (isWaitedFor) this.#work(peer).urgent.add(group)
     this.#start(peer, 0)
   }
 
-  /** A heartbeat of the peer has come: groups that wait for other peers may have their turn. */
+  /** Call it at each heartbeat of the peer. It retries the groups that wait for other peers. */
   heard (peer: string): void {
     const work = this.#peers.get(peer)
     if (work === undefined) return
-    for (const [group, beats] of work.waiting) {
-      if (!this.isNeedless(group)) this.differing(peer, group)
-      if (work.differing.has(group)) work.waiting.set(group, beats + 1)
+    for (const [group, heartbeats] of work.waiting) {
+      if (!this.skipsRepair(group)) this.differing(peer, group)
+      if (work.differing.has(group)) work.waiting.set(group, heartbeats + 1)
       else work.waiting.delete(group)
     }
   }
 
-  /** Whether the group is fetched whole. Heartbeats show what is missing then. */
+  /**
+   * Whether the group is being fetched in full. Heartbeats show afterwards what is still missing.
+   */
   isMoving (group: number): boolean {
     return this.#parts.exchange.moving.has(group)
   }
 
   /**
-   * Whether the group is deferred, or only waits to be given up. A node that was alone has taken
-   * every group, and would fetch each of them whole, from each of its holders. A stray that has
-   * something is repaired while an owner is still fetching: it confirms writes in that one's place.
-   * A fragment has as much to fetch as that owner. Nodes that start one by one all have some.
+   * Whether repair should skip the group, because it is deferred or only waits to be dropped. A
+   * node that was alone has taken every group, and would otherwise fetch each one in full from each
+   * of its replicas.
+   *
+   * A stray replica that has data is repaired while an owner is still fetching, because it confirms
+   * writes in that owner's place. A fragment is not, because it has as much to fetch as the owner.
+   * Nodes that start one by one all have some fragments.
    */
-  isNeedless (group: number): boolean {
+  skipsRepair (group: number): boolean {
     const { held, shards } = this.#parts
     if (held.isDeferred(group)) return true
-    if (held.phase(group) === 'stale') return held.passesOver(group)
+    if (held.phase(group) === 'stale') return held.skipsResync(group)
     if (held.phase(group) !== 'stray') return false
     return held.isWithItsOwners(group) || held.isFragment(group) ||
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }
 
   /**
-   * Fetches what is missing of these groups at once, whether or not a repair is under way.
-   * @throws UnavailableError when the peer has left; as PeerClient.ask does
+   * Fetches what is missing of these groups at once, even if a repair is running.
+   * @throws UnavailableError if the peer has left; whatever PeerClient.ask throws
    */
   async now (peer: string, groups: readonly number[]): Promise<void> {
     const work = workOf(groups)
@@ -151,8 +159,8 @@ export class Repairs {
   get waitingGroups (): number {
     const works = [...this.#peers.values()]
     const sets = works.flatMap(it => [it.missing, it.differing, it.large, it.waiting.keys()])
-    const unproven = (['syncing', 'stale'] as const).map(phase => this.#parts.held.in(phase))
-    return new Set([...sets, ...unproven].flatMap(groups => [...groups])).size
+    const notInSync = (['syncing', 'stale'] as const).map(phase => this.#parts.held.in(phase))
+    return new Set([...sets, ...notInSync].flatMap(groups => [...groups])).size
   }
 
   forgetPeer (peer: string): void {
@@ -177,23 +185,23 @@ export class Repairs {
   async #repair (peer: string, work: RepairWork): Promise<void> {
     try {
       let failure: Error | undefined
-      for (const group of work.missing) if (this.isNeedless(group)) work.missing.delete(group)
+      for (const group of work.missing) if (this.skipsRepair(group)) work.missing.delete(group)
       for (const group of work.large) {
         work.missing.delete(group)
         work.differing.delete(group)
       }
-      this.#leaveLongGaps(peer, work)
+      this.#divertLongGaps(peer, work)
       if (work.missing.size > 0) {
         await this.#resend(peer, work).catch((error: unknown) => {
           failure = asError(error)
         })
       }
-      // Also where no batch came again: that may fail for ever, and this is what mends it then.
-      if (work.differing.size > 0 && !isOutOfReach(failure)) {
-        this.#parts.turns.sortOut(peer, work, this.#peers, (...other) => this.differing(...other))
-        const putOff = new Set<number>()
-        await this.#parts.exchange.exchange(peer, [...work.asked], undefined, putOff)
-        void this.#fetchLarge(peer, work.large, putOff)
+      // Run the exchange even if the resend failed. It may fail for ever, and this is the fallback.
+      if (work.differing.size > 0 && !isUnreachable(failure)) {
+        this.#parts.turns.admitGroups(peer, work, this.#peers, (...other) => this.differing(...other))
+        const postponed = new Set<number>()
+        await this.#parts.exchange.exchange(peer, [...work.asked], undefined, postponed)
+        void this.#fetchLarge(peer, work.large, postponed)
       } else if (failure !== undefined) throw failure
     } catch (error) {
       this.#failed(peer, error)
@@ -210,10 +218,11 @@ export class Repairs {
   }
 
   /**
-   * Only their author has batches by their numbers, but a nearer holder has what is in them. A few
-   * are asked of the author all the same: that takes one trip, and two exchanges take four.
+   * Turns long gaps into exchanges if a nearer replica exists. Only their author can resend
+   * batches, but a nearer replica has their contents. Short gaps are still requested from the
+   * author: that takes one round trip, whereas two exchanges take four.
    */
-  #leaveLongGaps (peer: string, { missing, differing, urgent }: RepairWork): void {
+  #divertLongGaps (peer: string, { missing, differing, urgent }: RepairWork): void {
     const { membership: { members }, limits } = this.#context
     const { inbox, turns } = this.#parts
     const incarnation = members.get(peer)?.incarnation
@@ -241,30 +250,32 @@ export class Repairs {
 
   #failed (peer: string, error: unknown): void {
     const { cache, onEvent } = this.#context
-    if (!this.#closed && !isOutOfReach(error)) {
+    if (!this.#closed && !isUnreachable(error)) {
       onEvent({ type: 'repair-failed', cache, node: peer, error })
     }
     this.#parts.digests.repairFailed(peer)
   }
 
-  /** Asks for batches again. Groups where that is not enough are left as differing. */
+  /**
+   * Requests missing batches again. Groups for which that is not enough are marked as differing.
+   */
   async #resend (peer: string, work: RepairWork): Promise<void> {
     const { membership, cache, limits, ports, onEvent } = this.#context
     const { client, inbox } = this.#parts
     const groups = [...work.missing]
     work.missing.clear()
     if (!membership.members.has(peer)) return
-    const life = client.life(peer)
-    const buffered = groups.filter(group => inbox.hasBuffered(peer, life.incarnation, group))
+    const incarnation = client.life(peer)
+    const buffered = groups.filter(group => inbox.hasBuffered(peer, incarnation.incarnation, group))
     while (buffered.length > 0 && !this.#closed) {
-      await turnsOf(ports).runAhead(() => this.#mergeSome(life, buffered))
+      await timeSlicerOf(ports).runWithPriority(() => this.#mergeSome(incarnation, buffered))
     }
-    const judged = groups.flatMap(group => inbox.judged(peer, life.incarnation, group) ?? [])
+    const judged = groups.flatMap(group => inbox.judged(peer, incarnation.incarnation, group) ?? [])
     if (judged.length > 0) await Promise.all(judged)
     const ask: Array<[group: number, from: number]> = []
     let missed = 0
     for (const group of groups) {
-      const missing = inbox.missing(peer, life.incarnation, group)
+      const missing = inbox.missing(peer, incarnation.incarnation, group)
       if (missing.state === 'unknown') work.differing.add(group)
       else if (missing.state === 'from') {
         ask.push([group, missing.sequence])
@@ -274,23 +285,23 @@ export class Repairs {
     if (ask.length === 0) return
     const asked = new Map(ask)
     let batches = 0
-    const question = { groups: ask.slice(0, limits.maxItemsPerRequest) }
+    const request = { groups: ask.slice(0, limits.maxItemsPerRequest) }
     const isRepeated = missed <= limits.maxBatchesToRepeat
-    const answer = await client.ask(life, 'resend', question, { isRepeated }).catch(
+    const answer = await client.ask(incarnation, 'resend', request, { isRepeated }).catch(
       (error: unknown): PeerAnswer<'resend'> => {
         if (!(error instanceof RemoteError)) throw error
-        return ask.map(([group]) => [group, null]) // the peer is there, and another way may work
+        return ask.map(([group]) => [group, null]) // the peer is alive, so an exchange may work
       }
     )
     for (const [group, found] of answer) {
       for (const batch of found ?? []) {
-        if (batch.incarnation === life.incarnation) void inbox.merge(peer, group, batch)
+        if (batch.incarnation === incarnation.incarnation) void inbox.merge(peer, group, batch)
       }
-      const merging = inbox.judged(peer, life.incarnation, group)
+      const merging = inbox.judged(peer, incarnation.incarnation, group)
       if (merging !== undefined) await merging
-      const still = inbox.missing(peer, life.incarnation, group)
+      const still = inbox.missing(peer, incarnation.incarnation, group)
       if (still.state !== 'none') work.differing.add(group)
-      // A batch that was refused, in whole or in part, moves no position.
+      // A batch that was rejected, in whole or in part, does not advance the position.
       const hasMoved = still.state !== 'from' || still.sequence !== asked.get(group)
       if (hasMoved) batches += found?.length ?? 0
     }
@@ -298,10 +309,10 @@ export class Repairs {
   }
 
   /**
-   * Merges one piece of the batches that came behind gaps: they may be megabytes.
-   * @param groups loses those whose next batch is not there, or cannot be merged
+   * Merges one chunk of the batches that were buffered behind gaps. They may total megabytes.
+   * @param groups a group is removed from it if its next batch is absent or cannot be merged
    */
-  #mergeSome ({ id, incarnation }: NodeLife, groups: number[]): void {
+  #mergeSome ({ id, incarnation }: NodeIncarnation, groups: number[]): void {
     const { maxMergedAtOnce, maxMergedAtOnceBytes } = this.#context.limits
     const { inbox } = this.#parts
     for (let batches = 0, bytes = 0; batches < maxMergedAtOnce && !this.#closed; batches++) {

@@ -1,20 +1,22 @@
 /**
- * Puts back the intact blocks and deltas of damaged shards, where no other node has them (SPEC
- * S11). An operator asks for it, because it gives the damaged ones up for good.
+ * Restores the intact blocks and deltas of damaged shards, if no other node has them (SPEC S11). An
+ * operator must request this, because it gives up the damaged ones for good.
  *
- *   read the quarantine --> for each shard: decode --> fetch from every holder --> merge the rest
+ *   read the quarantine --> for each shard: decode --> fetch from every replica --> merge the rest
  *
- *   invariants   nothing is given up while a store is away that may have it; two holders never
- *                salvage a shard at once: each would take from the other what it has given up
+ * Invariants:
+ * - Nothing is given up while a store that may have it is offline.
+ * - Two replicas never salvage a shard at the same time. Each would make the other lose what it has
+ *   given up itself.
  */
 import { pause } from '../../engine/base/pause.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { ShardRemains } from '../../engine/blocks/salvage.js'
+import { ShardSalvage } from '../../engine/blocks/salvage.js'
 import { ClosedError, UnavailableError } from '../../engine/errors.js'
-import { gapPatienceMs } from '../../engine/timing.js'
-import { spelledOut } from '../../engine/garbage/eras.js'
-import { turnsOf } from '../../engine/turns.js'
+import { gapTimeoutMs } from '../../engine/timing.js'
+import { expandWriterSummaries } from '../../engine/garbage/eras.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { IntactBlob, Store } from '../../storage/store.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -25,7 +27,7 @@ import type { PeerClient } from '../peers/peer-client.js'
 import type { Roster } from '../roster/roster.js'
 import type { Exchange } from './exchange.js'
 import type { Topology } from '../../engine/topology/topology.js'
-import { inheriting } from '../../engine/split/parting.js'
+import { blobConverterFor } from '../../engine/split/parting.js'
 
 /** The result of `salvage` for a shard that had intact data in the quarantine. */
 export interface SalvagedShard {
@@ -70,7 +72,9 @@ export class Salvage {
     this.#parts = parts
   }
 
-  /** Resolves once all is stored. Calls take turns. @throws StoreError, ClosedError */
+  /**
+   * Resolves once everything is stored. Calls run one at a time. @throws StoreError, ClosedError
+   */
   run (store: Store): Promise<SalvagedShard[]> {
     const run = this.#last.then(() => this.#run(store))
     this.#last = run.catch(() => {})
@@ -82,7 +86,7 @@ export class Salvage {
     const report: SalvagedShard[] = []
     for (const [shard, blobs] of await intactBlobsOf(store, topology)) {
       if (!topology.includes(shard)) continue
-      const outcome = await this.#parts.shards.during(shard, () => this.#putBack(shard, blobs))
+      const outcome = await this.#parts.shards.during(shard, () => this.#restore(shard, blobs))
         .finally(() => this.#shard = undefined)
       report.push({ cache, shard, ...outcome })
       this.#assertOpen()
@@ -91,17 +95,17 @@ export class Salvage {
     return report
   }
 
-  async #putBack (shard: number, blobs: readonly RoutedBlob[]): Promise<ShardOutcome> {
+  async #restore (shard: number, blobs: readonly RoutedBlob[]): Promise<ShardOutcome> {
     const { limits, ports, topology } = this.#context
     const { shards, client, exchange } = this.#parts
     const group = topology.groupOf(shard)
-    const known = spelledOut(shards.floor(shard).eras, shards.known(shard))
-    const remains = new ShardRemains(known, limits)
+    const known = expandWriterSummaries(shards.horizon(shard).eras, shards.known(shard))
+    const remains = new ShardSalvage(known, limits)
     const fetched = new Set<string>()
     try {
       for (const { kind, bytes, shard: from, shift } of blobs) {
-        const way = from === shard ? undefined : inheriting(from, [shard, shift], topology)
-        await turnsOf(ports).run(() => remains[kind](bytes, way))
+        const way = from === shard ? undefined : blobConverterFor(from, [shard, shift], topology)
+        await timeSlicerOf(ports).run(() => remains[kind](bytes, way))
       }
       if (remains.isEmpty) return { entries: 0 }
       if (this.#context.regions !== undefined) {
@@ -110,14 +114,14 @@ export class Salvage {
             'would lose it'
         )
       }
-      this.#shard = shard // before others are asked: of two nodes, one at least sees the other
-      for (const peer of this.#allHoldersOrThrow(group)) {
+      this.#shard = shard // set before asking, so that of two nodes at least one sees the other
+      for (const peer of this.#allReplicasOrThrow(group)) {
         if (await client.ask(client.life(peer), 'salvages', { shard })) {
           return refusal(`${peer} is salvaging it too. Try again on one node only`)
         }
         await exchange.exchange(peer, [group], () => fetched.add(peer))
       }
-      const left = this.#allHoldersOrThrow(group).filter(peer => !fetched.has(peer))
+      const left = this.#allReplicasOrThrow(group).filter(peer => !fetched.has(peer))
       if (left.length > 0) return refusal(`${left.join(', ')} may have more of its data. Try again`)
     } catch (error) {
       if (error instanceof TypeError) throw error
@@ -127,16 +131,16 @@ export class Salvage {
     if (result.outcome === 'refused') return refusal(`it cannot be merged: ${result.reason}`)
     if (result.outcome === 'gap') return refusal('it moved during the salvage. Try again')
     if (result.outcome === 'known') return { entries: 0 }
-    const holders = [...fetched]
+    const replicas = [...fetched]
     const have = await Promise.all(
-      holders.map(peer => this.#passOn(shard, peer).catch(() => false))
+      replicas.map(peer => this.#propagate(shard, peer).catch(() => false))
     )
-    const unconfirmed = holders.filter((_, i) => have[i] !== true)
+    const unconfirmed = replicas.filter((_, i) => have[i] !== true)
     return { entries: result.entries, ...unconfirmed.length === 0 ? {} : { unconfirmed } }
   }
 
   /** Has a replica fetch the salvaged shard now. @returns whether it has the shard */
-  async #passOn (shard: number, peer: string): Promise<boolean> {
+  async #propagate (shard: number, peer: string): Promise<boolean> {
     const { ports: { clock, timers }, timing, self } = this.#context
     const { shards, client } = this.#parts
     const known = encodeStateVector(shards.known(shard))
@@ -147,7 +151,7 @@ export class Salvage {
         shards: [[shard, known]]
       })
       if (lacking.length === 0) return true
-      await pause(timers, gapPatienceMs(timing))
+      await pause(timers, gapTimeoutMs(timing))
     }
     return false
   }
@@ -157,15 +161,18 @@ export class Salvage {
     return this.#shard === shard
   }
 
-  /** The other nodes that hold a group. @throws unless it is ready here, and all are there */
-  #allHoldersOrThrow (group: number): string[] {
+  /**
+   * The other nodes that hold a group.
+   * @throws UnavailableError unless the group is ready here and no store is offline
+   */
+  #allReplicasOrThrow (group: number): string[] {
     const { held, peers, roster } = this.#parts
     this.#assertOpen()
     const phase = held.phase(group) ?? 'not held'
     if (phase !== 'ready') {
       throw new UnavailableError(`its placement group is ${phase} on this node`)
     }
-    // One that has handed the group over may still have it on its disk.
+    // Any offline store counts: a node that has handed the group over may still have it on disk.
     const away = roster.absent.map(({ node }) => node).join(', ')
     if (away !== '') {
       throw new UnavailableError(
@@ -185,12 +192,14 @@ export class Salvage {
   }
 }
 
-/** Of the shard, or of a parent, whose incarnations are shifted so far in the shard. */
+/**
+ * A blob of the shard or of a parent. `shift` maps a parent's incarnations to those in the shard.
+ */
 type RoutedBlob = IntactBlob & { readonly shift: number }
 
 /**
- * By shard, with those of its parents. Blobs from before its last damaged snapshot may have records
- * that were deleted.
+ * The intact blobs of each shard, including those of its parents. Blobs from before the last
+ * damaged snapshot are left out, because they may have records that were deleted.
  */
 async function intactBlobsOf (
   store: Store,
@@ -200,14 +209,14 @@ async function intactBlobsOf (
   for (let after: number | null = 0; after !== null && store.quarantined !== undefined;) {
     const { blobs, next } = await store.quarantined(after)
     for (const blob of blobs) {
-      for (const [heir, shift] of topology.generations.routesOf(blob.shard)) {
-        let earlier = byShard.get(heir) ?? []
+      for (const [child, shift] of topology.generations.routesOf(blob.shard)) {
+        let earlier = byShard.get(child) ?? []
         if (blob.kind === 'snapshot') {
           const ended = [blob.shard, ...topology.ancestorsOf(blob.shard)]
           earlier = earlier.filter(it => !ended.includes(it.shard))
         } else earlier.push({ ...blob, shift })
-        if (earlier.length > 0) byShard.set(heir, earlier)
-        else byShard.delete(heir)
+        if (earlier.length > 0) byShard.set(child, earlier)
+        else byShard.delete(child)
       }
     }
     after = next

@@ -3,7 +3,7 @@
  *
  *   under way --the last blocks--> handed to the exchange
  *     |   ^
- *     v   | a holder is asked again
+ *     v   | a replica is asked again
  *   broken off (broken-transfers.ts)
  *
  *   invariants   a shard has one transfer from each peer under way at most
@@ -11,47 +11,47 @@
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { covers, decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
-import { IncomingDiff, asOneUpdate, type TransferSetback } from '../../engine/blocks/transfer.js'
+import { IncomingDiff, asOneUpdate, type TransferRestartReason } from '../../engine/blocks/transfer.js'
 import { LimitError, NewerReleaseError, TimeoutError } from '../../engine/errors.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { isUnreachable, type PeerClient } from '../peers/peer-client.js'
 import type { ShardBlocks } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
-import { fetchTombstones, type TombstonePiece } from '../peers/tombstone-transfer.js'
+import { fetchTombstones, type TombstoneChunk } from '../peers/tombstone-transfer.js'
 import type { Run } from '../../engine/log/run.js'
 import { retiresMore, type FetchedDiff } from './apply-diff.js'
-import { BrokenTransfers } from './broken-transfers.js'
-import { KeptTransfer, type TransfersContext } from './kept-transfer.js'
-import { inTurns, type Steps } from '../../engine/steps.js'
+import { InterruptedTransfers } from './broken-transfers.js'
+import { ResumableTransfer, type TransfersContext } from './kept-transfer.js'
+import { runInSlices, type Steps } from '../../engine/steps.js'
 import type { LongMerges } from '../../storage/residency/long-merges.js'
 
 export interface TransfersParts {
-  readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
+  readonly client: Pick<PeerClient, 'ask' | 'replyBytesFor'>
   readonly shards: Pick<
     ShardSet,
-    'known' | 'floor' | 'journals' | 'stateVector' | 'isSpilled' | 'mergesAtOnce' | 'during'
+    'known' | 'horizon' | 'journals' | 'stateVector' | 'isSpilled' | 'mergesAtOnce' | 'during'
   >
   /** Default: there are none. */
   readonly longMerges?: Pick<LongMerges, 'settle'>
-  /** Whether a fetch of the shard waits for its turn. Default: none does. */
+  /** Whether a fetch of the shard is queued. Default: none is. */
   readonly isAwaited?: (shard: number) => boolean
 }
 
-export interface TransferOrder {
-  readonly peer: NodeLife
+export interface TransferRequest {
+  readonly peer: NodeIncarnation
   readonly shard: number
-  /** Is asked before each question. */
+  /** Checked before each request. */
   readonly isWanted: () => boolean
-  /** The transfer waits for it. */
+  /** The transfer awaits the result. */
   readonly onAnswer: (answer: ShardBlocks) => Promise<void> | void
   readonly merge: (diff: FetchedDiff) => Steps
 }
 
 /**
- * `waited`: another fetch of the shard came first, and the rest may be small now.
- * `given up`: by the peer, or here.
+ * - `waited`: another fetch of the shard came first, so the remaining diff may be small now.
+ * - `given up`: the peer or this node has dropped the shard or stopped.
  */
 type TransferOutcome = 'fetched' | 'waited' | 'given up'
 
@@ -63,34 +63,34 @@ export interface TransferProgress {
 }
 
 export class Transfers {
-  readonly broken: BrokenTransfers
+  readonly broken: InterruptedTransfers
   readonly #context: TransfersContext
   readonly #parts: TransfersParts
   /** By nameOf, the oldest first. */
-  readonly #underWay = new Map<
+  readonly #running = new Map<
     string,
     { readonly shard: number, readonly over: Promise<unknown> }
   >()
-  readonly #incoming = new Map<TransferOrder, IncomingDiff>()
+  readonly #incoming = new Map<TransferRequest, IncomingDiff>()
   #closed = false
 
   constructor (context: TransfersContext, parts: TransfersParts) {
     this.#context = context
     this.#parts = parts
-    this.broken = new BrokenTransfers(context, parts.isAwaited)
+    this.broken = new InterruptedTransfers(context, parts.isAwaited)
   }
 
-  /** Takes up the transfers of the last life. Call it once the store was read. */
+  /** Restores the transfers of the previous incarnation. Call it once the store has been read. */
   restore (): void {
     const { journals } = this.#parts.shards
     for (const [shard, pages] of journals.takeRestored()) {
-      const kept = KeptTransfer.from(this.#context, journals, shard, pages)
+      const kept = ResumableTransfer.from(this.#context, journals, shard, pages)
       if (kept === undefined) journals.end(shard)
       else this.broken.keep(kept)
     }
   }
 
-  /** Of those that are under way. */
+  /** The progress of the running transfers. */
   get progress (): TransferProgress[] {
     return [...this.#incoming].map(([{ shard, peer }, { blockBytes, share }]) => (
       { shard, node: peer.id, bytes: blockBytes, percent: Math.floor(share * 100) }
@@ -98,28 +98,29 @@ export class Transfers {
   }
 
   /**
-   * @throws as PeerClient.ask does; UpdateRefusedError; LimitError where it had to begin anew too
-   *   often, or is too large
+   * @throws whatever PeerClient.ask throws; UpdateRefusedError; LimitError if the transfer
+   *   restarted too often, or is too large
    */
-  async fetch (order: TransferOrder): Promise<TransferOutcome> {
+  async fetch (order: TransferRequest): Promise<TransferOutcome> {
     const { ports, timing } = this.#context
     const name = nameOf(order)
-    const first = [...this.#underWay.values()].find(({ shard }) => shard === order.shard)
-    // Two holders would each send all of it. A slow one must not keep the shard from a fast one.
+    const first = [...this.#running.values()].find(({ shard }) => shard === order.shard)
+    // Wait for a running transfer, or two replicas would each send everything. The wait is bounded,
+    // so that a slow replica does not block a fast one.
     if (first !== undefined) {
       if (await settledWithin(first.over, ports.timers, timing.requestTimeoutMs)) return 'waited'
     }
-    const same = this.#underWay.get(name)
+    const same = this.#running.get(name)
     if (same !== undefined) return await same.over.then(() => 'waited' as const)
     const work = this.#fetch(order).finally(() => {
-      this.#underWay.delete(name)
+      this.#running.delete(name)
       this.#incoming.delete(order)
     })
-    this.#underWay.set(name, { shard: order.shard, over: work.catch(() => {}) })
+    this.#running.set(name, { shard: order.shard, over: work.catch(() => {}) })
     return await work
   }
 
-  async #fetch (order: TransferOrder): Promise<TransferOutcome> {
+  async #fetch (order: TransferRequest): Promise<TransferOutcome> {
     const { limits } = this.#context
     const { shard, peer } = order
     const { shards } = this.#parts
@@ -127,9 +128,9 @@ export class Transfers {
     for (let starts = broken === undefined ? 1 : 0;; starts++, broken = undefined) {
       const isHasty = starts > 1 && !this.#isSlow(peer)
       const incoming = broken?.incoming ?? new IncomingDiff(shards.known(shard), limits, isHasty)
-      const kept = broken ?? new KeptTransfer(this.#context, shards.journals, shard, incoming)
+      const kept = broken ?? new ResumableTransfer(this.#context, shards.journals, shard, incoming)
       this.#incoming.set(order, incoming)
-      const outcome = await this.#goOn(order, kept).catch(asError)
+      const outcome = await this.#continue(order, kept).catch(asError)
       if (!this.#closed) this.#settle(kept, outcome)
       if (outcome instanceof Error) throw outcome
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
@@ -141,24 +142,24 @@ export class Transfers {
     }
   }
 
-  /** Blocks are kept where a node went away, or the group did. A refusal would come again. */
-  #settle (kept: KeptTransfer, outcome: unknown): void {
-    const isBroken = outcome === 'given up' || isOutOfReach(outcome) ||
+  /** Keeps the blocks if a node or the group went away. After a rejection they would fail again. */
+  #settle (kept: ResumableTransfer, outcome: unknown): void {
+    const isBroken = outcome === 'given up' || isUnreachable(outcome) ||
       outcome instanceof TimeoutError
     if (isBroken && kept.incoming.reached.size + kept.restored.length > 0) this.broken.keep(kept)
     else kept.end()
   }
 
-  async #goOn (
-    order: TransferOrder,
-    kept: KeptTransfer
-  ): Promise<TransferOutcome | TransferSetback> {
+  async #continue (
+    order: TransferRequest,
+    kept: ResumableTransfer
+  ): Promise<TransferOutcome | TransferRestartReason> {
     const { limits, ports } = this.#context
     const { shard, isWanted, onAnswer, merge } = order
     const { incoming, restored } = kept
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     for (;;) {
-      if (incoming.isOvertakenBy(this.#parts.shards.known(shard))) return 'waited'
+      if (incoming.isCoveredBy(this.#parts.shards.known(shard))) return 'waited'
       if (!isWanted() || this.#closed) return 'given up'
       const isNew = restored.length === 0
       const answer = restored.shift() ?? await this.#ask(order, incoming)
@@ -168,15 +169,15 @@ export class Transfers {
       const known = decodeStateVector(answer.known, limits)
       const below = decodeStateVector(answer.below, limits)
       const sender = { incarnation, known, below, purged }
-      const setback = incoming.hear({ sender, isRest, isLast: end !== null })
+      const setback = incoming.checkReply({ sender, isRest, isLast: end !== null })
       if (setback !== null) return setback
       const diff = { shard, known: answer.known, floor: null, retired: [] }
       for (const block of blocks) {
         try {
-          await turns.runAhead(() => incoming.keep(block))
+          await turns.runWithPriority(() => incoming.keep(block))
         } catch (error) {
           if (!(error instanceof NewerReleaseError)) throw error
-          // The shard refuses it too, and says what blocks it.
+          // Let the shard reject the block too, so that it records what blocks it.
           await this.#parts.shards.during(
             shard,
             () => this.#inTurns(merge({ ...diff, update: block }))
@@ -198,28 +199,31 @@ export class Transfers {
     }
   }
 
-  /** @param known of the sender. @returns `cold` where it takes the whole shard */
+  /**
+   * @param known the sender's state vector
+   * @returns `cold` if the whole shard must be loaded first
+   */
   *#merging (
-    { shard, merge }: TransferOrder,
+    { shard, merge }: TransferRequest,
     incoming: IncomingDiff,
     known: StateVector,
     diff: FetchedDiff & { readonly update: Run[] }
-  ): Steps<TransferOutcome | TransferSetback | 'cold'> {
+  ): Steps<TransferOutcome | TransferRestartReason | 'cold'> {
     const { shards, longMerges } = this.#parts
     if (longMerges !== undefined) yield* longMerges.settle(shard)
     // The shard may have been dropped here meanwhile.
     if (!covers(shards.known(shard), incoming.since)) return 'given up'
-    if (incoming.mayRevive(known, shards.floor(shard))) {
+    if (incoming.mayRevive(known, shards.horizon(shard))) {
       return 'has seen tombstones that were purged here'
     }
-    const update = shards.isSpilled(shard) ? this.#forTail(diff, incoming) : diff.update
+    const update = shards.isSpilled(shard) ? this.#forDeltaLog(diff, incoming) : diff.update
     if (update === null) return 'cold'
     yield* merge({ ...diff, update })
     return 'fetched'
   }
 
-  /** The diff as one update that a cold shard takes without a read; null where there is none. */
-  #forTail (
+  /** The diff as one update that a cold shard can append without a read, or null if it cannot. */
+  #forDeltaLog (
     diff: FetchedDiff & { readonly update: Run[] },
     { blockBytes }: IncomingDiff
   ): Uint8Array | null {
@@ -235,26 +239,26 @@ export class Transfers {
   readonly #isOpen = (): boolean => !this.#closed
 
   #inTurns<T> (steps: Steps<T>): Promise<T | undefined> {
-    return inTurns(steps, this.#context, { goesAhead: true, isWanted: this.#isOpen })
+    return runInSlices(steps, this.#context, { hasPriority: true, isWanted: this.#isOpen })
   }
 
-  #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
+  #ask ({ peer, shard }: TransferRequest, incoming: IncomingDiff): Promise<ShardBlocks | null> {
     incoming.cutsRest = this.#isSlow(peer)
-    const question = { shard, ...encodePosition(incoming) }
-    // Under a limit below the pace of its writers, a shard would never be caught up with.
-    return this.#parts.client.ask(peer, 'blocks', question, { isUrgent: incoming.isInRest })
+    const request = { shard, ...encodePosition(incoming) }
+    // The last part is urgent: under a rate limit below the write rate, it would never catch up.
+    return this.#parts.client.ask(peer, 'blocks', request, { isUrgent: incoming.isInRest })
   }
 
   async #askTombstones (
-    { peer, shard, isWanted }: TransferOrder,
+    { peer, shard, isWanted }: TransferRequest,
     after: string | null
-  ): Promise<TombstonePiece | null> {
+  ): Promise<TombstoneChunk | null> {
     if (!isWanted() || this.#closed) return null
     return await this.#parts.client.ask(peer, 'tombstones', { shard, after })
   }
 
-  #isSlow (peer: NodeLife): boolean {
-    return this.#parts.client.roomAt(peer) < this.#context.limits.maxDiffReplyBytes
+  #isSlow (peer: NodeIncarnation): boolean {
+    return this.#parts.client.replyBytesFor(peer) < this.#context.limits.maxDiffReplyBytes
   }
 
   close (): void {
@@ -263,6 +267,6 @@ export class Transfers {
   }
 }
 
-function nameOf ({ shard, peer }: Pick<TransferOrder, 'shard' | 'peer'>): string {
+function nameOf ({ shard, peer }: Pick<TransferRequest, 'shard' | 'peer'>): string {
   return `${shard} of ${peer.incarnation}`
 }

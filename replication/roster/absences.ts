@@ -1,26 +1,29 @@
 /**
- * How long stores have been away; Roster.age says what follows once their time is up. A store whose
- * node runs without its cache is not away, for the data is there (roster.ts).
+ * Tracks how long stores have been absent. Roster.age acts when their time is up. An offline store,
+ * whose node runs without the cache, is not absent, because its data is still there.
  *
- * The absences of a node that crashes again and again add up, so that it is not waited for without
- * end. The time between them never counts. A store that served meanwhile begins anew: it may be the
- * only one with what it took then (SPEC R22).
+ * The absences of a node that keeps crashing add up, so that it is not waited for forever. The time
+ * between them does not count. If a store has served in between, its absence starts from zero,
+ * because it may be the only one with the writes that it accepted then (SPEC R22).
  */
 import type { Clock } from '../../engine/ports.js'
 import { intervals, type Timing } from '../../engine/timing.js'
 import type { NodeStore } from './node-stores.js'
 
 interface Absence {
-  /** On the monotonic clock; later by the times in which the store was there. */
+  /**
+   * The start of the absence on the monotonic clock, moved forward by the time that the store was
+   * present.
+   */
   readonly sinceMs: number
-  /** There again since then, and not ready so far. */
+  /** When the store returned, if it is present but not ready yet. */
   backMs: number | undefined
 }
 
 export class Absences {
   readonly #clock: Clock
   readonly #timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>
-  /** Of stores that are away, or were a while ago. */
+  /** By store id, for stores that are absent or were recently. */
   readonly #absences = new Map<string, Absence>()
 
   constructor (clock: Clock, timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>) {
@@ -28,12 +31,15 @@ export class Absences {
     this.#timing = timing
   }
 
-  /** Forgets the stores that are known no longer. */
+  /** Forgets the stores that are no longer known. */
   keep (known: { has(id: string): boolean }): void {
     for (const id of this.#absences.keys()) if (!known.has(id)) this.#absences.delete(id)
   }
 
-  /** A store in view is ready for a placement group: its next absence is a new one. */
+  /**
+   * Call this when a store in view is ready for a placement group. Its next absence starts from
+   * zero.
+   */
   serves (id: string): void {
     this.#absences.delete(id)
   }
@@ -53,7 +59,7 @@ export class Absences {
     })
   }
 
-  /** For so long this node could hear nobody: that was no absence. */
+  /** Discounts a period in which this node itself was cut off. */
   wasCutOff (forMs: number): void {
     const nowMs = this.#clock.monotonicMs()
     for (const [id, { sinceMs, backMs }] of this.#absences) {
@@ -61,7 +67,7 @@ export class Absences {
     }
   }
 
-  /** How long a store that is away may still take to come back. */
+  /** The time that an absent store has left to return. */
   leftMs ({ id, durable }: NodeStore): number {
     const { diskLostAfterMs, memoryLostAfterMs } = this.#timing
     const nowMs = this.#clock.monotonicMs()

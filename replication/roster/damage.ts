@@ -1,13 +1,13 @@
 /**
  * The placement groups in which the store of a node in view has lost records (SPEC S11).
  *
- * A group without a proven replica is put together from all the stores that had it. That is whole
- * only if the lost records are in another store. So each damage names the stores that were in sync
- * with the damaged one, and the group is served only if one of these is there and intact, or once
- * an operator has accepted the loss.
+ * A group without an in-sync replica is rebuilt from all the stores that had it. The result is
+ * complete only if another store has the lost records. So each damage report lists the stores that
+ * were in sync with the damaged one. The group is served only if one of these is present and
+ * intact, or once an operator has accepted the loss.
  *
- * Each node keeps its own damage in its roster, and reports it with that. No node reports the
- * damage of another, so the last report of a node replaces the earlier ones.
+ * Each node keeps its own damage in its roster, and sends it with that. No node reports the damage
+ * of another, so a node's latest report replaces its earlier ones.
  */
 
 /** By placement group, the ids of the stores that were in sync with the damaged one. */
@@ -27,7 +27,9 @@ export class Damage {
     else this.#byNode.delete(node)
   }
 
-  /** New damage. A store can repair it only if it can also repair the earlier one. */
+  /**
+   * Records new damage. A store can repair the group only if it can also repair any earlier damage.
+   */
   found (node: string, group: number, copies: readonly string[]): void {
     const groups = this.#byNode.getOrInsertComputed(node, () => new Map())
     const earlier = groups.get(group) ?? copies
@@ -35,7 +37,7 @@ export class Damage {
     this.#accepted.delete(group)
   }
 
-  /** Forgets the damage that does not last. @returns the nodes of which some was forgotten */
+  /** Keeps only the damage for which `lasts` is true. @returns the nodes that had damage removed */
   keep (lasts: (node: string, group: number) => boolean): Set<string> {
     const changed = new Set<string>()
     for (const [node, groups] of this.#byNode) {
@@ -54,18 +56,21 @@ export class Damage {
 
   /**
    * The nodes whose damage in a group no other store can repair.
-   * @param holderOf the node of a store, if that is in view and has had all of the group
+   * @param replicaOf returns the node of a store, if the store is in view and has had the whole
+   *   group
    */
-  unrepaired (group: number, holderOf: (store: string) => string | undefined): string[] {
+  unrepaired (group: number, replicaOf: (store: string) => string | undefined): string[] {
     const isIntact = (store: string): boolean => {
-      const node = holderOf(store)
+      const node = replicaOf(store)
       return node !== undefined && this.#byNode.get(node)?.has(group) !== true
     }
     return [...this.#byNode].filter(([, groups]) => groups.get(group)?.some(isIntact) === false)
       .map(([node]) => node)
   }
 
-  /** An operator accepts the loss at a node. @returns whether it has damage */
+  /**
+   * Accepts the loss of a node's damaged records, for an operator. @returns whether it has damage
+   */
   accept (node: string): boolean {
     for (const [group] of this.of(node)) this.#accepted.add(group)
     return this.#byNode.has(node)

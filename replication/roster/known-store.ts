@@ -1,7 +1,7 @@
 /**
  * The knowledge that a node has of one store, and how that of two nodes joins.
  *
- * Only the node that has a store can say which placement groups are in it, and it says that anew
+ * Only the node that has a store can say which placement groups are in it, and it says that again
  * with every heartbeat. So what was said later counts, whoever heard it. A roster that was written
  * down long ago says nothing against a later one, and the clocks of two nodes are never compared.
  *
@@ -11,42 +11,50 @@
  */
 import type { NodeStore } from './node-stores.js'
 
-/** One heartbeat of a node, among all of its lives. */
-export interface BeatId {
-  /** When that life opened the store (OwnStore). */
+/** Identifies one heartbeat of a node, across all its incarnations. */
+export interface HeartbeatId {
+  /** When that incarnation opened the store (OwnStore). */
   readonly openedMs: number
-  /** How many it had sent; BEATS_UNTIL_LOSS more for each time that it was lost and came back. */
+  /**
+   * The heartbeat's sequence number, plus HEARTBEATS_UNTIL_LOSS for each time that the store was
+   * declared lost and returned.
+   */
   readonly count: number
 }
 
 /**
- * `all` that there was of a group, a `part` of it, which clients wrote before it was fetched, or
- * `unsure`: its node began to fetch the group, and nobody knows of anything that was there before.
+ * How much of a placement group a store has.
+ * - `all`: it has had the whole group.
+ * - `part`: it has what clients wrote to it before it had fetched the group.
+ * - `unsure`: its node has begun to fetch the group, and no earlier data is known.
  */
-export type Having = 'all' | 'part' | 'unsure'
+export type Completeness = 'all' | 'part' | 'unsure'
 
-const BY_WEIGHT: readonly Having[] = ['unsure', 'part', 'all']
+const BY_COMPLETENESS: readonly Completeness[] = ['unsure', 'part', 'all']
 
 export interface KnownStore extends NodeStore {
-  readonly told: BeatId
-  /** The incarnations of the last processes that had it, the latest last. */
+  readonly told: HeartbeatId
+  /** The last incarnations that used the store, the latest last. */
   readonly lives: readonly number[]
-  /** It will not come back. */
+  /** Whether the store is not expected to return. */
   readonly isLost: boolean
   /**
-   * Whether another node had it before. That one may have moved, too: its own store is not lost
-   * because its name is there with this one.
+   * Whether another node used the store before. The current node's former store may have moved too,
+   * so it does not count as lost just because that node has appeared with this one.
    */
   readonly isMoved: boolean
-  /** By placement group; one that is not there is not in the store, or others cover it. */
-  readonly groups: ReadonlyMap<number, Having>
+  /**
+   * By placement group. A group is left out if the store does not have it, or if other stores cover
+   * it.
+   */
+  readonly groups: ReadonlyMap<number, Completeness>
 }
 
-/** The id of what stands for stores that nobody can name, as those on a roster that was lost. */
+/** The id of a placeholder for unidentified stores, such as those on a roster that was lost. */
 export const UNNAMED = 'unknown'
 export const UNNAMED_STORES: NodeStore = { id: UNNAMED, node: 'unknown stores', durable: true }
 
-/** A store of which nothing was heard: it may have anything. */
+/** A store from which no heartbeat was received. It may have any group. */
 export function unknownStore (id: string, node: string): KnownStore {
   return {
     id,
@@ -60,92 +68,99 @@ export function unknownStore (id: string, node: string): KnownStore {
   }
 }
 
-/** The present life of a store, and those whose connections a server may not have ended yet. */
-const LIVES_KEPT = 4
+/**
+ * Enough for a store's current incarnation, and for those whose connections a server may still
+ * keep.
+ */
+const INCARNATIONS_KEPT = 4
 
-export function lastLives (earlier: readonly number[], later: readonly number[]): number[] {
-  return [...earlier.filter(life => !later.includes(life)), ...later].slice(-LIVES_KEPT)
+export function lastIncarnations (earlier: readonly number[], later: readonly number[]): number[] {
+  return [...earlier.filter(incarnation => !later.includes(incarnation)), ...later].slice(-INCARNATIONS_KEPT)
 }
 
-/** The greater of both: a store that had all of a group keeps it, whatever is added. */
-export function most (a: Having, b: Having | undefined): Having {
-  return b !== undefined && BY_WEIGHT.indexOf(b) > BY_WEIGHT.indexOf(a) ? b : a
+/** The greater of the two: a store that has had the whole group keeps that status. */
+export function maxCompleteness (a: Completeness, b: Completeness | undefined): Completeness {
+  return b !== undefined && BY_COMPLETENESS.indexOf(b) > BY_COMPLETENESS.indexOf(a) ? b : a
 }
 
 /**
- * Above 0 where `a` was heard later, 0 where both are of the same heartbeat. How often a store was
- * lost and came back counts against a loss alone: nodes that had not lost it know nothing of that.
+ * Positive if `a` is from a later heartbeat, and 0 if both are from the same one. The number of
+ * returns counts only if one side says that the store is lost, because nodes that never declared it
+ * lost do not know that number.
  */
-export function order (a: KnownStore, b: KnownStore): number {
-  const beatOf = ({ told: { count } }: KnownStore): number =>
-    a.isLost || b.isLost ? count : count % BEATS_UNTIL_LOSS
-  return a.told.openedMs - b.told.openedMs || beatOf(a) - beatOf(b)
+export function compareStores (a: KnownStore, b: KnownStore): number {
+  const heartbeatOf = ({ told: { count } }: KnownStore): number =>
+    a.isLost || b.isLost ? count : count % HEARTBEATS_UNTIL_LOSS
+  return a.told.openedMs - b.told.openedMs || heartbeatOf(a) - heartbeatOf(b)
 }
 
 /**
- * Heartbeats of one life until a loss is declared, with room to spare. Those that come after it are
- * counted from the next multiple on. So a store that was only away is there again also for nodes
- * that have heard of its loss, and not of its return.
+ * More heartbeats than an incarnation ever sends. After a declared loss, heartbeats are counted
+ * from the next multiple of this. So a store that was only absent counts as present again, even at
+ * nodes that have learned of its loss but not of its return.
  */
-const BEATS_UNTIL_LOSS = 2 ** 40
+const HEARTBEATS_UNTIL_LOSS = 2 ** 40
 
-/** Later than each heartbeat that was sent until now, whoever heard it. */
-export function lastWordOn ({ told: { openedMs, count } }: KnownStore): BeatId {
-  return { openedMs, count: (returnsIn(count) + 1) * BEATS_UNTIL_LOSS - 1 }
+/**
+ * An id that is later than every heartbeat that the store has sent so far, whichever node received
+ * it.
+ */
+export function finalHeartbeatId ({ told: { openedMs, count } }: KnownStore): HeartbeatId {
+  return { openedMs, count: (returnsIn(count) + 1) * HEARTBEATS_UNTIL_LOSS - 1 }
 }
 
 /**
- * The heartbeat of a store that is there, as later than all losses that were declared before.
- * @param known by this node or another one
+ * The id for a heartbeat of a present store, ordered after all earlier declarations of its loss.
+ * @param known the state of the store, as this node or another one knows it
  */
-export function heardAfter (known: KnownStore | undefined, told: BeatId): BeatId {
-  if (known?.told.openedMs !== told.openedMs) return told
-  return withReturns(told, returnsIn(known.told.count) + (known.isLost ? 1 : 0))
+export function idAfterLosses (known: KnownStore | undefined, heartbeat: HeartbeatId): HeartbeatId {
+  if (known?.told.openedMs !== heartbeat.openedMs) return heartbeat
+  return withReturns(heartbeat, returnsIn(known.told.count) + (known.isLost ? 1 : 0))
 }
 
-function withReturns ({ openedMs, count }: BeatId, returns: number): BeatId {
+function withReturns ({ openedMs, count }: HeartbeatId, returns: number): HeartbeatId {
   return {
     openedMs,
-    count: Math.max(returns, returnsIn(count)) * BEATS_UNTIL_LOSS + count % BEATS_UNTIL_LOSS
+    count: Math.max(returns, returnsIn(count)) * HEARTBEATS_UNTIL_LOSS + count % HEARTBEATS_UNTIL_LOSS
   }
 }
 
 function returnsIn (count: number): number {
-  return Math.floor(count / BEATS_UNTIL_LOSS)
+  return Math.floor(count / HEARTBEATS_UNTIL_LOSS)
 }
 
-/** All that two nodes know of one store. */
-export function joined (a: KnownStore, b: KnownStore): KnownStore {
-  const isSame = order(a, b) === 0
-  const [later, earlier] = order(a, b) < 0 ? [b, a] : [a, b]
-  const groups = new Map<number, Having>()
+/** Merges what two nodes know about one store. */
+export function mergeStores (a: KnownStore, b: KnownStore): KnownStore {
+  const isSame = compareStores(a, b) === 0
+  const [later, earlier] = compareStores(a, b) < 0 ? [b, a] : [a, b]
+  const groups = new Map<number, Completeness>()
   for (const [group, having] of later.groups) {
     const before = earlier.groups.get(group)
-    if (!isSame || before !== undefined) groups.set(group, most(having, before))
+    if (!isSame || before !== undefined) groups.set(group, maxCompleteness(having, before))
   }
   return {
     ...later,
     told: later.told.openedMs === earlier.told.openedMs
       ? withReturns(later.told, returnsIn(earlier.told.count))
       : later.told,
-    lives: lastLives(earlier.lives, later.lives),
+    lives: lastIncarnations(earlier.lives, later.lives),
     isLost: later.isLost || (isSame && earlier.isLost),
     isMoved: later.isMoved || earlier.isMoved || later.node !== earlier.node,
     groups
   }
 }
 
-/** The same with a part of each group of which that was not known. */
-export function sureOf (groups: ReadonlyMap<number, Having>): Map<number, Having> {
-  return new Map([...groups].map(([group, having]) => [group, most(having, 'part')]))
+/** Copies the groups, with `unsure` raised to `part`. */
+export function assumePartial (groups: ReadonlyMap<number, Completeness>): Map<number, Completeness> {
+  return new Map([...groups].map(([group, having]) => [group, maxCompleteness(having, 'part')]))
 }
 
-export function haveSame (a: ReadonlyMap<number, Having>, b: ReadonlyMap<number, Having>): boolean {
+export function haveSameGroups (a: ReadonlyMap<number, Completeness>, b: ReadonlyMap<number, Completeness>): boolean {
   return a.size === b.size && [...a].every(([group, having]) => b.get(group) === having)
 }
 
-/** By placement group, the ids of the stores that have it in any way. */
-export function byGroup (stores: Iterable<KnownStore>): Map<number, string[]> {
+/** For each placement group, the ids of the stores that have any of it. */
+export function storesByGroup (stores: Iterable<KnownStore>): Map<number, string[]> {
   const having = new Map<number, string[]>()
   for (const { id, groups } of stores) {
     for (const group of groups.keys()) having.set(group, [...having.get(group) ?? [], id])
@@ -153,7 +168,7 @@ export function byGroup (stores: Iterable<KnownStore>): Map<number, string[]> {
   return having
 }
 
-/** The other way round: by the id of each store, its placement groups. */
+/** The inverse: for each store id, its placement groups. */
 export function groupsByStore (
   stores: ReadonlyMap<number, readonly NodeStore[]>
 ): Map<string, Set<number>> {

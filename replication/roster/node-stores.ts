@@ -1,4 +1,4 @@
-/** The stores in which nodes keep a cache. A store is known by an id that it keeps. */
+/** The identity of a store. A store keeps its id for as long as it exists. */
 
 export interface StoreIdentity {
   readonly id: string
@@ -9,8 +9,9 @@ export interface StoreIdentity {
 /** The store of this node. */
 export interface OwnStore extends StoreIdentity {
   /**
-   * When this life of the node opened it, by its wall clock, or just after the time before where
-   * that is later: a clock that was set back does not make an earlier life of this one.
+   * When this incarnation opened the store, by its wall clock, or just after the previous opening
+   * if that is later. So a clock that was set back cannot make this incarnation appear to be an
+   * earlier one.
    */
   readonly openedMs: number
 }

@@ -1,17 +1,17 @@
 /**
- * The placement groups in which other stores are out of sync, as this node has seen it itself.
+ * The placement groups in which other stores are out of sync, as observed by this node.
  *
- *   behind    The store may lack acknowledged writes: the group was served while it was away,
- *             catching up, or too slow to confirm. It repairs no damage (damage.ts).
- *   dropped   The store is away, and this node went on without it and has on disk all that it got
- *             from there. After a restart, this node does not wait for it (SPEC R22).
+ *   behind    The store may lack acknowledged writes: the group was served while it was absent,
+ *             catching up, or too slow to confirm. It cannot repair damage (see Damage).
+ *   dropped   The store is absent. This node has gone on without it, and has on disk all that it
+ *             received from there. After a restart, this node does not wait for it (SPEC R22).
  *
- * Both are kept in the roster of this node, and are not taken from the roster of another one: they
- * compare a store with the disk of this node.
+ * Both are saved in this node's roster. They are never adopted from another node's roster, because
+ * they compare a store with the disk of this node.
  */
 import type { RosterNode } from './roster-node.js'
 
-/** By the id of a store, placement groups. */
+/** For each store id, a list of placement groups. */
 export type GroupsOfStores = Array<[store: string, groups: number[]]>
 
 export interface SavedOutOfSync {
@@ -30,7 +30,7 @@ export class StoreGroups {
     return this.#groups.has(store)
   }
 
-  /** @returns whether that is a change */
+  /** @returns whether anything changed */
   set (store: string, group: number, isIn: boolean): boolean {
     if (this.has(store, group) === isIn) return false
     const groups = this.#groups.getOrInsertComputed(store, () => new Set())
@@ -40,7 +40,7 @@ export class StoreGroups {
     return true
   }
 
-  /** @returns whether that is a change */
+  /** @returns whether anything changed */
   forget (store: string): boolean {
     return this.#groups.delete(store)
   }
@@ -59,10 +59,11 @@ export class OutOfSync {
   readonly dropped = new StoreGroups()
 
   /**
-   * While no node serves a group, no store falls behind in it or catches up.
-   * @param nodes all that are in view
-   * @param others by id, the placement groups of each store but that of this node
-   * @returns whether anything has changed
+   * Updates from the current view. While no node serves a group, no store falls behind or catches
+   * up in it.
+   * @param nodes all nodes in view
+   * @param others the id and the placement groups of each store, except this node's
+   * @returns whether anything changed
    */
   look (
     nodes: readonly RosterNode[],

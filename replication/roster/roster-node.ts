@@ -1,17 +1,19 @@
-/** The nodes in view, as the roster (roster.ts) is told of them. */
-import type { BeatId, Having } from './known-store.js'
+/** The nodes in view, as input to the roster. */
+import type { HeartbeatId, Completeness } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 
 /**
- * How much a node in view has of a placement group that it holds: `had-all` where it has had all of
- * it, and stands in for no store that is gone; `partial` where it has something, and not what was
- * there before; `empty` where it may have nothing.
+ * How much a node in view has of a placement group that it holds.
+ * - `had-all`: it has had the whole group, but does not replace an absent store.
+ * - `partial`: it has some writes, but not the earlier data.
+ * - `empty`: it may have nothing.
  */
 export type RosterHas = 'ready' | 'had-all' | 'partial' | 'empty'
 
 /**
- * How a node stands in a placement group that it serves, or served until it was cut off. It is
- * `unconfirmed` while its store lacks what it has fetched, or it does not hear this node.
+ * A node's sync state in a placement group that it serves, or served until it was cut off. It is
+ * `unconfirmed` while its store lacks what it has fetched, or while it gets no heartbeats from this
+ * node.
  */
 export type RosterSync = 'in-sync' | 'unconfirmed' | 'behind'
 
@@ -20,17 +22,17 @@ export interface RosterNode {
   readonly store: NodeStore
   /** The incarnation of the node. */
   readonly life: number
-  /** The heartbeat that said so. */
-  readonly told: BeatId
+  /** The heartbeat that this information is from. */
+  readonly told: HeartbeatId
   readonly groups: ReadonlyMap<number, RosterHas>
-  /** Whether it says that it is ready for any group, whatever `groups` makes of that. */
+  /** Whether it reports being ready for any group, even if `groups` does not count it as ready. */
   readonly serves?: boolean
-  /** Without the groups that it has yet to fetch. Default: none. */
+  /** Leaves out the groups that it has yet to fetch. Default: none. */
   readonly sync?: ReadonlyMap<number, RosterSync>
 }
 
-/** The part of a group that a store is remembered to have, by what its node says. */
-export const HAVING: { readonly [has in RosterHas]: Having } = {
+/** Maps what a node reports about a group to what the roster remembers about its store. */
+export const COMPLETENESS: { readonly [has in RosterHas]: Completeness } = {
   ready: 'all',
   'had-all': 'all',
   partial: 'part',
@@ -38,7 +40,7 @@ export const HAVING: { readonly [has in RosterHas]: Having } = {
 }
 
 /**
- * The nodes in view that run without the cache, by name: the id of the store that each has of it
- * all the same, null for none, undefined where it does not say.
+ * The nodes in view that run without the cache, by name. The value is the id of the node's offline
+ * store of the cache, null if it has none, or undefined if it does not report that.
  */
-export type NodesWithout = ReadonlyMap<string, string | null | undefined>
+export type NodesWithoutCache = ReadonlyMap<string, string | null | undefined>

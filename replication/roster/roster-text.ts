@@ -1,44 +1,43 @@
-/** The roster as text, as the store of a node keeps it and as one node tells it to another. */
+/** The roster as JSON text, which a node saves in its store and sends to other nodes. */
 import * as v from '../../engine/checks/schema.js'
 import type { DamagedGroups } from './damage.js'
-import { UNNAMED_STORES, unknownStore, type Having, type KnownStore } from './known-store.js'
+import { UNNAMED_STORES, unknownStore, type Completeness, type KnownStore } from './known-store.js'
 import type { SavedOutOfSync } from './out-of-sync.js'
 
-/** Placement groups by what the store has of them. */
-const Groups = v.object({
+/** Placement groups, by how much of them the store has. */
+const SavedGroups = v.object({
   all: v.array(v.count),
   part: v.array(v.count),
   unsure: v.array(v.count)
 })
 
-const GroupsOfStores = v.optional(v.array(v.tuple([v.string(), v.array(v.count)])), [])
+const SavedGroupsOfStores = v.optional(v.array(v.tuple([v.string(), v.array(v.count)])), [])
 
-const Saved = v.object({
+const SavedRoster = v.object({
   stores: v.array(v.object({
     id: v.string(),
     node: v.string(),
     durable: v.boolean(),
-    /** Stored rosters may lack it: it was added without a new schema version. */
+    /** Stored rosters of the same schema version may lack this. */
     lives: v.optional(v.array(v.count), []),
     told: v.tuple([v.number(), v.number()]),
     isLost: v.boolean(),
     isMoved: v.boolean(),
     /**
-     * Whether its node was in view when this was written; or when the life before that ended, and
-     * never since.
+     * Whether its node was in view when this was written. It is also true if the node was in view
+     * when the writer's previous incarnation ended, and has not been seen since.
      */
     isNear: v.boolean(),
-    groups: Groups
+    groups: SavedGroups
   })),
   migrated: v.optional(v.array(v.count), []),
-  /** Of the store of the node that wrote the text. */
+  /** The damage in the store of the node that wrote the text. */
   damaged: v.optional(v.array(v.tuple([v.count, v.array(v.string())])), []),
-  /** As that node has seen them (out-of-sync.ts). */
-  behind: GroupsOfStores,
-  dropped: GroupsOfStores
+  /** As observed by that node (see OutOfSync). */
+  behind: SavedGroupsOfStores,
+  dropped: SavedGroupsOfStores
 })
 
-/** A store as the text has it. */
 export interface SavedStore extends KnownStore {
   readonly isNear: boolean
 }
@@ -55,8 +54,8 @@ export function rosterText (
     ...behind.length > 0 && { behind },
     ...dropped.length > 0 && { dropped },
     stores: stores.map(({ told, groups, ...store }) => {
-      const those = (which: Having): number[] =>
-        [...groups].filter(([, having]) => having === which).map(([group]) => group)
+      const those = (which: Completeness): number[] =>
+        [...groups].filter(([, completeness]) => completeness === which).map(([group]) => group)
       return {
         ...store,
         told: [told.openedMs, told.count],
@@ -67,9 +66,9 @@ export function rosterText (
 }
 
 /**
- * The roster of a node that does not know its last one: a store without a name may have each group.
- * It is waited for and lost like any other, and `millpond forget unknown` gives it up.
- * @param nowMs by the wall clock: it counts as heard now
+ * The roster for a node that has lost its own: an unidentified store may have every group. That
+ * store is waited for like any other, and `millpond forget unknown` gives it up.
+ * @param nowMs the wall clock time. The store counts as last seen then
  */
 export function unknownRoster (groups: Iterable<number>, nowMs: number): string {
   return rosterText([{
@@ -81,21 +80,22 @@ export function unknownRoster (groups: Iterable<number>, nowMs: number): string 
 }
 
 /**
- * The stores in a text, the groups that they have from schema 1, and what its writer says of
- * its own damage and of stores that are out of sync.
- * @throws SyntaxError where it cannot be read: nobody would wait for a store that is left out
+ * Parses a roster: its stores, the groups migrated from schema 1, the writer's own damage, and the
+ * stores that it found out of sync.
+ * @throws SyntaxError if the text is malformed. Skipping a store is unsafe, because no node would
+ *   wait for it
  */
 export function rosterFrom (
   text: string
 ): { stores: SavedStore[], migrated: number[], damaged: DamagedGroups } & SavedOutOfSync {
-  const parsed = v.safeParse(Saved, JSON.parse(text))
+  const parsed = v.safeParse(SavedRoster, JSON.parse(text))
   if (!parsed.success) throw new SyntaxError('the list of known stores is malformed')
   const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
     ...store,
     told: { openedMs, count },
     groups: new Map(
-      (['unsure', 'part', 'all'] as const).flatMap(having =>
-        groups[having].map(group => [group, having] as const)
+      (['unsure', 'part', 'all'] as const).flatMap(completeness =>
+        groups[completeness].map(group => [group, completeness] as const)
       )
     )
   }))

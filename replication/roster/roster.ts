@@ -1,83 +1,99 @@
 /**
- * The stores that hold each placement group of a cache, as far as this node has heard. Where no
- * holder is proven, the stores on the roster together have all that was acknowledged. So the node
- * that comes back first waits for them (SPEC R22). A store on disk is waited for until it returns
- * or an operator gives it up. A store in memory is declared lost once it has been away too long.
+ * The roster: which stores hold each placement group of a cache, as far as this node knows.
  *
- *   added    a holder is heard that is past its first fetch, or that took something before it
- *            was; this node is past its own fetch
- *   removed  the store is there and no longer holds the group: it handed the group over
- *            the store is away, and as many holders are ready as there should be: they cover all
- *            that it had. Fewer ready holders prove nothing: others may be cut off and still take
- *            writes. Nor does one that has just come back (roster-watch.ts)
- *            the store has been away for long, and the group is served here without it
- *            the store was declared lost, or an operator says that it will not come back
+ * If no replica is in sync, the stores on the roster together have every acknowledged write. So the
+ * first node to return waits for them (SPEC R22). A store on disk is waited for until it returns or
+ * an operator gives it up. A store in memory is declared lost once it has been absent too long.
  *
- * A store that this node has dropped from a group stays on the roster, but the group does not wait
- * for it here: this node went on without it, and is the replica that is in sync (out-of-sync.ts).
+ * A store is added to a group when its replica, which may be this node's, has finished its first
+ * fetch or has accepted a write before that. It is removed in these cases:
+ * - It is present and no longer holds the group, so it has handed the group over.
+ * - It is absent, and the configured number of replicas are ready, so they cover all that it had.
+ *   Fewer ready replicas prove nothing, because others may be cut off and still accept writes. A
+ *   replica that has only just returned does not count (roster-watch.ts).
+ * - It has been absent for long, and this node serves the group without it.
+ * - It was declared lost, or an operator says that it will not return.
  *
- * A store that was in view when this node ended may have outlived it, and may have taken any group
- * over since. So each group waits for those as well, until a holder is proven.
+ * A store that this node has dropped from a group stays on the roster, but this node does not wait
+ * for it. This node went on without it, and is the replica that is in sync (out-of-sync.ts).
  *
- * A store whose node is there and runs without the cache is shelved: it is waited for, and no time
- * makes it lost. One that nobody here has heard of may have any group.
+ * A store that was in view when this node stopped may have outlived it, and may have taken over any
+ * group since. So every group waits for these stores too, until a replica is in sync. The code
+ * calls them "near".
  *
- * A store is known by an id that it keeps. One in memory lives as long as its process. Where a node
- * of the same name comes back with another store, the time of the old one is up at once. If that is
- * on disk it is still waited for: the node may have been started on the wrong directory.
+ * A store is offline if its node is present but runs without the cache. It is waited for, and never
+ * times out. An offline store that is unknown here may have any group.
  *
- * A holder that takes writes while it still fetches the group is on the roster as partial. It is
- * waited for as well, also where it had nothing when it was heard last and did not say goodbye. A
- * group of which every store is partial is treated as a new one.
+ * A store is identified by an id that it keeps. A store in memory lives as long as its process. If
+ * a node returns with another store, the timeout of its old store expires at once. An old store on
+ * disk is still waited for, because the node may have been started on the wrong directory.
  *
- * The roster is kept in memory, and as text in the store of the node. Rosters of several nodes join
- * as known-store.ts says. It is bounded by maxRosterStores.
+ * A replica that accepts writes while it is still fetching is listed as partial. It is waited for
+ * too, even if it had nothing at its last heartbeat, unless it said goodbye. A group whose stores
+ * are all partial is treated as new.
+ *
+ * The roster is kept in memory, and as text in the node's store. known-store.ts says how the
+ * rosters of several nodes are merged. Its size is bounded by maxRosterStores.
  */
 import type { Clock } from '../../engine/ports.js'
 import type { Timing } from '../../engine/timing.js'
 import { Absences } from './absences.js'
 import { Damage } from './damage.js'
-import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
-  unknownStore, groupsByStore, type BeatId, type Having, type KnownStore } from './known-store.js'
+import { storesByGroup, haveSameGroups, idAfterLosses, mergeStores, lastIncarnations, finalHeartbeatId, maxCompleteness, compareStores, assumePartial, UNNAMED,
+  unknownStore, groupsByStore, type HeartbeatId, type Completeness, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 import { OutOfSync, type SavedOutOfSync } from './out-of-sync.js'
-import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
+import { COMPLETENESS, type NodesWithoutCache, type RosterNode } from './roster-node.js'
 import { rosterFrom, rosterText, type SavedStore } from './roster-text.js'
 
-const NOBODY: NodesWithout = new Map()
+const NO_NODES: NodesWithoutCache = new Map()
 
 export interface RosterOptions {
   readonly self: NodeStore
   readonly clock: Clock
   readonly timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>
   readonly maxStores: number
-  /** The groups that this node's store has from schema 1. Default: none. */
+  /** The groups that this node's store has migrated from schema 1. Default: none. */
   readonly migrated?: readonly number[] | undefined
-  /** Default: nobody. */
-  readonly without?: () => NodesWithout
+  /** Returns the nodes that run without the cache. Default: none. */
+  readonly without?: () => NodesWithoutCache
 }
 
 export class Roster {
   readonly #options: RosterOptions
-  /** Also those that have nothing any more: what others heard of them before is then known. */
+  /**
+   * This includes stores that no longer have anything, so that older reports about them can be
+   * recognised.
+   */
   readonly #stores = new Map<string, KnownStore>()
   readonly #absences: Absences
   readonly #damage = new Damage()
   readonly #outOfSync = new OutOfSync()
-  /** Stores that were in view when the last life of this node ended, and have not come yet. */
+  /**
+   * Stores that were in view when this node's previous incarnation ended, and have not been seen
+   * since.
+   */
   readonly #near = new Set<string>()
-  /** The stores that the last life of this node went on without: they may lack what it took. */
+  /**
+   * The stores that this node's previous incarnation went on without. They may lack writes that it
+   * accepted.
+   */
   readonly awayAtLastEnd = new Set<string>()
   /** The groups of which any store is known to have data from schema 1, which kept no roster. */
   readonly migrated: Set<number>
-  /** Groups of which a store in view had all, as others say: its heartbeats do not say that. */
-  readonly #old = new Set<number>()
-  /** By group, the ids of the stores that have something of it; undefined when that changed. */
+  /**
+   * Groups that a store in view has had completely, according to other rosters but not to its
+   * heartbeats.
+   */
+  readonly #knownComplete = new Set<number>()
+  /**
+   * For each group, the ids of the stores that have any of it. Undefined if it must be recomputed.
+   */
   #having: Map<number, string[]> | undefined
   /** The stores in view, each with the name of its node. */
   #inView: ReadonlyMap<string, string>
-  #without = NOBODY
-  /** Stores that are away while a node of their name is in view with another store. */
+  #without = NO_NODES
+  /** Absent stores whose node is in view with another store. */
   readonly #replaced = new Set<string>()
   #changed = false
 
@@ -88,38 +104,42 @@ export class Roster {
     this.#inView = new Map([[options.self.id, options.self.node]])
   }
 
-  /** A node in view was heard again; look() takes in whatever else it says now. */
-  heard (id: string, told: BeatId): void {
+  /**
+   * Records the id of the latest heartbeat of a store in view. Its content is applied with the next
+   * view.
+   */
+  heard (id: string, told: HeartbeatId): void {
     const known = this.#stores.get(id)
     if (known === undefined || !this.#inView.has(id)) return
-    this.#stores.set(id, { ...known, told: heardAfter(known, told) })
+    this.#stores.set(id, { ...known, told: idAfterLosses(known, told) })
   }
 
   /**
-   * Takes the view as it is now.
-   * @param nodes all that run the cache, this one included
-   * @param replicas of each placement group
-   * @returns whether the roster is to be written down
+   * Updates the roster from the current view.
+   * @param nodes all nodes that run the cache, including this one
+   * @param replicas the configured number of replicas
+   * @returns whether the roster must be saved
    */
   look (nodes: readonly RosterNode[], replicas: number): boolean {
-    this.#without = this.#options.without?.() ?? NOBODY
-    // A store that stays in view is written down with what it said last once another one leaves.
+    this.#without = this.#options.without?.() ?? NO_NODES
+    // Save whenever the set of stores in view changes. That also saves the latest heartbeat ids of
+    // the rest.
     this.#changed = nodes.length !== this.#inView.size ||
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
     for (const { store, life, told, groups, serves } of nodes) {
       const before = this.#stores.get(store.id)
-      const having = new Map<number, Having>()
+      const having = new Map<number, Completeness>()
       for (const [group, has] of groups) {
-        having.set(group, most(HAVING[has], before?.groups.get(group)))
+        having.set(group, maxCompleteness(COMPLETENESS[has], before?.groups.get(group)))
         if (has === 'ready') ready.set(group, (ready.get(group) ?? 0) + 1)
       }
       if (serves === true) this.#absences.serves(store.id)
       const isMoved = before !== undefined && (before.isMoved || before.node !== store.node)
       this.#near.delete(store.id)
-      const heard = heardAfter(before, told)
-      const lives = lastLives(before?.lives ?? [], [life])
+      const heard = idAfterLosses(before, told)
+      const lives = lastIncarnations(before?.lives ?? [], [life])
       this.#put({ ...store, lives, told: heard, isLost: false, isMoved, groups: having })
     }
     const covered = new Set([...ready].filter(([, count]) => count >= replicas).map(([of]) => of))
@@ -129,7 +149,7 @@ export class Roster {
       this.#near.add(id)
       this.#put(unknownStore(id, node))
     }
-    this.#noteGone()
+    this.#updateAbsences()
     this.#forgetRepaired(nodes)
     const others = this.#stores.values().filter(({ id }) => id !== this.#options.self.id)
       .map(({ id, groups }) => [id, groups.keys()] as const)
@@ -146,7 +166,7 @@ export class Roster {
     this.#changed ||= repaired.has(this.#options.self.node)
   }
 
-  /** The store of this node has lost records of a group. */
+  /** Records that this node's store has lost records of a group. */
   damaged (group: number): void {
     const { self } = this.#options
     const inSync = this.#of(group).filter(({ id, groups }) =>
@@ -161,7 +181,7 @@ export class Roster {
     return this.#damage.of(this.#options.self.node).map(([group]) => group)
   }
 
-  /** The nodes whose damage keeps a group from being put together of the stores in view. */
+  /** The nodes whose damage prevents rebuilding a group from the stores in view. */
   damagedAt (group: number): string[] {
     return this.#damage.isAccepted(group) ? [] : this.#unrepaired(group)
   }
@@ -173,19 +193,19 @@ export class Roster {
     )
   }
 
-  /** Whether a store is at a node that is there without the cache: nothing of it is lost. */
-  isShelved ({ id, node, durable }: NodeStore): boolean {
-    const isUntold = this.#without.has(node) && this.#without.get(node) === undefined
-    return durable && (isUntold || [...this.#without.values()].includes(id))
+  /** Whether the store's node is present but runs without the cache. Its data is not lost then. */
+  isOffline ({ id, node, durable }: NodeStore): boolean {
+    const isUnreported = this.#without.has(node) && this.#without.get(node) === undefined
+    return durable && (isUnreported || [...this.#without.values()].includes(id))
   }
 
   #put (store: KnownStore): void {
     const before = this.#stores.get(store.id)
     this.#changed ||= before?.isLost !== store.isLost || before.node !== store.node ||
-      before.lives.at(-1) !== store.lives.at(-1) || !haveSame(before.groups, store.groups)
+      before.lives.at(-1) !== store.lives.at(-1) || !haveSameGroups(before.groups, store.groups)
     this.#stores.set(store.id, store)
     this.#having = undefined
-    if (this.#stores.size > this.#options.maxStores) this.#makeRoom()
+    if (this.#stores.size > this.#options.maxStores) this.#freeCapacity()
   }
 
   #leaveOut (store: KnownStore, groups: ReadonlySet<number>): void {
@@ -193,14 +213,17 @@ export class Roster {
     if (left.length < store.groups.size) this.#put({ ...store, groups: new Map(left) })
   }
 
-  /** One that has nothing goes first, then one that is lost, then the one known for longest. */
-  #makeRoom (): void {
+  /**
+   * Evicts one absent store: preferably an empty one, then a lost one, then the one known for
+   * longest.
+   */
+  #freeCapacity (): void {
     const away = this.#away()
-    const goes = away.find(({ id, groups }) => groups.size === 0 && !this.#near.has(id)) ??
+    const evicted = away.find(({ id, groups }) => groups.size === 0 && !this.#near.has(id)) ??
       away.find(({ isLost }) => isLost) ?? away[0]
-    if (goes === undefined) return
-    this.#stores.delete(goes.id)
-    this.#outOfSync.forget(goes.id)
+    if (evicted === undefined) return
+    this.#stores.delete(evicted.id)
+    this.#outOfSync.forget(evicted.id)
   }
 
   #away (): KnownStore[] {
@@ -211,15 +234,16 @@ export class Roster {
     return [...this.#inView.keys()].flatMap(id => this.#stores.get(id) ?? [])
   }
 
-  #noteGone (): void {
+  #updateAbsences (): void {
     this.#absences.keep(this.#stores)
-    // A directory that was moved to another node took nobody's place: that one may have moved, too.
+    // A store that was moved to another node replaces nothing: that node's old store may have moved
+    // too.
     const names = new Set(
       [...this.#inView].filter(([id]) => this.#stores.get(id)?.isMoved !== true).map(([, of]) => of)
     )
     this.#replaced.clear()
     for (const store of [...this.#stores.values()]) {
-      if (this.#inView.has(store.id) || this.isShelved(store)) this.#absences.isThere(store.id)
+      if (this.#inView.has(store.id) || this.isOffline(store)) this.#absences.isThere(store.id)
       else {
         this.#absences.isAway(store.id)
         if (!names.has(store.node) || store.isLost) continue
@@ -230,22 +254,22 @@ export class Roster {
   }
 
   /**
-   * Groups that are proven here stop counting stores that have been away for long, so that they do
-   * not wait for them after a restart. Such a store is lost if it was in memory, or if no group
-   * needs it any more.
-   * @returns whether the roster is to be written down, and in how many milliseconds the next store
-   *   may be lost: Infinity where none is missed
+   * Removes long-absent stores from the groups that are in sync here, so that these do not wait for
+   * them after a restart. Such a store is declared lost if it was in memory, or if no group needs
+   * it any more.
+   * @returns whether the roster must be saved, and the milliseconds until the next store times out
+   *   (Infinity if none will)
    */
   age (
-    isProven: (group: number) => boolean
+    isInSync: (group: number) => boolean
   ): { readonly isChanged: boolean, readonly nextMs: number } {
     this.#changed = false
     let nextMs = Infinity
     for (const store of this.#away()) {
-      if (this.isShelved(store) && !store.isLost) continue
+      if (this.isOffline(store) && !store.isLost) continue
       const leftMs = this.#replaced.has(store.id) ? 0 : this.#absences.leftMs(store)
       if (store.isLost || leftMs <= 0) {
-        const left = [...store.groups].filter(([group]) => !isProven(group))
+        const left = [...store.groups].filter(([group]) => !isInSync(group))
         const isNeeded = store.durable && (left.length > 0 || this.#near.has(store.id))
         const isLost = store.isLost || !isNeeded
         if (isLost !== store.isLost || left.length < store.groups.size) {
@@ -257,9 +281,9 @@ export class Roster {
   }
 
   /**
-   * All that this node holds is proven. So a store that outlived its last life has nothing that
-   * this node would have to wait for, and a roster that was lost has been made good.
-   * @returns whether the roster is to be written down
+   * Call this once all groups on this node are in sync. This node then need not wait for stores
+   * that outlived its previous incarnation, nor for the unidentified stores of a lost roster.
+   * @returns whether the roster must be saved
    */
   forgetNear (): boolean {
     this.#near.clear()
@@ -267,73 +291,80 @@ export class Roster {
     return this.#stores.delete(UNNAMED)
   }
 
-  /** A store that went on without this node, and is gone: it may have taken any group over. */
+  /** Records an absent store that went on without this node. It may have taken over any group. */
   outlived (id: string | undefined): void {
     if (id !== undefined && this.#stores.has(id) && !this.#inView.has(id)) this.#near.add(id)
   }
 
-  /** For so long this node could hear nobody: that was no absence. */
+  /** Discounts a period in which this node itself was cut off from the absences of other stores. */
   wasCutOff (forMs: number): void {
     this.#absences.wasCutOff(forMs)
   }
 
-  /** The stores that may have something of a group. */
+  /** The stores that may have data of a group. */
   #of (group: number): KnownStore[] {
-    this.#having ??= byGroup(this.#stores.values())
+    this.#having ??= storesByGroup(this.#stores.values())
     const stores = (this.#having.get(group) ?? []).flatMap(id => this.#stores.get(id) ?? [])
-    // A node that is killed as a cluster first starts holds nobody up.
-    const isNew = !this.#old.has(group) && stores.every(({ groups }) => groups.get(group) !== 'all')
+    // A node that is killed during the first start of a cluster must not block the others.
+    const isNew = !this.#knownComplete.has(group) && stores.every(({ groups }) => groups.get(group) !== 'all')
     return isNew ? stores.filter(({ groups }) => groups.get(group) !== 'unsure') : stores
   }
 
-  /** Its node has said goodbye: it took nothing after its last heartbeat. */
+  /**
+   * Call this when the store's node has said goodbye. It accepted no writes after its last
+   * heartbeat.
+   */
   closed (id: string): void {
     const store = this.#stores.get(id)
     if (store === undefined) return
     this.#put({ ...store, groups: new Map([...store.groups].filter(([, as]) => as !== 'unsure')) })
   }
 
-  /** The stores that may have something of a group, are away, and may come back. */
+  /** The absent stores that may have data of a group, and may return. */
   missing (group: number): NodeStore[] {
     const near = [...this.#near].flatMap(id => this.#stores.get(id) ?? [])
     const stores = new Set([...this.#of(group), ...near])
     return [...stores].filter(({ id, isLost }) => !isLost && !this.#inView.has(id))
   }
 
-  /** Those of the missing stores without which a group cannot be put together here. */
+  /** The missing stores that this node needs before it can rebuild a group. */
   awaited (group: number): NodeStore[] {
     return this.missing(group).filter(({ id }) =>
       this.#near.has(id) || !this.#outOfSync.dropped.has(id, group)
     )
   }
 
-  /** The ids of the stores that are away, and still count in a group that this node serves. */
+  /**
+   * The ids of the absent stores that are not yet dropped from some group that this node serves.
+   */
   droppable (isServed: (group: number) => boolean): string[] {
     return this.#away().filter(store =>
-      !store.isLost && !this.isShelved(store) &&
+      !store.isLost && !this.isOffline(store) &&
       store.groups.keys().some(of => isServed(of) && !this.#outOfSync.dropped.has(store.id, of))
     ).map(({ id }) => id)
   }
 
-  /** This node goes on without a store, until that is heard again by this node or another one. */
+  /** Goes on without a store, until this node or another one sees it again. */
   drop (id: string, isServed: (group: number) => boolean): void {
     for (const group of this.#stores.get(id)?.groups.keys() ?? []) {
       if (isServed(group)) this.#outOfSync.dropped.set(id, group, true)
     }
   }
 
-  /** The stores that are away and may come back, also those that have handed everything over. */
+  /** The absent stores that may return, including those that have handed everything over. */
   get absent (): NodeStore[] {
     return this.#away().filter(({ isLost }) => !isLost)
   }
 
-  /** Whether each node that was ever heard of is in view, with its store or a new one. */
+  /** Whether every known node is in view, with its old store or a new one. */
   get areAllInView (): boolean {
     const names = new Set(this.#inView.values())
     return this.#away().every(({ node, isLost }) => isLost && names.has(node))
   }
 
-  /** The stores of a group that will not come back, and those whose damage nobody can repair. */
+  /**
+   * The stores of a group that will not return, and those whose damage no other store can repair.
+   */
   lost (group: number): NodeStore[] {
     const damaged = this.#unrepaired(group)
     return [
@@ -342,8 +373,11 @@ export class Roster {
     ]
   }
 
-  /** The process lives that have nothing more to give: their store is lost, dropped or there. */
-  endedLives (): number[] {
+  /**
+   * The incarnations that can contribute no more data, because their store is lost, dropped or
+   * present.
+   */
+  endedIncarnations (): number[] {
     const isDropped = (id: string): boolean =>
       this.#outOfSync.dropped.hasAny(id) && !this.#near.has(id)
     return [...this.#stores.values()]
@@ -365,7 +399,10 @@ export class Roster {
     return this.#of(group).every(({ groups }) => groups.get(group) !== 'all')
   }
 
-  /** Groups have begun without these stores, which are lost: nothing waits for them any more. */
+  /**
+   * Removes lost stores from the groups that have started without them, so that nothing waits for
+   * them.
+   */
   beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
     for (const [id, its] of groupsByStore(lost)) {
       const store = this.#stores.get(id)
@@ -374,15 +411,16 @@ export class Roster {
   }
 
   /**
-   * An operator says that a store will not come back, by its id or the name of its node. Of a store
-   * that is there, this accepts the loss of its damaged records.
-   * @returns the stores that this is said of. Also one that others cover: the scrub waits for it
+   * Gives up a store for an operator, by its id or the name of its node. For a store that is
+   * present, this accepts the loss of its damaged records.
+   * @returns the affected stores. They include stores that others cover, because the scrub waits
+   *   for those
    */
   giveUp (named: string): NodeStore[] {
     const given = this.#away().filter(({ id, node, groups, isLost }) =>
       (id === named || node === named) && (!isLost || groups.size > 0 || this.#near.has(id))
     )
-    for (const store of given) this.#put({ ...store, told: lastWordOn(store), isLost: true })
+    for (const store of given) this.#put({ ...store, told: finalHeartbeatId(store), isLost: true })
     const damaged = this.#present().filter(({ id, node }) =>
       (id === named || node === named) && this.#damage.accept(node)
     )
@@ -394,7 +432,7 @@ export class Roster {
     this.#damage.accept(this.#options.self.node)
   }
 
-  /** The roster as text, for the next life of this node and for others. */
+  /** The roster as text, for this node's next incarnation and for other nodes. */
   text (): string {
     const stores = [...this.#stores.values()].map(store => ({
       ...store,
@@ -404,10 +442,12 @@ export class Roster {
     return rosterText(stores, [...this.migrated], damaged, this.#outOfSync.saved)
   }
 
-  /** Takes in the text of an earlier life of this node. @throws SyntaxError where it is damaged */
+  /**
+   * Loads the roster of an earlier incarnation of this node. @throws SyntaxError if it is malformed
+   */
   load (text: string | undefined): void {
     if (text === undefined) return
-    // Those in memory are taken in as well: heartbeats will show whether their processes live.
+    // In-memory stores are loaded too: heartbeats will show whether their processes are alive.
     const { id: own, node } = this.#options.self
     const { stores, ...outOfSync } = this.#read(text, node)
     this.#outOfSync.load(outOfSync)
@@ -421,46 +461,47 @@ export class Roster {
         for (const of of store.groups.keys()) this.#outOfSync.behind.set(store.id, of, true)
       }
       if (isNear && !this.#inView.has(store.id)) this.#near.add(store.id)
-      // Its node was heard in this life already.
+      // This incarnation has already seen the store.
       if (this.#stores.has(store.id)) this.#outOfSync.dropped.forget(store.id)
-      // One that had nothing yet may have taken writes once nobody heard it here.
-      this.#join(isNear ? { ...store, groups: sureOf(store.groups) } : store)
+      // A store that was still empty may have accepted writes after this node stopped.
+      this.#join(isNear ? { ...store, groups: assumePartial(store.groups) } : store)
     }
-    this.#noteGone()
+    this.#updateAbsences()
   }
 
   /**
-   * Takes in what another node knows; a store in view here says itself what it has.
-   * @returns whether the roster is to be written down
-   * @throws SyntaxError where it cannot be read
+   * Merges the roster of another node. The groups of a store in view are taken from its own
+   * heartbeats.
+   * @returns whether the roster must be saved
+   * @throws SyntaxError if the text is malformed
    */
   learn (text: string, writer: string): boolean {
     this.#changed = false
     for (const { isNear, ...store } of this.#read(text, writer).stores) {
       const known = this.#stores.get(store.id)
       if (this.#inView.has(store.id)) {
-        // It is there, whatever loss of it that node remembers.
-        const told = known && heardAfter(store, known.told)
+        // The store is present, even if the other node remembers it as lost.
+        const told = known && idAfterLosses(store, known.told)
         this.#changed ||= told?.count !== known?.told.count
         if (known === undefined || told === undefined) continue
-        this.#stores.set(store.id, { ...known, lives: lastLives(store.lives, known.lives) })
+        this.#stores.set(store.id, { ...known, lives: lastIncarnations(store.lives, known.lives) })
         this.heard(store.id, told)
-        for (const of of known.groups.keys()) if (store.groups.get(of) === 'all') this.#old.add(of)
+        for (const of of known.groups.keys()) if (store.groups.get(of) === 'all') this.#knownComplete.add(of)
         continue
       }
-      const isLater = known === undefined || order(store, known) > 0
+      const isLater = known === undefined || compareStores(store, known) > 0
       if (isNear && isLater) this.#near.add(store.id)
-      // It was back, and may have taken writes, while this node did not hear it.
+      // The store was back without this node seeing it, and may have accepted writes.
       if (isLater && this.#outOfSync.dropped.forget(store.id)) this.#changed = true
-      // That node heard it as long as this one, and then saw it go.
-      if (!isNear && known !== undefined && order(store, known) >= 0) this.#near.delete(store.id)
+      // The other node saw the store for at least as long as this one, and then saw it leave.
+      if (!isNear && known !== undefined && compareStores(store, known) >= 0) this.#near.delete(store.id)
       this.#join(store)
     }
-    this.#noteGone()
+    this.#updateAbsences()
     return this.#changed
   }
 
-  /** Takes in the migrated groups of a text, and the damage of its writer. @returns the rest */
+  /** Parses a roster, and applies its migrated groups and its writer's damage. @returns the rest */
   #read (text: string, writer: string): { stores: SavedStore[] } & SavedOutOfSync {
     const { migrated, damaged, ...rest } = rosterFrom(text)
     this.#damage.reported(writer, damaged)
@@ -470,6 +511,6 @@ export class Roster {
 
   #join (store: KnownStore): void {
     const known = this.#stores.get(store.id)
-    this.#put(known === undefined ? store : joined(known, store))
+    this.#put(known === undefined ? store : mergeStores(known, store))
   }
 }

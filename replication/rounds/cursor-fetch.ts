@@ -1,15 +1,15 @@
 /**
- * Fetches the committed cursors of a round. They are joined piece by piece: a cache may have
- * hundreds of thousands.
+ * Fetches the committed cursors that differ in a round. They are merged in chunks, because a cache
+ * may have hundreds of thousands.
  */
-import { piecesOf } from '../../engine/base/pieces.js'
-import { turnsOf } from '../../engine/turns.js'
+import { chunksOf } from '../../engine/base/pieces.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { mayGoOn } from '../messages/shard-lists.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { mayHaveMore } from '../messages/shard-lists.js'
 import type { PeerClient } from '../peers/peer-client.js'
 
 export interface CursorFetchParts {
@@ -28,15 +28,15 @@ export class CursorFetch {
     this.#parts = parts
   }
 
-  async fetchOf (peer: NodeLife, shards: readonly number[]): Promise<void> {
+  async fetchOf (peer: NodeIncarnation, shards: readonly number[]): Promise<void> {
     const { topology, limits } = this.#context
-    for (const some of piecesOf(shards, limits.maxItemsPerRequest)) {
+    for (const some of chunksOf(shards, limits.maxItemsPerRequest)) {
       await this.#fetch(peer, [...new Set(some.map(shard => topology.groupOf(shard)))], some)
     }
   }
 
-  /** In as many requests as that takes, and no more than there can be cursors. */
-  async #fetch (peer: NodeLife, groups: number[], shards: number[]): Promise<void> {
+  /** Pages through the cursors, up to the largest number that can exist. */
+  async #fetch (peer: NodeIncarnation, groups: number[], shards: number[]): Promise<void> {
     const { client } = this.#parts
     const { topology, limits } = this.#context
     const most = groups.flatMap(group => topology.shardsOf(group)).length *
@@ -44,15 +44,15 @@ export class CursorFetch {
     for (let from = 0; from < most;) {
       const cursors = await client.ask(peer, 'cursors', { groups, shards, from })
       await this.#take(cursors)
-      if (this.#closed || !mayGoOn(cursors, limits)) return
+      if (this.#closed || !mayHaveMore(cursors, limits)) return
       from += cursors.length
     }
   }
 
   async #take (cursors: readonly NamedCursor[]): Promise<void> {
     const { limits, ports } = this.#context
-    for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
-      await turnsOf(ports).runAhead(() => this.#merge(some))
+    for (const some of chunksOf(cursors, limits.maxMergedAtOnce)) {
+      await timeSlicerOf(ports).runWithPriority(() => this.#merge(some))
     }
   }
 

@@ -1,8 +1,9 @@
 /**
- * The figures of anti-entropy on one cache, for status, metrics and the page (SPEC R34): rounds,
- * their bytes beside the least that any method would need, and the last repairs with their causes.
+ * Anti-entropy statistics of one cache, for the status, metrics and dashboard (SPEC R34): the
+ * rounds, their bytes, and the latest repairs with their causes.
  *
- *   bound   log2 C(shards, k) bits to name the k shards that lacked something, and their entries
+ * `boundBytes` is the least that any method would need: log2 C(shards, k) bits to identify the k
+ * shards that lacked something, plus their missing entries.
  */
 import type { CacheContext } from '../contexts.js'
 
@@ -10,22 +11,22 @@ import type { CacheContext } from '../contexts.js'
 export const REPAIR_CAUSES = ['lost-batches', 'no-gap', 'offered', 'cut-off', 'syncing'] as const
 export type RepairCause = typeof REPAIR_CAUSES[number]
 
-/** The contents of questions and answers, without their envelopes. */
+/** The kinds of payload that are counted, in requests and replies. Envelopes are not counted. */
 export const REPAIR_PARTS = ['sketches', 'vectors', 'diffs'] as const
 export type RepairPart = typeof REPAIR_PARTS[number]
 
 /** The shards that one round has repaired for one cause. */
 export interface RepairNote {
-  /** By the time that the nodes agree on, in milliseconds since 1970. */
+  /** Cluster time, in milliseconds since 1970. */
   readonly atMs: number
   readonly peer: string
   readonly cause: RepairCause
   readonly shards: number
-  /** The first of them. */
+  /** The first few of those shards. */
   readonly examples: number[]
 }
 
-export interface RepairFigures {
+export interface RepairStats {
   readonly rounds: number
   readonly bytes: Record<RepairPart, number>
   readonly boundBytes: number
@@ -36,7 +37,7 @@ export interface RepairFigures {
 
 const EXAMPLES = 3
 
-/** The bits that name k of n things. */
+/** The number of bits needed to identify k of n things. */
 export function bitsToName (k: number, n: number): number {
   let bits = 0
   for (let i = 1; i <= Math.min(k, n - k); i++) bits += Math.log2((n + 1 - i) / i)
@@ -47,7 +48,7 @@ function zeroFor<Name extends string> (names: readonly Name[]): Record<Name, num
   return Object.fromEntries(names.map(name => [name, 0])) as Record<Name, number>
 }
 
-export class RepairTally {
+export class RepairCounters {
   readonly #context: Pick<CacheContext, 'limits' | 'topology' | 'membership'>
   readonly #bytes = zeroFor(REPAIR_PARTS)
   readonly #repairedShards = zeroFor(REPAIR_CAUSES)
@@ -64,9 +65,9 @@ export class RepairTally {
   }
 
   /**
-   * A round has ended.
-   * @param repaired the shards that had lacked something
-   * @param entryBytes of the entries that these were given
+   * Records a finished round.
+   * @param repaired the shards that lacked something, by cause
+   * @param entryBytes the size of the entries that they received
    */
   round (peer: string, repaired: ReadonlyMap<RepairCause, number[]>, entryBytes: number): void {
     const { limits, topology, membership } = this.#context
@@ -83,7 +84,7 @@ export class RepairTally {
     this.#boundBytes += Math.ceil(bitsToName(count, topology.shape.shards) / 8) + entryBytes
   }
 
-  get figures (): RepairFigures {
+  get figures (): RepairStats {
     return {
       rounds: this.#rounds,
       bytes: { ...this.#bytes },

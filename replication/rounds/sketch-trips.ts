@@ -1,5 +1,5 @@
 /**
- * The asker's side of a round (SPEC R32): one question about all placement groups that may differ
+ * The asker's side of a round (SPEC R32): one request about all placement groups that may differ
  * from a peer's. The answer tells the shards that differ (peers/round-answer.ts).
  *
  *   ask --> decoded? --yes--> committed cursors of the shards in which those differ --> diffs
@@ -15,31 +15,31 @@ import { itemOf, ITEMS_PER_SHARD, kindOfItem, shardOfItem, VALUE_BYTES,
   type ItemKind } from '../../engine/sketch/group-sketch.js'
 import { peel } from '../../engine/sketch/peeling.js'
 import { PROBE_BYTES } from '../../engine/sketch/probes.js'
-import { countOf, differenceOf, isBlank, noSymbols, SUMS_PER_SYMBOL,
+import { countOf, differenceOf, isBlank, emptySymbols, SUMS_PER_SYMBOL,
   type Symbols } from '../../engine/sketch/symbols.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { isProven } from '../membership/phase-names.js'
-import { packVectors, unpackDiffs, type AskedVectors } from '../peers/packed-diffs.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { isInSync } from '../membership/phase-names.js'
+import { packVectors, unpackDiffs, type RequestedVectors } from '../peers/packed-diffs.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { DiffsAnswer } from '../peers/peer-protocol.js'
-import { itemsUnlike, type UnlikeItems } from '../sketch/filled-items.js'
-import { decodeRoundAnswer, encodeRoundQuestion, shaped, type FilledItems, type Finding,
+import { differingItems, type DifferingItems } from '../sketch/filled-items.js'
+import { decodeRoundAnswer, encodeRoundRequest, decodeOrRefuse, type FilledItems, type RoundResult,
   type GroupFacts, type RoundAnswer } from '../sketch/round-bytes.js'
 import { eachSketch, isItemOf, sumOfSketches } from '../sketch/sketch-sum.js'
 import { CursorFetch } from './cursor-fetch.js'
-import type { RepairTally } from './repair-tally.js'
+import type { RepairCounters } from './repair-tally.js'
 
 /** The outcome of one round. The committed cursors of its groups are merged already. */
-export interface Comparison {
+export interface RoundComparison {
   /** The placement groups that were compared, and that the peer holds. */
   readonly facts: ReadonlyMap<number, GroupFacts>
-  /** With the diffs of these shards, this node has all that the peer had of those groups. */
+  /** Once it has the diffs of these shards, this node has all that the peer had of those groups. */
   readonly shards: readonly number[]
-  /** All shards whose entries differ, on whichever side. */
+  /** All shards whose entries differ, whichever side lacks something. */
   readonly unlike: readonly number[]
   /** The diffs of all `shards`, if these came with the round. */
   readonly diffs?: DiffsAnswer
@@ -47,36 +47,38 @@ export interface Comparison {
   readonly left: readonly number[]
 }
 
-export interface TripParts {
+export interface RoundTripParts {
   readonly client: PeerClient
   readonly shards: ShardSet
   readonly held: HeldGroups
-  readonly tally: Pick<RepairTally, 'spent'>
+  readonly tally: Pick<RepairCounters, 'spent'>
 }
 
-/** The two trips of an exchange. Both throw as PeerClient.ask does, and StoreError. */
-export class SketchTrips {
+/**
+ * The two round trips of an exchange. Both throw StoreError, and whatever PeerClient.ask throws.
+ */
+export class SketchRoundTrips {
   readonly #context: CacheContext
-  readonly #parts: TripParts
+  readonly #parts: RoundTripParts
   readonly #cursors: CursorFetch
 
-  constructor (context: CacheContext, parts: TripParts) {
+  constructor (context: CacheContext, parts: RoundTripParts) {
     this.#context = context
     this.#parts = parts
     this.#cursors = new CursorFetch(context, parts)
   }
 
-  /** Compares the first of these placement groups, one at least. */
-  async compare (peer: NodeLife, all: readonly number[]): Promise<Comparison> {
+  /** Compares a prefix of these placement groups, at least one. */
+  async compare (peer: NodeIncarnation, all: readonly number[]): Promise<RoundComparison> {
     const { limits } = this.#context
-    let [groups, theirs] = [all, noSymbols(0)]
-    for (let trip = 0; trip <= limits.maxSymbolTrips; trip++) {
-      const { first, facts: told, finding } = await this.#ask(peer, groups, theirs, trip)
-      groups = groups.slice(0, told.length)
+    let [groups, theirs] = [all, emptySymbols(0)]
+    for (let roundTrip = 0; roundTrip <= limits.maxSymbolTrips; roundTrip++) {
+      const { first, facts: replyFacts, finding } = await this.#ask(peer, groups, theirs, roundTrip)
+      groups = groups.slice(0, replyFacts.length)
       const facts = new Map(
-        groups.flatMap((group, i) => told[i] ? [[group, told[i]] as const] : [])
+        groups.flatMap((group, i) => replyFacts[i] ? [[group, replyFacts[i]] as const] : [])
       )
-      if (finding.kind === 'symbols') theirs = joined(peer, theirs, finding)
+      if (finding.kind === 'symbols') theirs = appendSymbols(peer, theirs, finding)
       if (finding.kind === 'same' || finding.kind === 'one') {
         const found = await this.#fromFirstSymbol([...facts.keys()], first, finding)
         if (found !== null) return { ...found, facts, left: all.slice(groups.length) }
@@ -94,12 +96,12 @@ export class SketchTrips {
     throw new EnvelopeError('shape', `the replies of ${peer.id} do not show which shards differ`)
   }
 
-  async diffs (peer: NodeLife, asked: AskedVectors): Promise<DiffsAnswer> {
+  async diffs (peer: NodeIncarnation, asked: RequestedVectors): Promise<DiffsAnswer> {
     const packed = packVectors(asked)
     const answer = await this.#parts.client.ask(peer, 'pull', { packed })
     this.#parts.tally.spent('vectors', packed.length)
     this.#parts.tally.spent('diffs', answer.length)
-    return shaped(answerOf(peer), () => unpackDiffs(answer, asked, this.#context.limits))
+    return decodeOrRefuse(replyLabel(peer), () => unpackDiffs(answer, asked, this.#context.limits))
   }
 
   close (): void {
@@ -107,17 +109,17 @@ export class SketchTrips {
   }
 
   async #ask (
-    peer: NodeLife,
+    peer: NodeIncarnation,
     groups: readonly number[],
     theirs: Symbols,
-    trip: number
+    roundTrip: number
   ): Promise<RoundAnswer & { readonly first: Symbols }> {
     const { client, tally } = this.#parts
     const { symbols: first, probes, places } = await this.#sum(groups, 1)
     const isFew = places * VALUE_BYTES <= PROBE_BYTES
-    const wantsValues = trip === this.#context.limits.maxSymbolTrips
-    const hasProbes = !wantsValues && !isFew && !isBlank(first) && (groups.length > 1 || trip > 0)
-    const packed = encodeRoundQuestion({
+    const wantsValues = roundTrip === this.#context.limits.maxSymbolTrips
+    const hasProbes = !wantsValues && !isFew && !isBlank(first) && (groups.length > 1 || roundTrip > 0)
+    const packed = encodeRoundRequest({
       groups,
       first,
       probes: hasProbes ? probes : null,
@@ -127,12 +129,12 @@ export class SketchTrips {
       wantsValues
     })
     const bytes = await client.ask(peer, 'round', { q: packed })
-    const answer = shaped(answerOf(peer), () => decodeRoundAnswer(bytes))
+    const answer = decodeOrRefuse(replyLabel(peer), () => decodeRoundAnswer(bytes))
     const diffBytes = answer.finding.kind === 'one' ? answer.finding.update.length : 0
     tally.spent('sketches', packed.length + bytes.length - diffBytes)
     tally.spent('diffs', diffBytes)
     client.countFetched(diffBytes)
-    if (answer.facts.length === 0) throw refusal(peer, 'it compares no placement group')
+    if (answer.facts.length === 0) throw invalidReply(peer, 'it compares no placement group')
     return { ...answer, first }
   }
 
@@ -141,63 +143,68 @@ export class SketchTrips {
   }
 
   /**
-   * The peer has compared with the sketch in the question. A proven replica has only gained since.
-   * Another one may have been dropped or damaged meanwhile.
-   * @returns null where that may be so
+   * Handles a reply that the peer derived from the sketch in the request. A replica that is in sync
+   * can only have gained entries since it made that sketch. Any other may have been dropped or
+   * damaged meanwhile.
+   * @returns null if that may have happened
    */
   async #fromFirstSymbol (
     groups: readonly number[],
     asked: Symbols,
-    finding: Extract<Finding, { kind: 'same' | 'one' }>
-  ): Promise<Omit<Comparison, 'facts' | 'left'> | null> {
+    finding: Extract<RoundResult, { kind: 'same' | 'one' }>
+  ): Promise<Omit<RoundComparison, 'facts' | 'left'> | null> {
     const { held, shards } = this.#parts
     const those = finding.kind === 'one' ? [finding.shard] : []
     const isItem = isItemOf(this.#context, groups)
     if (!those.every(shard => isItem(itemOf(shard, 'entries')))) return null
     const vectors = those.map(shard => encodeStateVector(shards.known(shard)))
     const isUnchanged = isBlank(differenceOf(asked, (await this.#sum(groups, 1)).symbols))
-    const hasAll = isUnchanged || isBlank(asked) || groups.every(at => isProven(held.phase(at)))
+    const hasAll = isUnchanged || isBlank(asked) || groups.every(at => isInSync(held.phase(at)))
     if (!hasAll) return null
     if (finding.kind === 'same' || !isUnchanged) return { shards: those, unlike: those }
-    // The peer has seen the vector that it has guessed, and that is still the one here.
+    // The peer has seen the vector that it guessed, and that is still the local vector.
     const diff = { ...finding, known: vectors[0] as Uint8Array, floor: null, retired: [] }
     const diffs = { diffs: [diff], rest: [], gone: [], unproven: [], tooLarge: [] }
     return { shards: those, unlike: those, diffs }
   }
 
-  /** @param groups those that the peer holds. @returns null where the symbols are too few */
+  /**
+   * @param groups the groups that the peer holds
+   * @returns null if there are too few symbols
+   */
   async #decode (
-    peer: NodeLife,
+    peer: NodeIncarnation,
     groups: readonly number[],
-    finding: Exclude<Finding, { kind: 'same' | 'one' }>,
+    finding: Exclude<RoundResult, { kind: 'same' | 'one' }>,
     theirs: Symbols
-  ): Promise<UnlikeItems | null> {
+  ): Promise<DifferingItems | null> {
     if (finding.kind === 'symbols') {
       const { topology, ports } = this.#context
-      // The work of a pass grows with the symbols, and values are shorter than so many.
+      // Decoding takes longer with more symbols, and beyond this number the values would be
+      // shorter.
       if (countOf(theirs) > topology.shape.shards * ITEMS_PER_SHARD) {
-        throw refusal(peer, 'it has more symbols than there are items')
+        throw invalidReply(peer, 'it has more symbols than there are items')
       }
       const { symbols: ours } = await this.#sum(groups, countOf(theirs))
       const isItem = isItemOf(this.#context, groups)
-      const wanted = await turnsOf(ports).runAhead(() => peel(differenceOf(theirs, ours), isItem))
+      const wanted = await timeSlicerOf(ports).runWithPriority(() => peel(differenceOf(theirs, ours), isItem))
       return wanted && { wanted, onlyHere: [] }
     }
     if (finding.groups.length !== groups.length) {
-      throw refusal(peer, 'it leaves out a placement group')
+      throw invalidReply(peer, 'it leaves out a placement group')
     }
-    const items: UnlikeItems[] = []
+    const items: DifferingItems[] = []
     await eachSketch(this.#context, this.#parts, groups, (sketch, _, place) => {
       items.push(
-        shaped(answerOf(peer), () => itemsUnlike(sketch, finding.groups[place] as FilledItems))
+        decodeOrRefuse(replyLabel(peer), () => differingItems(sketch, finding.groups[place] as FilledItems))
       )
     })
     return { wanted: items.flatMap(of => of.wanted), onlyHere: items.flatMap(of => of.onlyHere) }
   }
 
-  /** Merges the cursors among these items. @returns the shards whose diffs are to be fetched */
+  /** Fetches and merges the cursors among these items. @returns the shards whose diffs to fetch */
   async #withCursors (
-    peer: NodeLife,
+    peer: NodeIncarnation,
     items: readonly number[],
     facts: ReadonlyMap<number, GroupFacts>
   ): Promise<number[]> {
@@ -205,9 +212,10 @@ export class SketchTrips {
     const { held } = this.#parts
     const withCursors = shardsWith('cursors', items)
     await this.#cursors.fetchOf(peer, withCursors)
-    // A proof needs the word that the peer still held the group: an answer with diffs has that.
+    // A group becomes in sync only if the peer confirms that it still held the group. A reply with
+    // diffs does that, so request the diff of one shard.
     const witnesses = new Map(withCursors.map(shard => [topology.groupOf(shard), shard]))
-    for (const group of facts.keys()) if (isProven(held.phase(group))) witnesses.delete(group)
+    for (const group of facts.keys()) if (isInSync(held.phase(group))) witnesses.delete(group)
     return [...new Set([...shardsWith('entries', items), ...witnesses.values()])]
       .sort((a, b) => topology.groupOf(a) - topology.groupOf(b) || a - b)
   }
@@ -217,24 +225,24 @@ function shardsWith (kind: ItemKind, items: readonly number[]): number[] {
   return items.filter(item => kindOfItem(item) === kind).map(shardOfItem)
 }
 
-function joined (
-  peer: NodeLife,
+function appendSymbols (
+  peer: NodeIncarnation,
   had: Symbols,
-  { from, symbols }: Extract<Finding, { kind: 'symbols' }>
+  { from, symbols }: Extract<RoundResult, { kind: 'symbols' }>
 ): Symbols {
   if (symbols.length === 0 || (from !== 0 && from !== countOf(had))) {
-    throw refusal(peer, 'its symbols do not continue those received before')
+    throw invalidReply(peer, 'its symbols do not continue those received before')
   }
-  const all = noSymbols(from + countOf(symbols))
+  const all = emptySymbols(from + countOf(symbols))
   all.set(had.subarray(0, from * SUMS_PER_SYMBOL))
   all.set(symbols, from * SUMS_PER_SYMBOL)
   return all
 }
 
-function refusal (peer: NodeLife, why: string): EnvelopeError {
-  return new EnvelopeError('shape', `${answerOf(peer)} cannot be used: ${why}`)
+function invalidReply (peer: NodeIncarnation, why: string): EnvelopeError {
+  return new EnvelopeError('shape', `${replyLabel(peer)} cannot be used: ${why}`)
 }
 
-function answerOf (peer: NodeLife): string {
+function replyLabel (peer: NodeIncarnation): string {
   return `the reply of ${peer.id}`
 }

@@ -1,29 +1,29 @@
-/** Asks one holder for the sums of a shard, for as long as its pass takes. */
+/** Requests the checksums of a shard from one replica, and waits while it computes them. */
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { MillpondError } from '../../engine/errors.js'
-import { SUM_BYTES, type TallyTerms } from '../../engine/scrub/tally.js'
+import { SUM_BYTES, type ChecksumParams } from '../../engine/scrub/tally.js'
 import { intervals } from '../../engine/timing.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
 import type { ShardSums } from '../peers/scrub-protocol.js'
 import type { ScrubContext } from './scrub-context.js'
 
-export interface SumsOrder {
+export interface SumsQuery {
   readonly shard: number
-  readonly terms: TallyTerms
+  readonly terms: ChecksumParams
   /** The buckets whose entries are asked for. Default: none. */
   readonly wanted?: readonly number[]
 }
 
 /**
- * @returns null where the holder cannot be compared at this cut. `silent` where to ask again is of
- *   no use: it has left, does not answer, or fails
+ * @returns null if the replica cannot be compared at this cut, or `silent` if asking again is
+ *   useless because it has left, does not reply, or fails
  */
-export async function askSums (
+export async function requestSums (
   { client, self, pace, ports: { clock }, nextId }: ScrubContext,
-  peer: NodeLife,
-  { shard, terms: { cut, buckets, leftOut }, wanted = [] }: SumsOrder
+  peer: NodeIncarnation,
+  { shard, terms: { cut, buckets, leftOut }, wanted = [] }: SumsQuery
 ): Promise<ShardSums | 'silent' | null> {
-  const question = {
+  const request = {
     from: self.id,
     id: nextId(),
     shard,
@@ -35,7 +35,7 @@ export async function askSums (
   const endMs = clock.monotonicMs() + intervals.scrubPassMs
   try {
     while (!pace.isClosed && clock.monotonicMs() < endMs) {
-      const answer = await client.ask(peer, 'sums', question)
+      const answer = await client.ask(peer, 'sums', request)
       if (answer === 'later') continue
       return answer === null || answer.sums.length === buckets * SUM_BYTES ? answer : 'silent'
     }

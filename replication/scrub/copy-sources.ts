@@ -1,16 +1,15 @@
 /**
- * The nodes from which this one has fetched entries of each shard, since all its holders last
- * agreed. A copy of a damaged replica agrees with it, and must not make it the majority (SPEC R38).
+ * For each shard, the nodes from which this one has fetched entries since all replicas last agreed.
+ * A copy of a damaged replica agrees with it, and must not turn it into a majority (SPEC R38).
  *
- * An agreement says nothing of the records that it has left out, so these still count as copies.
- * The store keeps only the names. After a start each shard counts as a copy from all of them.
- *
- *   invariants   a name is in the store before any entry that came from that node
+ * An agreement says nothing about the records that the comparison left out, so those still count as
+ * copies. The store keeps only the node names, so after a restart each shard counts as a copy from
+ * all of them. A name is stored before any entry that came from that node.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Topology } from '../../engine/topology/topology.js'
-import type { KeptText } from '../../storage/store.js'
-import { copyToHeirs } from '../../engine/topology/heirs.js'
+import type { StoredSetting } from '../../storage/store.js'
+import { copyToChildren } from '../../engine/topology/heirs.js'
 
 export interface CopiedFrom {
   readonly sources: readonly string[]
@@ -21,7 +20,7 @@ export interface CopiedFrom {
 const NOT_COPIED: CopiedFrom = { sources: [] }
 
 export class CopySources {
-  readonly #kept: KeptText | undefined
+  readonly #kept: StoredSetting | undefined
   readonly #limits: Limits
   /** Many shards share one object. */
   readonly #byShard = new Map<number, CopiedFrom>()
@@ -29,8 +28,8 @@ export class CopySources {
   /** The shard that is being compared, until it is copied again. */
   #watched: number | undefined
 
-  /** @param kept undefined for a store that ends with its process */
-  constructor (kept: KeptText | undefined, limits: Limits) {
+  /** @param kept undefined for an in-memory store */
+  constructor (kept: StoredSetting | undefined, limits: Limits) {
     this.#kept = kept
     this.#limits = limits
   }
@@ -40,15 +39,15 @@ export class CopySources {
     this.#saved = (this.#kept?.read() ?? '').split(' ').filter(name => name !== '')
   }
 
-  /** @param shards those of which the store had something */
+  /** @param shards the shards of which the store had data */
   restore (shards: Iterable<number>): void {
     const copied = { sources: this.#saved }
     for (const shard of this.#saved.length === 0 ? [] : shards) this.#byShard.set(shard, copied)
   }
 
-  /** The heirs of a copy are copies. */
+  /** The child shards of a copy are copies. */
   followSplit (topology: Topology): void {
-    copyToHeirs(topology, this.#byShard, (a, b) => {
+    copyToChildren(topology, this.#byShard, (a, b) => {
       const sources = [...new Set([...a.sources, ...b.sources])]
       const keys = a.copiedKeys && b.copiedKeys && new Set([...a.copiedKeys, ...b.copiedKeys])
       const areFew = keys !== undefined && keys.size <= this.#limits.maxCopiedKeys
@@ -60,7 +59,7 @@ export class CopySources {
     return this.#byShard.get(shard) ?? NOT_COPIED
   }
 
-  /** Call it in the turn of the merge. */
+  /** Call it synchronously with the merge. */
   add (shard: number, node: string): void {
     if (this.#watched === shard) this.#watched = undefined
     const { sources } = this.of(shard)
@@ -68,7 +67,7 @@ export class CopySources {
     if (!this.#saved.includes(node)) this.#save([...this.#saved, node])
   }
 
-  /** A comparison begins. @returns is to be called where it has found that all holders agree */
+  /** Call it when a comparison begins. @returns a function to call if all replicas agree */
   watch (shard: number): (leftOut: ReadonlySet<number>) => void {
     this.#watched = shard
     return leftOut => {
@@ -82,7 +81,9 @@ export class CopySources {
     }
   }
 
-  /** After a round: forgets shards that are held no longer, and names that no shard has. */
+  /**
+   * Call it after a round. It drops shards that are no longer held, and names that no shard uses.
+   */
   tidy (topology: Topology, isHeld: (group: number) => boolean): void {
     const names = new Set<string>()
     for (const [shard, { sources }] of this.#byShard) {
@@ -97,7 +98,7 @@ export class CopySources {
     try {
       this.#kept?.write(names.join(' '))
     } catch {
-      // A store that fails says so with its next commit. The next round writes the names again.
+      // A failing store is reported at its next commit. The next round writes the names again.
       this.#saved = [...names, '']
     }
   }

@@ -1,26 +1,26 @@
-/** The outcome of the last scrub of each shard, as far as the status tells of it (SPEC R37). */
-import { copyToHeirs, passToHeirs } from '../../engine/topology/heirs.js'
+/** The outcome of the last scrub of each shard, for the status (SPEC R37). */
+import { copyToChildren, passToChildren } from '../../engine/topology/heirs.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
 /**
- * `partly`: records that were written meanwhile were left out.
- * `uncompared`: a holder could not be compared, or too much was written meanwhile.
+ * - `partly`: records that were written meanwhile were left out.
+ * - `uncompared`: a replica could not be compared, or too much was written meanwhile.
  */
 export type ScrubOutcome = 'same' | 'partly' | 'uncompared' | 'differs'
 
 export class ScrubFindings {
-  /** Rounds that have ended in this life of the node. */
+  /** Rounds that this incarnation has completed. */
   rounds = 0
-  /** Comparisons that have come to an end, and so were not `uncompared`. */
+  /** Completed comparisons, which excludes `uncompared` ones. */
   compared = 0
   /** The shards that differ, and in which this node may be right. */
   readonly disputed = new Set<number>()
-  /** Of the held shards, those that are not `same`. */
+  /** The held shards whose outcome is not `same`. */
   readonly #byShard = new Map<number, ScrubOutcome>()
-  /** Of the shards that differ, the other holders that may be right. */
+  /** For each shard that differs, the other replicas that may be right. */
   readonly #opponents = new Map<number, readonly string[]>()
 
-  /** Call it at once: the rest of the turn may fail. */
+  /** Records a difference. Call it at once, because the rest of the shard's scrub may fail. */
   found (shard: number, opponents: readonly string[], mayBeRight: boolean): void {
     if (mayBeRight) this.disputed.add(shard)
     else this.disputed.delete(shard)
@@ -29,8 +29,9 @@ export class ScrubFindings {
   }
 
   /**
-   * Peers are told of this node no longer: one that had not heard of it would wait for it anew.
-   * @returns whether it may have been right in any shard that differs
+   * Stops reporting this node to peers. A peer that missed that it was given up would wait for it
+   * again.
+   * @returns whether the node may have been right in any shard that differs
    */
   dropOpponent (node: string): boolean {
     const named = [...this.#opponents].filter(([, nodes]) => nodes.includes(node))
@@ -42,7 +43,7 @@ export class ScrubFindings {
     return this.#opponents.get(shard) ?? []
   }
 
-  /** A difference stands until a comparison has found none. */
+  /** A recorded difference remains until a comparison finds none. */
   note (shard: number, outcome: ScrubOutcome): void {
     if (outcome !== 'uncompared') this.compared++
     if (outcome === 'same') this.#byShard.delete(shard)
@@ -59,9 +60,9 @@ export class ScrubFindings {
   }
 
   followSplit (topology: Topology): void {
-    passToHeirs(topology, this.disputed)
-    copyToHeirs(topology, this.#byShard, (a, b) => b === 'differs' ? b : a)
-    copyToHeirs(topology, this.#opponents, (a, b) => [...new Set([...a, ...b])])
+    passToChildren(topology, this.disputed)
+    copyToChildren(topology, this.#byShard, (a, b) => b === 'differs' ? b : a)
+    copyToChildren(topology, this.#opponents, (a, b) => [...new Set([...a, ...b])])
   }
 
   forget (shard: number): void {

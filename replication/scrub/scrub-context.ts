@@ -1,6 +1,6 @@
-/** All that the parts of a scrub share. */
+/** The state that the components of the scrub share. */
 import type { ShardContents } from '../../storage/scrubbing/contents.js'
-import type { ScrubPace } from '../../storage/scrubbing/pace.js'
+import type { ScrubThrottle } from '../../storage/scrubbing/pace.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -24,7 +24,7 @@ export interface ScrubParts {
 export interface ScrubContext extends CacheContext, ScrubParts {
   readonly contents: ShardContents
   readonly findings: Pick<ScrubFindings, 'opponentsOf'>
-  readonly pace: ScrubPace
-  /** Tells a question from all others of this node. */
+  readonly pace: ScrubThrottle
+  /** Returns a request id that is unique for this node. */
   readonly nextId: () => string
 }

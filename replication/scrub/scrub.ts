@@ -1,13 +1,13 @@
 /**
  * The scrub of one cache on one node (SPEC R37 to R39). A round takes timing.scrubPeriodMs, and
- * comes to each shard number once. Each holder makes its own rounds, and mends only itself.
+ * comes to each shard number once. Each replica makes its own rounds, and repairs only itself.
  *
- *   a shard --> compared with the other holders (comparison.ts) --> held against its own store
+ *   a shard --> compared with the other replicas (comparison.ts) --> held against its own store
  *
  * Shards that differ are looked at again several times in a period. Each life begins at a shard of
  * its own: by the wall clock, a node that restarts each night would leave out the same ones.
  *
- *   invariants   one shard at a time; the store is made equal to memory only where other holders
+ *   invariants   one shard at a time; the store is made equal to memory only where other replicas
  *                agree with memory
  */
 import { hash32 } from '../../engine/base/hash.js'
@@ -15,33 +15,33 @@ import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { ShardContents } from '../../storage/scrubbing/contents.js'
-import { ScrubPace } from '../../storage/scrubbing/pace.js'
+import { ScrubThrottle } from '../../storage/scrubbing/pace.js'
 import type { CacheContext } from '../contexts.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import { isOutOfReach } from '../peers/peer-client.js'
-import type { ScrubQuestion } from '../peers/scrub-protocol.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { isUnreachable } from '../peers/peer-client.js'
+import type { ScrubRequest } from '../peers/scrub-protocol.js'
 import { ShardComparison } from './comparison.js'
 import { ScrubFindings, type ScrubOutcome } from './findings.js'
 import type { ScrubContext, ScrubParts } from './scrub-context.js'
 import { SumsServer } from './sums-server.js'
-import { passToHeirs } from '../../engine/topology/heirs.js'
+import { passToChildren } from '../../engine/topology/heirs.js'
 
-/** A start, and a shard that differs, wait for one of so many parts of a period. */
-const LOOKS_PER_PERIOD = 24
+/** The first step, and the recheck of a differing shard, wait for the period divided by this. */
+const CHECKS_PER_PERIOD = 24
 
 export class Scrub {
-  /** While it is true no shard is begun. The simulation sets it to listen for other messages. */
+  /** While it is true, no shard is started. The simulation sets it to observe other messages. */
   isPaused = false
   readonly #context: ScrubContext
   readonly #server: SumsServer
   readonly #findings = new ScrubFindings()
-  /** Held shards that come before their turn. */
+  /** Held shards that are scrubbed ahead of their turn. */
   readonly #soon = new Set<number>()
   /** Shards in which a peer has found a difference, until they were compared here. */
   readonly #reported = new Set<number>()
-  /** The round and the takeovers wait here. A peer keeps one question of this node. */
-  readonly #line = new Semaphore(1)
-  /** Opponents that were given up, until they are heard again: peers may still name them. */
+  /** Serializes the round and writer compactions, because a peer keeps one request per node. */
+  readonly #mutex = new Semaphore(1)
+  /** Opponents that an operator has given up, until they reappear. Peers may still name them. */
   readonly #givenUp = new Set<string>()
   readonly #first: number
   #steps = 0
@@ -49,40 +49,41 @@ export class Scrub {
 
   constructor (context: CacheContext, parts: ScrubParts) {
     const { ports, limits, self, timing: { scrubPeriodMs } } = context
-    const pace = new ScrubPace(ports, limits)
+    const pace = new ScrubThrottle(ports, limits)
     const contents = new ShardContents(parts.shards, pace)
-    let questions = 0
-    const nextId = (): string => `${self.incarnation} ${questions++}`
+    let requests = 0
+    const nextId = (): string => `${self.incarnation} ${requests++}`
     this.#context = { ...context, ...parts, contents, findings: this.#findings, pace, nextId }
     this.#server = new SumsServer(this.#context)
     this.#first = hash32(self.id, self.incarnation)
-    const firstMs = Math.min(scrubPeriodMs / LOOKS_PER_PERIOD, intervals.firstScrubMs)
+    const firstMs = Math.min(scrubPeriodMs / CHECKS_PER_PERIOD, intervals.firstScrubMs)
     if (scrubPeriodMs > 0) this.#plan(firstMs)
   }
 
-  /** Peers are answered also where the period is 0. @throws as SumsServer.answer */
-  async answer (question: ScrubQuestion) {
-    if (question.op === 'sums') return await this.#server.answer(question)
-    const isTaken = this.#context.timing.scrubPeriodMs > 0 && this.#isHeld(question.shard)
+  /** Answers peers even if the period is 0. @throws whatever SumsServer.answer throws */
+  async answer (request: ScrubRequest) {
+    if (request.op === 'sums') return await this.#server.answer(request)
+    const isTaken = this.#context.timing.scrubPeriodMs > 0 && this.#isHeld(request.shard)
     if (!isTaken) return false
-    this.#soon.add(question.shard)
-    this.#reported.add(question.shard)
+    this.#soon.add(request.shard)
+    this.#reported.add(request.shard)
     return true
   }
 
   /**
-   * Gives a shard a turn now, before its entries are copied for all replicas. Never rejects.
-   * @returns false while it differs. It is looked at again anyway then, so it gets no turn
+   * Scrubs a shard now, before writer compaction copies its entries to all replicas. Never rejects.
+   * @returns false while the shard differs. Such a shard is not scrubbed here, as it is rechecked
+   *   anyway
    */
   async mayCopy (shard: number): Promise<boolean> {
     const isOn = this.#context.timing.scrubPeriodMs > 0 && !this.isPaused
-    if (isOn && !this.#findings.differs(shard)) await this.#visit(shard)
+    if (isOn && !this.#findings.differs(shard)) await this.#check(shard)
     return !this.#findings.differs(shard)
   }
 
   /**
-   * A node will not come back, so no difference stands for its sake.
-   * @returns whether one has stood
+   * Drops the differences that remain open only because of a node that will not come back.
+   * @returns whether there were any
    */
   giveUp (node: string): boolean {
     const { members } = this.#context.membership
@@ -91,21 +92,21 @@ export class Scrub {
     return true
   }
 
-  /** Whether a leaving group may have the only right records: a hand-over compares no contents. */
-  keepsBack (group: number): boolean {
+  /** Whether a leaving group may have the only correct records. A handover compares no contents. */
+  blocksHandOver (group: number): boolean {
     const { topology, held } = this.#context
     const isOfGroup = (shard: number): boolean => topology.groupOf(shard) === group
-    // A stray is never compared, so it would stay for ever.
+    // A stray replica is never compared, so it would stay for ever.
     return held.isGoing(group) && held.phase(group) !== 'stray' &&
       [...this.#findings.disputed, ...this.#reported].some(isOfGroup)
   }
 
-  /** The heirs of a shard that differed keep their group back until they were compared. */
+  /** The child shards of a differing shard block the handover until they have been compared. */
   followSplit (): void {
     const { topology, sources } = this.#context
     sources.followSplit(topology)
     this.#findings.followSplit(topology)
-    passToHeirs(topology, this.#reported, this.#soon)
+    passToChildren(topology, this.#reported, this.#soon)
   }
 
   #isHeld (shard: number): boolean {
@@ -125,9 +126,9 @@ export class Scrub {
     if (this.isPaused) return this.#plan(stepMs)
     const fromMs = clock.monotonicMs()
     const [early] = this.#soon
-    if (early !== undefined) await this.#visit(early)
-    await this.#visit(topology.shardAt((this.#first + this.#steps++) % shards))
-    if (this.#steps % Math.ceil(shards / LOOKS_PER_PERIOD) === 0) {
+    if (early !== undefined) await this.#check(early)
+    await this.#check(topology.shardAt((this.#first + this.#steps++) % shards))
+    if (this.#steps % Math.ceil(shards / CHECKS_PER_PERIOD) === 0) {
       for (const shard of [...this.#findings.shards('differs'), ...this.#reported]) {
         this.#soon.add(shard)
       }
@@ -139,11 +140,11 @@ export class Scrub {
     this.#plan(Math.max(1, stepMs - (clock.monotonicMs() - fromMs)))
   }
 
-  #visit (shard: number): Promise<void> {
-    return this.#line.run(() => this.#visitNow(shard))
+  #check (shard: number): Promise<void> {
+    return this.#mutex.run(() => this.#checkNow(shard))
   }
 
-  async #visitNow (shard: number): Promise<void> {
+  async #checkNow (shard: number): Promise<void> {
     const { cache, shards, pace, onEvent } = this.#context
     this.#soon.delete(shard)
     if (pace.isClosed) return
@@ -154,11 +155,11 @@ export class Scrub {
     try {
       const outcome = await this.#scrub(shard)
       this.#findings.note(shard, outcome)
-      // A report that has come meanwhile may be of later damage.
+      // A report that arrived meanwhile may be about later damage.
       if (outcome !== 'uncompared' && !this.#soon.has(shard)) this.#reported.delete(shard)
     } catch (error) {
       this.#findings.note(shard, 'uncompared')
-      if (this.#context.pace.isClosed || isOutOfReach(error)) return
+      if (this.#context.pace.isClosed || isUnreachable(error)) return
       onEvent({ type: 'upkeep-failed', cache, work: 'scrub', error })
     } finally {
       if (this.#context.topology.isParent(shard)) this.followSplit()
@@ -168,68 +169,70 @@ export class Scrub {
   async #scrub (shard: number): Promise<ScrubOutcome> {
     const { self, shape, topology, held, peers, roster, sources } = this.#context
     const group = topology.groupOf(shard)
-    // A group that is kept back has to find out when its difference is over.
-    const isKept = held.phase(group) === 'leaving' && this.keepsBack(group)
+    // A group whose handover is blocked must find out when its difference is resolved.
+    const isKept = held.phase(group) === 'leaving' && this.blocksHandOver(group)
     if (held.phase(group) !== 'ready' && !isKept) return 'uncompared'
-    const holders = peers.provenAt(group)
-    const comparison = new ShardComparison(this.#context, shard, holders)
+    const replicas = peers.inSyncAt(group)
+    const comparison = new ShardComparison(this.#context, shard, replicas)
     const confirm = sources.watch(shard)
     const known = this.#findings.opponentsOf(shard)
     let isDiffering: boolean
     try {
-      await this.#compare(shard, comparison, holders)
+      await this.#compare(shard, comparison, replicas)
     } finally {
-      isDiffering = this.#noteDifference(shard, comparison, holders)
+      isDiffering = this.#noteDifference(shard, comparison, replicas)
     }
     const { differences, voters, isOver, leftOut } = comparison
     const verdicts = [...differences.values()]
     const outvoted = verdicts.flatMap(it => it.verdict === 'peer-outvoted' ? it.nodes : [])
-    // A new opponent has to know as well, or the difference ends with this node. It is told once,
-    // for it tells this node in turn.
+    // A new opponent must learn of the difference too, or it would be forgotten with this node. It
+    // is notified only once, because it notifies this node in turn.
     const fresh = this.#findings.opponentsOf(shard).filter(node => !known.includes(node))
-    for (const peer of holders.filter(({ id }) => outvoted.includes(id) || fresh.includes(id))) {
-      // Its own round comes to the shard anyway.
+    for (const peer of replicas.filter(({ id }) => outvoted.includes(id) || fresh.includes(id))) {
+      // If this fails, the peer's own round reaches the shard anyway.
       await this.#context.client.ask(peer, 'outvoted', { shard }).catch(() => {})
     }
     const isRight = isOver && !(isDiffering && this.#findings.opponentsOf(shard).length > 0)
     if (await this.#storeDiffers(shard, isRight) || isDiffering) return 'differs'
     const others = held.owners(group).filter(owner => owner !== self.id)
-    // Owners are chosen among the nodes in view, so one that is away is not among them.
+    // Owners are chosen among the nodes in view, so an offline node is not among them.
     if (others.length + 1 < shape.replicas && roster.absent.length > 0) return 'uncompared'
-    if (others.length + holders.length === 0) return 'same'
-    // Without a holder that is no owner, a copy and its source would pass for two witnesses.
+    if (others.length + replicas.length === 0) return 'same'
+    // Replicas that are not owners must vote too, or a copy and its source could count as two
+    // independent votes.
     const holding = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
     const needed = [...others, ...holding.map(({ id }) => id)]
     if (!isOver || !needed.every(node => voters.has(node))) return 'uncompared'
-    // A store that is away may have what all of these have lost.
+    // An offline store may have data that all these replicas have lost.
     if (roster.absent.length === 0) confirm(leftOut)
     return leftOut.size > 0 ? 'partly' : 'same'
   }
 
-  /** A cold shard that has no other holder is only read, for its checksums. */
-  async #compare (shard: number, comparison: ShardComparison, holders: readonly NodeLife[]) {
+  /** A cold shard without another replica is only read, which verifies its stored checksums. */
+  async #compare (shard: number, comparison: ShardComparison, replicas: readonly NodeIncarnation[]) {
     const { shards, contents } = this.#context
-    if (holders.length > 0) await comparison.run()
+    if (replicas.length > 0) await comparison.run()
     else if (shards.isSpilled(shard)) {
       await contents.sums(shard, { cut: shards.known(shard), buckets: 1, leftOut: new Set() })
     }
   }
 
   /**
-   * A holder that may be right is not refuted by going away. The node that takes its place agrees
-   * with the one that it has copied, and its takeover would reach the other on its return.
+   * Records the result of a comparison. A replica that may be right is not refuted by going
+   * offline: its replacement agrees with the node that it copied from, and its writer compaction
+   * would overwrite the other replica when that returns.
    * @returns whether the shard differs
    */
-  #noteDifference (shard: number, comparison: ShardComparison, holders: readonly NodeLife[]) {
+  #noteDifference (shard: number, comparison: ShardComparison, replicas: readonly NodeIncarnation[]) {
     const { cache, self, roster, membership: { members }, onEvent } = this.#context
     const { differences, opponents } = comparison
     const named = [...this.#findings.opponentsOf(shard), ...opponents]
     for (const node of this.#givenUp) if (members.has(node)) this.#givenUp.delete(node)
-    // A store that is lost by time alone may still come back, with the right records.
-    const isUnheard = (node: string): boolean =>
+    // A store that counts as lost only by timeout may still come back with the correct records.
+    const isUndiscovered = (node: string): boolean =>
       node !== self.id && !members.has(node) && !this.#givenUp.has(node)
     const away = [...new Set(named)]
-      .filter(node => isUnheard(node) || roster.absent.some(store => store.node === node))
+      .filter(node => isUndiscovered(node) || roster.absent.some(store => store.node === node))
     if (differences.size + away.length === 0) return false
     if (differences.size === 0 && !this.#findings.differs(shard)) {
       const nodes = [self.id, ...away]
@@ -239,12 +242,12 @@ export class Scrub {
     const mayBeRight = differences.size === 0
       ? this.#findings.disputed.has(shard)
       : [...differences.values()].some(it => it.verdict !== 'outvoted')
-    const present = mayBeWrong ? holders.map(({ id }) => id) : []
+    const present = mayBeWrong ? replicas.map(({ id }) => id) : []
     this.#findings.found(shard, [...new Set([...away, ...present])], mayBeRight)
     return true
   }
 
-  /** @param isRight whether other holders agree with the shard in memory */
+  /** @param isRight whether other replicas agree with the shard in memory */
   async #storeDiffers (shard: number, isRight: boolean): Promise<boolean> {
     const { cache, self, shards, contents, onEvent } = this.#context
     const finding = await contents.checkStore(shard)
@@ -253,17 +256,17 @@ export class Scrub {
     }
     if (!isRight) return finding === 'differs'
     // A store that cannot be compared is overwritten instead.
-    if (finding === 'unknown') shards.folds.soon(shard)
+    if (finding === 'unknown') shards.compactions.soon(shard)
     if (finding !== 'differs') return false
     const repair = { node: self.id, records: 0, isDeliveredAgain: false }
-    await contents.storeAnew(
+    await contents.storeAgain(
       shard,
       () => onEvent({ type: 'scrub-repaired', cache, shard, ...repair })
     )
     return false
   }
 
-  /** As in the status of a cache. */
+  /** The scrub section of the cache status. */
   get status () {
     const { timing, limits, topology } = this.#context
     const { rounds, compared } = this.#findings
@@ -271,7 +274,7 @@ export class Scrub {
       this.#findings.shards(outcome).filter(shard => this.#isHeld(shard))
     const differing = held('differs')
     const open = [...this.#findings.disputed, ...this.#reported].map(it => topology.groupOf(it))
-    const keptBackGroups = [...new Set(open)].filter(group => this.keepsBack(group)).length
+    const keptBackGroups = [...new Set(open)].filter(group => this.blocksHandOver(group)).length
     return {
       periodMs: timing.scrubPeriodMs,
       rounds,

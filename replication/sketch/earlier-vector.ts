@@ -1,13 +1,15 @@
 /**
- * Where one shard differs, symbol 0 tells the asker's digest of it. As a rule the asker lacks the
- * last entries of one writer. So the peer tries the state vectors just below its own: the one with
- * that digest is the asker's, and its diff can go with the first answer.
+ * If exactly one shard differs, symbol 0 reveals the client's digest of it. Usually the client
+ * lacks just the last entries of one writer. So the peer tries the state vectors just below its
+ * own. The one with that digest is the client's, and its diff can be sent with the first reply.
  */
 import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { Limits } from '../../engine/limits.js'
 import { valueOfItem, type ItemValue } from '../../engine/sketch/symbols.js'
 
-/** @returns the vector below `known` that gives the item this value; null where none was found */
+/**
+ * @returns the state vector below `known` that gives the item this value, or null if none was found
+ */
 export function earlierVectorOf (
   item: number,
   [low, high]: ItemValue,
@@ -28,5 +30,5 @@ export function earlierVectorOf (
   return null
 }
 
-/** The entries of a longer diff outweigh a second trip. */
+/** For a longer diff, a second round trip costs little compared with its entries. */
 const MOST_ENTRIES_BEHIND = 16

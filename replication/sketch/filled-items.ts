@@ -1,6 +1,6 @@
 /**
- * The items of a placement group one by one, for rounds in which a third of them differ or more:
- * then their values take fewer bytes than the symbols would. Items that have nothing take a bit.
+ * Lists the items of a placement group one by one, for rounds in which a third or more of them
+ * differ. Their values then take fewer bytes than the symbols would. An empty item takes one bit.
  */
 import type { GroupSketch } from '../../engine/sketch/group-sketch.js'
 import type { FilledItems } from './round-bytes.js'
@@ -19,22 +19,23 @@ export function filledItemsOf (sketch: GroupSketch, withValues: boolean): Filled
 }
 
 /** Items in which two replicas differ. */
-export interface UnlikeItems {
-  /** This node may lack something of them. */
+export interface DifferingItems {
+  /** The items in which this node may lack something. */
   readonly wanted: number[]
-  /** The peer has nothing of them. */
+  /** The items that are empty at the peer, but not here. */
   readonly onlyHere: number[]
 }
 
 /**
- * Without values, all items are wanted that the peer has.
- * @throws RangeError where the bits are not those of this group
+ * Compares the peer's items with the local ones. If the peer sent no values, all its non-empty
+ * items are wanted.
+ * @throws RangeError if the bitmap does not fit this group
  */
-export function itemsUnlike (ours: GroupSketch, { bits, values }: FilledItems): UnlikeItems {
+export function differingItems (ours: GroupSketch, { bits, values }: FilledItems): DifferingItems {
   if (bits.length !== Math.ceil(ours.places / 8)) {
     throw new RangeError(`${bits.length} bytes for ${ours.places} items`)
   }
-  const items: UnlikeItems = { wanted: [], onlyHere: [] }
+  const items: DifferingItems = { wanted: [], onlyHere: [] }
   for (let place = 0, at = 0; place < ours.places; place++) {
     const [low, high] = ours.valueAt(place)
     if (((bits[place >> 3] ?? 0) >> (place & 7) & 1) === 1) {

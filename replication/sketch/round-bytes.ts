@@ -1,14 +1,14 @@
 /**
- * The question and the answer of a round, as they travel (SPEC R32). Where one shard differs, the
+ * The request and the answer of a round, as they travel (SPEC R32). Where one shard differs, the
  * names of fields would be a tenth of all bytes: so both are bytes, and not maps.
  *
- *   question   groups, symbol 0, probes?, how many symbols the asker has, the peer's symbol 0 then
+ *   request   groups, symbol 0, probes?, how many symbols the client has, the peer's symbol 0 then
  *   answer     of the first groups: held, proven, last sequence; then one of
  *                same      nothing differs
- *                one       one shard differs, and this is all that the asker lacks
+ *                one       one shard differs, and this is all that the client lacks
  *                symbols   of the sketch of these groups
  *                values    of each item that has something, where that is less than symbols
- *                filter    which items have something, for an asker that has nothing
+ *                filter    which items have something, for a client that has nothing
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
@@ -18,52 +18,62 @@ import type { Limits } from '../../engine/limits.js'
 import { PROBE_BYTES } from '../../engine/sketch/probes.js'
 import { PRIME, SUMS_PER_SYMBOL, type Symbols } from '../../engine/sketch/symbols.js'
 
-export interface RoundQuestion {
+export interface RoundRequest {
   /** Each once. */
   readonly groups: readonly number[]
-  /** Symbol 0 of the asker. */
+  /** The client's symbol 0. */
   readonly first: Symbols
-  /** Null where few items are likely to differ. */
+  /** Null if only a few items are likely to differ. */
   readonly probes: Uint8Array | null
-  /** The peer's symbols that were too few: how many, and the first of them. */
+  /**
+   * The peer's symbols that the client already has but could not decode: their count, and the first
+   * one.
+   */
   readonly had: { readonly count: number, readonly first: Symbols } | null
-  /** Whether the asker has had enough of symbols that were too few. */
+  /** Whether the client has given up on symbols, and wants the item values instead. */
   readonly wantsValues: boolean
 }
 
-/** A placement group at the moment at which the peer looked at its sketch. */
+/** The state of a placement group at the moment when the peer read its sketch. */
 export interface GroupFacts {
-  /** Of the last batch that the peer had published. */
+  /** The sequence of the last batch that the peer had published. */
   readonly sequence: number
   readonly isProven: boolean
 }
 
-/** The items of one group that have something: a bit for each place, and their values. */
+/** The non-empty items of one group: a bitmap with one bit for each position, and their values. */
 export interface FilledItems {
   readonly bits: Uint8Array
-  /** Two halves for each bit that is set. Empty in a filter. */
+  /** Two 32-bit halves for each bit that is set. Empty in a filter. */
   readonly values: Uint32Array
 }
 
-export type Finding =
+export type RoundResult =
   | { readonly kind: 'same' }
   | { readonly kind: 'one', readonly shard: number, readonly update: Uint8Array }
-  /** `from` is 0, or the count that the asker has. */
+  /** `from` is 0, or the count that the client has. */
   | { readonly kind: 'symbols', readonly from: number, readonly symbols: Symbols }
-  /** For each group that is held. */
+  /** There is one element for each group that the peer holds. */
   | { readonly kind: 'values' | 'filter', readonly groups: readonly FilledItems[] }
 
 export interface RoundAnswer {
-  /** Of the first groups of the question; null for one that is not held. */
+  /**
+   * One element for each of the first groups of the request. It is null if the peer does not hold
+   * the group.
+   */
   readonly facts: ReadonlyArray<GroupFacts | null>
-  readonly finding: Finding
+  readonly finding: RoundResult
 }
 
 const KINDS = ['same', 'one', 'symbols', 'values', 'filter'] as const
 const [HAS_PROBES, HAD_SYMBOLS, WANTS_VALUES] = [1, 2, 4]
 
-/** @param what is decoded. @throws EnvelopeError in the place of what `decode` throws */
-export function shaped<T> (what: string, decode: () => T): T {
+/**
+ * Runs a decoder.
+ * @param what names the decoded value in the error message
+ * @throws EnvelopeError in place of whatever `decode` throws
+ */
+export function decodeOrRefuse<T> (what: string, decode: () => T): T {
   try {
     return decode()
   } catch (error) {
@@ -71,8 +81,8 @@ export function shaped<T> (what: string, decode: () => T): T {
   }
 }
 
-export function encodeRoundQuestion (question: RoundQuestion): Uint8Array {
-  const { groups, first, probes, had, wantsValues } = question
+export function encodeRoundRequest (request: RoundRequest): Uint8Array {
+  const { groups, first, probes, had, wantsValues } = request
   const writer = ByteWriter.begin()
   writer.byte(
     (probes ? HAS_PROBES : 0) | (had ? HAD_SYMBOLS : 0) | (wantsValues ? WANTS_VALUES : 0)
@@ -87,23 +97,23 @@ export function encodeRoundQuestion (question: RoundQuestion): Uint8Array {
   return writer.end()
 }
 
-/** @throws RangeError where the bytes are no question */
-export function decodeRoundQuestion (bytes: Uint8Array, limits: Limits): RoundQuestion {
+/** @throws RangeError if the request is malformed */
+export function decodeRoundRequest (bytes: Uint8Array, limits: Limits): RoundRequest {
   const reader = new ByteReader(bytes)
-  const marks = reader.byte()
+  const flags = reader.byte()
   const groups = reader.list(() => reader.count())
   if (groups.length > limits.maxGroups || new Set(groups).size < groups.length) {
     throw new RangeError('a repair round names too many placement groups, or one twice')
   }
   const first = readSums(reader, SUMS_PER_SYMBOL)
-  const probes = marks & HAS_PROBES ? reader.bytes() : null
+  const probes = flags & HAS_PROBES ? reader.bytes() : null
   if (probes && probes.length !== PROBE_BYTES) {
     throw new RangeError(`invalid number of probes: ${probes.length}`)
   }
-  const had = marks & HAD_SYMBOLS
+  const had = flags & HAD_SYMBOLS
     ? { count: reader.count(), first: readSums(reader, SUMS_PER_SYMBOL) }
     : null
-  return { groups, first, probes, had, wantsValues: (marks & WANTS_VALUES) > 0 }
+  return { groups, first, probes, had, wantsValues: (flags & WANTS_VALUES) > 0 }
 }
 
 export function encodeRoundAnswer ({ facts, finding }: RoundAnswer): Uint8Array {
@@ -127,19 +137,19 @@ export function encodeRoundAnswer ({ facts, finding }: RoundAnswer): Uint8Array 
   return writer.end()
 }
 
-/** @throws RangeError where the bytes are no answer */
+/** @throws RangeError if the reply is malformed */
 export function decodeRoundAnswer (bytes: Uint8Array): RoundAnswer {
   const reader = new ByteReader(bytes)
   const facts = reader.list(() => {
-    const said = reader.count() - 1
-    return said < 0 ? null : { sequence: Math.floor(said / 2), isProven: said % 2 === 1 }
+    const code = reader.count() - 1
+    return code < 0 ? null : { sequence: Math.floor(code / 2), isProven: code % 2 === 1 }
   })
-  const finding = readFinding(reader)
+  const finding = readRoundResult(reader)
   if (reader.left > 0) throw new RangeError('unexpected bytes after a repair round')
   return { facts, finding }
 }
 
-function readFinding (reader: ByteReader): Finding {
+function readRoundResult (reader: ByteReader): RoundResult {
   const kind = KINDS[reader.byte()]
   const filled = () => ({ bits: reader.bytes(), values: readSums(reader, reader.count() * 2) })
   switch (kind) {

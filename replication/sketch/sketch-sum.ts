@@ -1,8 +1,8 @@
-/** The sketch of many placement groups, for either side of a round. */
+/** Sums the sketches of many placement groups, for either side of a round. */
 import { shardOfItem, type GroupSketch } from '../../engine/sketch/group-sketch.js'
 import { addProbes, PROBE_BYTES } from '../../engine/sketch/probes.js'
-import { noSymbols, type Symbols } from '../../engine/sketch/symbols.js'
-import { turnsOf } from '../../engine/turns.js'
+import { emptySymbols, type Symbols } from '../../engine/sketch/symbols.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
@@ -15,12 +15,12 @@ export interface SketchParts {
 export class SketchSum {
   readonly symbols: Symbols
   readonly probes = new Uint8Array(PROBE_BYTES)
-  /** As GroupSketch has them. */
+  /** The sums of the same fields of GroupSketch. */
   places = 0
   filled = 0
 
   constructor (symbols: number) {
-    this.symbols = noSymbols(symbols)
+    this.symbols = emptySymbols(symbols)
   }
 
   add (sketch: GroupSketch): void {
@@ -32,30 +32,34 @@ export class SketchSum {
 }
 
 /**
- * Looks at the sketches of the groups that are held, each at one moment. Other work has its turns
- * between them: a sum is right whenever each of its groups was added.
- * @param look is given the place of the group in `groups`
- * @throws StoreError; what `look` throws
+ * Calls back with the sketch of each group that is held, each read atomically. Other work may run
+ * between two groups, because a sum stays valid even if its groups were added at different times.
+ * @param onSketch also receives the index of the group in `groups`
+ * @throws StoreError; what `onSketch` throws
  */
 export async function eachSketch (
   { ports }: Pick<CacheContext, 'ports'>,
   { shards, held }: SketchParts,
   groups: readonly number[],
-  look: (sketch: GroupSketch, group: number, place: number) => void
+  onSketch: (sketch: GroupSketch, group: number, place: number) => void
 ): Promise<void> {
-  const turns = turnsOf(ports)
+  const turns = timeSlicerOf(ports)
   await shards.withCursors(groups, () => {})
   for (const [place, group] of groups.entries()) {
-    // A sketch has no cursor of a parent. A new holder would be proven without these (SPEC R64).
+    // A sketch has no cursors of parent shards, so inherit them first. Otherwise a new replica
+    // would count as in sync without them (SPEC R64).
     const steps = shards.cursors.inheriting(group)
-    while (steps.next().done !== true) if (turns.isOverAtLast()) await turns.next()
-    await turns.runAhead(() => {
-      if (held.has(group)) look(shards.sketch(group), group, place)
+    while (steps.next().done !== true) if (turns.isOverSampled()) await turns.next()
+    await turns.runWithPriority(() => {
+      if (held.has(group)) onSketch(shards.sketch(group), group, place)
     })
   }
 }
 
-/** @param symbols how many. @throws StoreError */
+/**
+ * @param symbols the number of symbols
+ * @throws StoreError
+ */
 export async function sumOfSketches (
   context: Pick<CacheContext, 'ports'>,
   parts: SketchParts,
@@ -67,7 +71,7 @@ export async function sumOfSketches (
   return sum
 }
 
-/** Whether a number is that of an item of these groups. */
+/** Returns a test for whether an item number belongs to one of these groups. */
 export function isItemOf (
   { topology }: Pick<CacheContext, 'topology'>,
   groups: readonly number[]

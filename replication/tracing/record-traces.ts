@@ -1,16 +1,19 @@
 /**
- * The contexts of the last traced writes to each record, in the memory of a holder (SPEC O3, O4). A
- * note names the dot of the entry that its write became. So every replica can tell from a cursor
- * alone whether a consumer has passed the write, and keeps nothing for that consumer.
+ * The trace contexts of the latest traced writes to each record, in the memory of a replica (SPEC
+ * O3, O4). A note holds a context and the dot of the entry that its write became. So any replica
+ * can tell from a cursor alone whether a consumer has seen the write, and needs no state for that
+ * consumer.
  *
  *   taking --> waits for its dot --logged--> note --> outbox --> keep, at the other replicas
  *                  '--flushed without an entry--> gone       '--> unseen, in a poll
  *
- *   invariants   notes are in no log and no store: no digest depends on them
- *                at most limits.maxTracesPerRecord notes of a record, limits.maxTraceNotes in all
- *                a node needs no Tracing port for this, and has no note until a writer traces
+ * Invariants:
+ * - Notes are neither logged nor stored, so no digest depends on them.
+ * - There are at most limits.maxTracesPerRecord notes for a record, and limits.maxTraceNotes in
+ *   all.
+ * - A node needs no Tracing port for this, and has no notes until a writer traces.
  */
-import { ownText } from '../../engine/base/own-text.js'
+import { detachedText } from '../../engine/base/own-text.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import * as v from '../../engine/checks/schema.js'
 import type { Cursor } from '../../engine/cursor.js'
@@ -21,10 +24,10 @@ import { Traceparent, TRACEPARENT_CHARS, tracesOf } from './tracing.js'
 export const TraceNotes = tracesOf(v.tuple([v.string(), v.count, v.count, Traceparent]))
 export type TraceNote = [key: string, incarnation: number, clock: number, traceparent: string]
 
-/** Two numbers and the framing of a note in CBOR, at most. */
+/** An upper bound for the two numbers and the CBOR framing of a note. */
 const NUMBERS_BYTES = 20
 
-/** About what notes add to a message. */
+/** Estimates the bytes that the notes add to a message. */
 export function bytesOfNotes (notes: readonly TraceNote[] | undefined): number {
   return notes?.reduce((sum, [key]) => sum + key.length + NUMBERS_BYTES + TRACEPARENT_CHARS, 0) ?? 0
 }
@@ -33,9 +36,11 @@ export class RecordTraces {
   readonly #limits: Limits
   /** By shard and key, the contexts of writes that are not logged yet. */
   readonly #waiting = new Map<number, Map<string, string[]>>()
-  /** Since the last flush. */
-  #taken = 0
-  /** Two generations by key: the older one goes as a whole when the younger one is full. */
+  /** The number of contexts that were accepted since the last flush. */
+  #accepted = 0
+  /**
+   * Two generations of notes by key. When the young one is full, the old one is dropped as a whole.
+   */
   #young = new Map<string, readonly TraceNote[]>()
   #old = new Map<string, readonly TraceNote[]>()
   #youngNotes = 0
@@ -45,14 +50,15 @@ export class RecordTraces {
   }
 
   /**
-   * @param write gives the write to its shard, which may log it at once
-   * @throws what `write` throws; the context is not kept then
+   * Runs a write, and keeps its context until the write is logged.
+   * @param write passes the write to its shard, which may log it at once
+   * @throws what `write` throws. The context is not kept then
    */
   taking (shard: number, key: string, traceparent: string, write: () => void): void {
     const { maxTracesPerFlush, maxTracesPerRecord } = this.#limits
     const keys = this.#waiting.get(shard) ?? new Map<string, string[]>()
     const before = keys.get(key) ?? []
-    if (before.length < maxTracesPerRecord && this.#taken++ >= maxTracesPerFlush) return write()
+    if (before.length < maxTracesPerRecord && this.#accepted++ >= maxTracesPerFlush) return write()
     this.#waiting.set(shard, keys.set(key, [...before, traceparent].slice(-maxTracesPerRecord)))
     try {
       write()
@@ -62,7 +68,10 @@ export class RecordTraces {
     }
   }
 
-  /** @returns the notes of a delta of this node, for the other replicas; undefined for none */
+  /**
+   * @returns the notes for a local delta, to be sent to the other replicas; undefined if it has
+   *   none
+   */
   logged (shard: number, delta: Uint8Array): TraceNote[] | undefined {
     const keys = this.#waiting.get(shard)
     if (keys === undefined) return undefined
@@ -72,23 +81,23 @@ export class RecordTraces {
       for (const each of keys.get(key) ?? []) notes.push([key, incarnation, clock, each])
       keys.delete(key)
     }
-    // Else each later delta of the shard would be decoded, until the next traced write.
+    // Otherwise every later delta of the shard would be decoded, until the next traced write.
     if (keys.size === 0) this.#waiting.delete(shard)
     this.keep(notes)
     return notes.length > 0 ? notes : undefined
   }
 
-  /** Forgets the writes that became no entry, as a late event does that changes nothing. */
+  /** Forgets the writes that produced no entry, such as a late event that changed nothing. */
   flushed (shards: { isLogged(shard: number): boolean }): void {
-    if (this.#taken === 0) return
-    this.#taken = 0
+    if (this.#accepted === 0) return
+    this.#accepted = 0
     for (const [shard, keys] of this.#waiting) {
       if (shards.isLogged(shard)) this.#waiting.delete(shard)
-      else for (const waiting of keys.values()) this.#taken += Math.max(1, waiting.length)
+      else for (const waiting of keys.values()) this.#accepted += Math.max(1, waiting.length)
     }
   }
 
-  /** A note that is known changes nothing: a batch of deltas may come twice. */
+  /** Adds notes. Duplicates are ignored, because a batch of deltas may arrive twice. */
   keep (notes: readonly TraceNote[]): void {
     const { maxKeyBytes, maxTraceNotes, maxTracesPerRecord } = this.#limits
     for (const [given, incarnation, clock, traceparent] of notes) {
@@ -98,8 +107,8 @@ export class RecordTraces {
         note[1] === incarnation && note[2] === clock && note[3] === traceparent
       )
       if (isKnown) continue
-      const key = before[0]?.[0] ?? ownText(given)
-      const note: TraceNote = [key, incarnation, clock, ownText(traceparent)]
+      const key = before[0]?.[0] ?? detachedText(given)
+      const note: TraceNote = [key, incarnation, clock, detachedText(traceparent)]
       const after = [...before, note].slice(-maxTracesPerRecord)
       this.#youngNotes += after.length - (this.#young.get(key)?.length ?? 0)
       if (this.#youngNotes > maxTraceNotes / 2) {
@@ -117,10 +126,12 @@ export class RecordTraces {
   }
 
   /**
-   * The contexts that a delivery of the record stands for, in the order in which they came here.
-   * In a backlog a cursor passes the entry of a write that was overwritten before the record comes.
-   * So the beginning of its round counts there, not its place.
-   * @param known what the replica has seen: a note may come before its delta is merged
+   * The contexts of the writes that a delivery of this record covers, in their order of arrival.
+   *
+   * In a backlog, a cursor passes the entry of an overwritten write before the record is delivered.
+   * So during a round the notes are compared with the start of the round, not with the current
+   * position.
+   * @param known the replica's state vector. A note may arrive before its delta is merged
    */
   unseen (key: string, { round, seen, retired }: Cursor, known: StateVector): string[] {
     const since = round?.since ?? seen

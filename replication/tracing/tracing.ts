@@ -2,7 +2,7 @@
  * The Tracing port, and the form in which a context travels: the text of a W3C `traceparent`. The
  * one adapter is node/tracing/open-telemetry.ts. No `tracestate` travels, and no baggage.
  *
- *   write --> forward --> take            on the way to a holder
+ *   write --> forward --> take            on the way to a replica
  *     '-- along the record --> receive, process
  *
  *   invariants   a process without the port begins no span, and puts no context of its own on
@@ -23,7 +23,10 @@ export function isTraceparent (text: unknown): text is string {
   return typeof text === 'string' && SAMPLED.test(text)
 }
 
-/** The part `traces` of a message. A malformed one reads as empty: the rest is worth more. */
+/**
+ * The schema of a message's `traces`. A malformed value reads as empty, so that the rest is still
+ * used.
+ */
 export function tracesOf<Item extends v.GenericSchema> (item: Item) {
   return v.optional(v.fallback(v.array(item), () => []))
 }
@@ -33,34 +36,34 @@ export interface SpanStart {
   /** Default: the step. */
   readonly operation?: string
   readonly cache: string
-  /** Default: for a write the span that is active in the program, else none. */
+  /** Default: for a write, the program's active span. Other steps have no default parent. */
   readonly parent?: string | undefined
   readonly links?: readonly string[] | undefined
-  /** Records, where the span is about a batch. */
+  /** The number of records, if the span covers a batch. */
   readonly count?: number
   readonly consumerGroup?: string
   readonly shard?: number
   /** The node that writes are sent to. */
-  readonly holder?: string
-  /** Of a handler, from 1. */
+  readonly replica?: string
+  /** The attempt number of a handler, from 1. */
   readonly attempt?: number
 }
 
 export interface OpenSpan {
-  /** Undefined where the span is not sampled. */
+  /** Undefined if the span is not sampled. */
   readonly traceparent: string | undefined
   /** Spans that the program begins in `run` are children of this one. */
   within<T>(run: () => T): T
   end(failure?: { readonly error: unknown }): void
 }
 
-/** No call of the port or of a span throws, except what `run` throws. */
+/** No method of the port or of a span throws, except that `within` passes on what `run` throws. */
 export interface Tracing {
   begin(start: SpanStart): OpenSpan
 }
 
-/** Ends the span as the work ends. @throws what the work throws */
-export async function spanned<T> (span: OpenSpan, work: () => T): Promise<Awaited<T>> {
+/** Runs the work, and then ends the span with its outcome. @throws what the work throws */
+export async function withSpan<T> (span: OpenSpan, work: () => T): Promise<Awaited<T>> {
   try {
     const result = await work()
     span.end()

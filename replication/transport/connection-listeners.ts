@@ -1,11 +1,11 @@
-/** The listeners that hear when a connection is lost or found. Both adapters use them. */
+/** The listeners that are called when a connection is lost or restored. Both adapters use them. */
 import type { Subscription } from './transport.js'
 
 export class ConnectionListeners {
   readonly #listeners = new Set<(connected: boolean) => void>()
   readonly #onProblem: (error: unknown) => void
 
-  /** `onProblem` hears of exceptions in listeners; the other listeners are called all the same. */
+  /** @param onProblem receives exceptions thrown by a listener. The other listeners still run */
   constructor (onProblem: (error: unknown) => void) {
     this.#onProblem = onProblem
   }
@@ -23,7 +23,7 @@ export class ConnectionListeners {
 
   tell (connected: boolean): void {
     for (const listener of [...this.#listeners]) {
-      if (!this.#listeners.has(listener)) continue // one of those before it has closed it
+      if (!this.#listeners.has(listener)) continue // an earlier listener has closed it
       try {
         listener(connected)
       } catch (error) {

@@ -1,12 +1,11 @@
-/** The checks of `publish`, the same for every adapter. */
 import { LimitError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { assertSubject } from './subjects-match.js'
 
 /**
- * @param maxBytes the largest message that the connection takes
- * @throws LimitError when the message or a subject is too long; TypeError when a subject is not
- *   well formed
+ * Checks the arguments of `publish`, in the same way for every adapter.
+ * @param maxBytes the largest message that the connection accepts
+ * @throws LimitError if the message or a subject is too long; TypeError if a subject is malformed
  */
 export function assertMessage (
   subject: string,

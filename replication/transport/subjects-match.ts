@@ -1,9 +1,9 @@
 /**
- * Subjects and patterns: which are well formed, and which subscriptions a subject reaches.
+ * The grammar of subjects and patterns, and the matching of one against the other.
  *
- * A subject that is not well formed must never reach a connection. NATS separates the words of a
- * command by spaces, so a subject with a space in it would be another command; and a subject that
- * is too long makes the server hang up. Both adapters therefore check the same grammar, stricter
+ * A malformed subject must never reach a connection. NATS separates the words of a command by
+ * spaces, so a subject with a space would become another command, and a subject that is too long
+ * makes the server disconnect. Both adapters therefore check the same grammar, which is stricter
  * than NATS needs: printable ASCII, no empty token, and '*' and '>' only as whole tokens of a
  * pattern.
  */
@@ -54,7 +54,7 @@ export function assertPattern (pattern: string, limits: Limits): void {
   }
 }
 
-/** One token made of a name of any characters. Different names may give the same token. */
+/** Turns any name into a single token. Different names may give the same token. */
 export function tokenOf (name: string): string {
   const token = name.replace(/[^A-Za-z0-9_-]/g, '_')
   return token === '' ? '_' : token
@@ -75,23 +75,23 @@ interface PatternEntry<T> {
 }
 
 /**
- * Values filed under patterns. Exact subjects are looked up. Only patterns with wildcards are
- * walked, each once however many values it has: every consumer of a client subscribes to the same
- * ones. An answer is remembered until the next change, because subscriptions change rarely and
- * messages pass by the ten thousand.
+ * Maps subject patterns to values. Exact subjects are looked up directly. Wildcard patterns are
+ * scanned, each once however many values it has, since all consumers of a client subscribe to the
+ * same ones. Results are cached until the next change, because subscriptions change far less often
+ * than messages arrive.
  */
 export class SubjectIndex<T> {
   readonly #exact = new Map<string, T[]>()
   readonly #wild = new Map<string, PatternEntry<T>>()
-  readonly #remembered = new Map<string, readonly T[]>()
-  readonly #maxRemembered: number
+  readonly #cached = new Map<string, readonly T[]>()
+  readonly #maxCached: number
 
   constructor ({ maxRememberedSubjects }: Pick<Limits, 'maxRememberedSubjects'>) {
-    this.#maxRemembered = maxRememberedSubjects
+    this.#maxCached = maxRememberedSubjects
   }
 
   add (pattern: string, value: T): void {
-    this.#remembered.clear()
+    this.#cached.clear()
     const values = this.#valuesOf(pattern)
     if (values !== undefined) values.push(value)
     else if (SUBJECT.test(pattern)) this.#exact.set(pattern, [value])
@@ -99,7 +99,7 @@ export class SubjectIndex<T> {
   }
 
   remove (pattern: string, value: T): void {
-    this.#remembered.clear()
+    this.#cached.clear()
     const values = this.#valuesOf(pattern)
     if (values === undefined) return
     const at = values.indexOf(value)
@@ -115,7 +115,7 @@ export class SubjectIndex<T> {
 
   /** The values whose pattern matches; the array never changes afterwards. */
   match (subject: string): readonly T[] {
-    const known = this.#remembered.get(subject)
+    const known = this.#cached.get(subject)
     if (known !== undefined) return known
     const found = [...this.#exact.get(subject) ?? []]
     if (this.#wild.size > 0) {
@@ -125,8 +125,8 @@ export class SubjectIndex<T> {
         for (const value of entry.values) found.push(value)
       }
     }
-    if (this.#remembered.size >= this.#maxRemembered) this.#remembered.clear()
-    this.#remembered.set(subject, found)
+    if (this.#cached.size >= this.#maxCached) this.#cached.clear()
+    this.#cached.set(subject, found)
     return found
   }
 }

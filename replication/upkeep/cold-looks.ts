@@ -1,17 +1,17 @@
 /**
- * Upkeep hydrates a cold shard whose row says that there may be work. Where a consumer group or a
- * replica holds that work back, the row says so again in every round. So the rounds between two
- * looks double, until the row says that nothing is left.
+ * Backoff for cold shards. Maintenance loads a cold shard if its metadata indicates possible work.
+ * If a consumer group or a replica blocks that work, the metadata indicates it again in every
+ * round. So the number of rounds between two loads doubles, until no work is left.
  */
 
 /** About an hour, by default. */
-const MOST_ROUNDS = 64
+const MAX_ROUNDS = 64
 
-export class ColdLooks {
-  /** By shard, in how many rounds its row has called for a look. */
+export class ColdShardBackoff {
+  /** By shard, the number of consecutive rounds in which its metadata indicated work. */
   readonly #rounds = new Map<number, number>()
 
-  /** To be asked once in each round. */
+  /** Call it once per round. */
   isDue (shard: number, mayHaveWork: boolean): boolean {
     if (!mayHaveWork) {
       this.#rounds.delete(shard)
@@ -19,6 +19,6 @@ export class ColdLooks {
     }
     const rounds = (this.#rounds.get(shard) ?? 0) + 1
     this.#rounds.set(shard, rounds)
-    return Number.isInteger(Math.log2(rounds)) || rounds % MOST_ROUNDS === 0
+    return Number.isInteger(Math.log2(rounds)) || rounds % MAX_ROUNDS === 0
   }
 }

@@ -1,55 +1,56 @@
 /**
- * Keeps state vectors and cursors short, however often nodes restart (SPEC E29, E30).
+ * Writer compaction keeps state vectors and cursors short, however often nodes restart (SPEC E29,
+ * E30). An incarnation that has ended goes through these stages:
  *
- *   ended --its entries are taken over--> owns nothing --retired--> in the floor --> in an era
+ *   ended --entries rewritten--> owns nothing --retired--> in the GC horizon --> in a summary
  *
- * The first owner that is ready does it, and the others merge its deltas. Two that do it at once
- * make needless copies, and no more. Each step waits for the replicas and consumer groups that it
- * would reset, until a shard names more than limits.maxWaitingIncarnations.
+ * The first ready owner does the work, and the other replicas merge its deltas. If two do it at
+ * once, they only make needless copies. Each stage waits for the replicas and consumer groups that
+ * it would force to resync, until a shard lists more than limits.maxWaitingIncarnations.
  *
- * A copy takes the place of its original everywhere, also a damaged one. So a takeover waits for
- * the scrub of its shard, within the same bound (SPEC R38).
+ * A rewritten entry replaces its original on all replicas, even if it is damaged. So writer
+ * compaction waits for a scrub of the shard, up to the same limit (SPEC R38).
  *
- * The first rounds of a life come early: a node that keeps crashing is the one that needs them.
- * Each life begins at another shard, so that short lives come to all of them.
+ * The first rounds after a start come early, because a node that keeps crashing needs them most.
+ * Each incarnation begins at a different shard, so that short runs eventually cover all of them.
  */
 import { hash32 } from '../../engine/base/hash.js'
 import { pause } from '../../engine/base/pause.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { nextEra } from '../../engine/merge/closing-eras.js'
+import { nextWriterSummary } from '../../engine/merge/closing-eras.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { CacheContext } from '../contexts.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isUnreachable } from '../peers/peer-client.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import { isFirstOwner } from './first-owner.js'
 import { Stability, type StabilityParts } from './stability.js'
-import { ColdLooks } from './cold-looks.js'
+import { ColdShardBackoff } from './cold-looks.js'
 
-export interface EndedLivesParts extends StabilityParts {
+export interface WriterCompactorParts extends StabilityParts {
   readonly writes: Pick<LocalWrites, 'takeUpdate'>
 }
 
-/** As Scrub.mayCopy. */
+/** See Scrub.mayCopy. */
 type MayCopy = (shard: number) => Promise<boolean>
 
-/** `unscrubbed`: a takeover is due, and is left until the shard was scrubbed. */
-type Shortened = 'done' | 'unscrubbed'
+/** `unscrubbed`: a writer compaction is due, but waits until the shard has been scrubbed. */
+type CompactionOutcome = 'done' | 'unscrubbed'
 
-export class EndedLives {
+export class WriterCompactor {
   readonly #context: CacheContext
-  readonly #parts: EndedLivesParts
+  readonly #parts: WriterCompactorParts
   readonly #mayCopy: MayCopy
   readonly #stability: Stability
-  readonly #looks = new ColdLooks()
+  readonly #coldBackoff = new ColdShardBackoff()
   #timer: Timer | undefined
-  #owedRestMs = 0
+  #owedPauseMs = 0
   #closed = false
 
-  constructor (context: CacheContext, parts: EndedLivesParts, mayCopy: MayCopy) {
+  constructor (context: CacheContext, parts: WriterCompactorParts, mayCopy: MayCopy) {
     this.#context = context
     this.#parts = parts
     this.#mayCopy = mayCopy
@@ -58,10 +59,13 @@ export class EndedLives {
     this.#plan(intervals.firstLivesLookMs)
   }
 
-  /** A placement group is ready. This life may end before any timer, as the last ones did. */
+  /**
+   * Starts a round at once if a group that has just become ready needs it. This process may crash
+   * before any timer fires, as its predecessors did.
+   */
   #ready (group: number): void {
     if (this.#timer === undefined) return // a round is under way
-    if (!this.#context.topology.shardsOf(group).some(shard => this.#isCrowded(shard))) return
+    if (!this.#context.topology.shardsOf(group).some(shard => this.#hasTooManyWriters(shard))) return
     this.#timer.cancel()
     this.#round(intervals.firstLivesLookMs)
   }
@@ -80,24 +84,24 @@ export class EndedLives {
   /** Never rejects: what fails is reported, and the next round tries again. */
   async #run (): Promise<void> {
     const { topology, limits, ports } = this.#context
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     for (const group of this.#rotated([...this.#parts.held.all])) {
       if (!this.#isInCharge(group) || !this.#parts.shards.cursors.isRead(group)) continue
       const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
-      for (const page of piecesOf(this.#rotated(long), limits.maxShardsPerCollection)) {
+      for (const page of chunksOf(this.#rotated(long), limits.maxShardsPerCollection)) {
         if (!this.#isInCharge(group)) break
         const seen = this.#parts.regions?.leads === false
           ? undefined
           : await this.#stability.seenByReplicas(group, page).catch(this.#failed)
         for (const shard of page) {
-          if (this.#parts.shards.isPutOff(shard)) continue
+          if (this.#parts.shards.isDeferred(shard)) continue
           const shorten = (isScrubbed: boolean) =>
             this.#parts.shards.during(
               shard,
               () => this.#shorten(shard, seen?.get(shard), isScrubbed)
             )
               .catch(this.#failed)
-          // Not within `during`: the scrub waits for peers, and may need a guest of its own.
+          // Outside `during`: the scrub waits for peers, and may need to load a shard itself.
           if (await shorten(false) !== 'unscrubbed' || !await this.#mayCopy(shard)) continue
           if (this.#isInCharge(group)) await shorten(true)
         }
@@ -108,7 +112,7 @@ export class EndedLives {
 
   readonly #failed = (error: unknown): undefined => {
     const { cache, onEvent } = this.#context
-    if (this.#closed || isOutOfReach(error)) return
+    if (this.#closed || isUnreachable(error)) return
     onEvent({ type: 'upkeep-failed', cache, work: 'incarnations', error })
   }
 
@@ -121,35 +125,35 @@ export class EndedLives {
     return [...all.slice(first), ...all.slice(0, first)]
   }
 
-  #isCrowded (shard: number): boolean {
+  #hasTooManyWriters (shard: number): boolean {
     const found = onlyIfResident(this.#parts.shards.at(shard))
     return found !== undefined && this.#context.limits.maxWaitingIncarnations <
-        Math.max(found.loggedIncarnations, found.floor.below.size)
+        Math.max(found.loggedIncarnations, found.horizon.below.size)
   }
 
   #mayBeLong (shard: number): boolean {
     const { maxEndedIncarnations, membersPerEra } = this.#context.limits
     const { rows } = this.#parts.shards
     if (rows.has(shard)) {
-      const { stateVector, floor } = rows.get(shard)
-      const isLong = stateVector.size > maxEndedIncarnations || floor.below.size >= membersPerEra
-      return this.#looks.isDue(shard, isLong)
+      const { stateVector, horizon } = rows.get(shard)
+      const isLong = stateVector.size > maxEndedIncarnations || horizon.below.size >= membersPerEra
+      return this.#coldBackoff.isDue(shard, isLong)
     }
     const found = onlyIfResident(this.#parts.shards.at(shard))
     return found !== undefined &&
-      (found.loggedIncarnations > maxEndedIncarnations || found.floor.below.size >= membersPerEra)
+      (found.loggedIncarnations > maxEndedIncarnations || found.horizon.below.size >= membersPerEra)
   }
 
   async #shorten (
     shard: number,
     byReplicas: StateVector | undefined,
     isScrubbed: boolean
-  ): Promise<Shortened> {
+  ): Promise<CompactionOutcome> {
     const { ports, topology, limits } = this.#context
     const { shards, writes } = this.#parts
     const found = onlyIfResident(shards.at(shard))
     const deltas = this.#deltas(shard, byReplicas, isScrubbed)
-    let outcome: Shortened = 'done'
+    let outcome: CompactionOutcome = 'done'
     const step = (): boolean => {
       const isSame = onlyIfResident(shards.at(shard)) === found // not dropped and fetched again
       if (!isSame || !this.#isInCharge(topology.groupOf(shard))) return false
@@ -159,13 +163,13 @@ export class EndedLives {
         return false
       }
       writes.takeUpdate(shard, delta)
-      this.#owedRestMs += delta.length / limits.maxTakeoverBytesPerMs
+      this.#owedPauseMs += delta.length / limits.maxTakeoverBytesPerMs
       return true
     }
-    while (await turnsOf(ports).run(step)) {
-      if (this.#owedRestMs < intervals.takeoverRestMs) continue
-      await pause(ports.timers, Math.ceil(this.#owedRestMs))
-      this.#owedRestMs = 0
+    while (await timeSlicerOf(ports).run(step)) {
+      if (this.#owedPauseMs < intervals.takeoverRestMs) continue
+      await pause(ports.timers, Math.ceil(this.#owedPauseMs))
+      this.#owedPauseMs = 0
     }
     return outcome
   }
@@ -175,33 +179,34 @@ export class EndedLives {
     shard: number,
     byReplicas: StateVector | undefined,
     isScrubbed: boolean
-  ): Generator<Uint8Array, Shortened> {
+  ): Generator<Uint8Array, CompactionOutcome> {
     const { cache, onEvent } = this.#context
     const { shards } = this.#parts
-    const isCrowded = this.#isCrowded(shard)
-    const seen = isCrowded ? shards.known(shard) : byReplicas
+    const hasTooManyWriters = this.#hasTooManyWriters(shard)
+    const seen = hasTooManyWriters ? shards.known(shard) : byReplicas
     if (seen === undefined) return 'done'
     const inUse = this.#stability.inUse(shard)
     const ended = new Map(
       [...this.#stability.retirable(shard, seen)].filter(([id]) => !inUse.has(id))
     )
-    yield* this.#eras(shard, ended) // the last life may have ended within its takeover
+    // The previous incarnation may have stopped in the middle of a writer compaction.
+    yield* this.#writerSummaries(shard, ended)
     for (const { delta, entries } of shards.takeOver(shard, ended)) {
-      if (!isScrubbed && !isCrowded) return 'unscrubbed'
+      if (!isScrubbed && !hasTooManyWriters) return 'unscrubbed'
       onEvent({ type: 'entries-taken-over', cache, shard, entries })
       yield delta
     }
-    yield* this.#eras(shard, ended)
+    yield* this.#writerSummaries(shard, ended)
     return 'done'
   }
 
-  *#eras (shard: number, ended: StateVector): Generator<Uint8Array, void> {
+  *#writerSummaries (shard: number, ended: StateVector): Generator<Uint8Array, void> {
     const { shards } = this.#parts
     shards.retire(shard, ended, new Set())
-    for (let left = shards.floor(shard).below.size; left > 0; left--) {
-      const era = nextEra(shards.floor(shard), shards.stateVector(shard), this.#context.limits)
-      if (era === null) return
-      yield era
+    for (let left = shards.horizon(shard).below.size; left > 0; left--) {
+      const writerSummary = nextWriterSummary(shards.horizon(shard), shards.stateVector(shard), this.#context.limits)
+      if (writerSummary === null) return
+      yield writerSummary
     }
   }
 

@@ -1,28 +1,29 @@
 /**
- * A node's part in `purge` (SPEC I16): it removes deleted keys and values from its store.
+ * Erasure is a node's part in `purge` (SPEC I16): it removes deleted keys and values from the
+ * store.
  *
- *   purge the tombstones of each shard, and compact it --> compacted --its turn--> erased
+ *   purge and compact each shard --> compacted --this node's turn to rewrite--> erased
  *
- * The client asks again and again. Each request starts the next piece of work unless one is
- * running, so the work ends with the client, and starts over after a restart of the node.
+ * The client polls. Each request starts the next stage of work unless one is running. So the work
+ * stops when the client does, and starts over if the node restarts.
  */
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { covers, EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
 import type { CompactionTimes } from '../../engine/fields/summaries.js'
 import { hasSeen } from '../../engine/garbage/floor.js'
 import { idleCheck } from '../../engine/garbage/garbage.js'
 import type { Shard } from '../../engine/shard.js'
-import { inTurns, type Steps } from '../../engine/steps.js'
-import { turnsOf } from '../../engine/turns.js'
+import { runInSlices, type Steps } from '../../engine/steps.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { keepsDeleted } from '../../engine/write/compacting.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isUnreachable } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
 
 export interface ErasureRequest {
-  /** Tells one purge from the next. */
+  /** Identifies the purge. */
   readonly id: number
   /** Whether tombstones stop waiting for consumer groups. */
   readonly force: boolean
@@ -34,7 +35,7 @@ export interface ErasureStatus {
   stage: 'compacting' | 'compacted' | 'erased'
   /** Consumer groups that have not committed past a delete. */
   groups: string[]
-  /** The nodes of stores that are away, and may still have the data. */
+  /** The nodes of offline stores, which may still have the data. */
   stores: string[]
   /** Shards that wait for something else: a replica, a region, or recent operations. */
   otherShards: number
@@ -46,7 +47,7 @@ export interface ErasureParts extends StabilityParts {
 
 interface Purge {
   readonly id: number
-  /** The version-time at which the node was first asked. */
+  /** The time of the first request to this node, as a version. */
   readonly before: number
   readonly shards: Map<number, ShardProgress>
   stage: ErasureStatus['stage']
@@ -57,15 +58,15 @@ interface Purge {
 interface ShardProgress {
   /** Progress counts only for one copy of the shard, and until the next split or merge. */
   readonly copy: string
-  /** What any replica had at first. It is fixed, so that writes cannot outrun the purge. */
+  /** What any replica had at the start. It is fixed, so that writes cannot outrun the purge. */
   readonly due: StateVector
   isDone: boolean
 }
 
-interface ShardTerms extends Pick<ShardProgress, 'due'> {
+interface ShardPurgeOptions extends Pick<ShardProgress, 'due'> {
   readonly before: number
   readonly force: boolean
-  /** By all replicas. */
+  /** What all replicas have seen. */
   readonly seen: StateVector
 }
 
@@ -90,10 +91,10 @@ export class Erasure {
     this.#stability = new Stability(context, parts)
   }
 
-  /** @throws the error with which the last piece of work has failed */
+  /** @throws the error with which the last stage of work failed */
   ask ({ id, force, mayRewrite }: ErasureRequest): ErasureStatus {
     const purge = this.#purgeOf(id)
-    // A shard that has arrived since may have brought deleted data.
+    // A shard that has arrived since may contain deleted data.
     if (purge.stage !== 'compacting' && !this.#isAllDone(purge)) purge.stage = 'compacting'
     const { stage, waits: { groups, otherShards }, error } = purge
     purge.error = undefined
@@ -123,7 +124,7 @@ export class Erasure {
     if (this.#isWorking) return
     this.#isWorking = true
     void work().catch((error: unknown) => {
-      if (!isOutOfReach(error)) purge.error = asError(error)
+      if (!isUnreachable(error)) purge.error = asError(error)
     }).finally(() => this.#isWorking = false)
   }
 
@@ -133,15 +134,15 @@ export class Erasure {
     const waits: Waits = { groups: new Set(), otherShards: 0 }
     for (const group of [...held.all]) {
       const left = topology.shardsOf(group).filter(shard => !this.#isDone(purge, shard))
-      // A store that is away may have deletes that no other has.
+      // An offline store may have deletes that no other store has.
       const isReady = (): boolean =>
         !this.#closed && held.phase(group) === 'ready' && roster.absent.length === 0
-      for (const page of piecesOf(left, limits.maxShardsPerCollection)) {
-        await turnsOf(ports).next()
+      for (const page of chunksOf(left, limits.maxShardsPerCollection)) {
+        await timeSlicerOf(ports).next()
         if (isReady()) await shards.withCursors([group], () => {})
         const seen = isReady() ? await this.#stability.seenByReplicas(group, page, true) : undefined
         await this.#setDue(purge, group, page.filter(shard => seen?.has(shard) === true))
-        for (const some of piecesOf(page, limits.maxHydrations)) {
+        for (const some of chunksOf(page, limits.maxHydrations)) {
           await Promise.all(some.map(async shard => {
             const progress = this.#progressOf(purge, shard)
             const terms = { before: purge.before, force, seen: seen?.get(shard) ?? EMPTY_VECTOR }
@@ -174,7 +175,7 @@ export class Erasure {
 
   #hasSeen (shard: number, vector: StateVector): boolean {
     const { shards } = this.#parts
-    return hasSeen({ known: shards.known(shard), floor: shards.floor(shard) }, vector)
+    return hasSeen({ known: shards.known(shard), horizon: shards.horizon(shard) }, vector)
   }
 
   #copyOf (shard: number): string {
@@ -196,10 +197,12 @@ export class Erasure {
     )
   }
 
-  /** @returns the consumer groups that it waits for; none if it waits for something else */
+  /**
+   * @returns `done`, or the consumer groups that block the purge. Empty if something else blocks it
+   */
   async #compact (
     shard: number,
-    { before, due, force, seen }: ShardTerms,
+    { before, due, force, seen }: ShardPurgeOptions,
     isWanted: () => boolean
   ): Promise<'done' | string[]> {
     const { shards } = this.#parts
@@ -208,11 +211,11 @@ export class Erasure {
     const hasClaims = shards.isSpilled(shard) &&
       shards.rows.get(shard).facts.claimedFields?.length !== 0
     if (shards.isKnownToLackTombstones(shard) && !hasClaims) return 'done'
-    const run = <T>(steps: Steps<T>) => inTurns(steps, this.#context, { isWanted })
+    const run = <T>(steps: Steps<T>) => runInSlices(steps, this.#context, { isWanted })
     return await shards.during(shard, async () => {
       const found = shards.withRecords(shard)
       if (found === undefined) return []
-      shards.folds.restart(shard) // a compaction under way would put the purge off
+      shards.compactions.restart(shard) // a running compaction would delay the purge
       const positions = force ? [] : this.#stability.groupPositions(shard)
       const stable = positions.reduce((all, [, position]) => meet(all, position), seen)
       const now = shards.context.clock.next() + 1
@@ -220,7 +223,7 @@ export class Erasure {
       const left = await run(shards.whileResident(found, dueTombstones(found, before, due)))
       if (left === undefined) return []
       const { above, keys } = left
-      if (above.size === 0) return await shards.folds.afterNext(shard) ? 'done' : []
+      if (above.size === 0) return await shards.compactions.afterNext(shard) ? 'done' : []
       // The regular compaction may leave a cold shard alone for ever.
       if (keys.size > 0) {
         await run(shards.compacting(shard, { ...this.#times(), stable: seen, keys }))
@@ -260,7 +263,7 @@ function* dueTombstones (found: Shard, before: number, due: StateVector): Steps<
   found.flush()
   yield* found.walking(entry => {
     const isDue = entry.clock < (due.get(entry.incarnation) ?? 0) ||
-      (entry.hasClaims && entry.version < before)
+      (entry.hasFieldStates && entry.version < before)
     const needsCompaction = isDue && keepsDeleted(found.index, entry)
     if (needsCompaction) keys.add(entry.key)
     if (needsCompaction || (isDue ? isTombstone : isOld)(entry)) {

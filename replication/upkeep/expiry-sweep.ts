@@ -1,19 +1,18 @@
 /**
- * Tells consumers of fields that have expired. Expired fields read as absent by themselves,
- * everywhere and on time; but nothing in the log changes by time alone, so a consumer that waits
- * for changes would not hear of it. In each placement group, the first owner that is ready writes
- * down that they have expired. Any other node may do the same at the same time, as the view
- * of who is first changes: it is the same write wherever it is made.
+ * The expiry sweep lets consumers see that fields have expired. Expired fields read as absent on
+ * every replica without it, but time alone does not change the log, so a waiting consumer would not
+ * notice. The first ready owner of each placement group therefore writes the expiry to the log.
+ * Another node may do so concurrently while views differ, which is harmless: it makes the identical
+ * write.
  *
- * That write is for good. So a node that has only its own clock waits for the nodes that it knew,
- * until one is back or their stores are lost (SPEC T3).
+ * That write is permanent. So a node that has only its own clock waits for the nodes that it knew,
+ * until one is back or their stores count as lost (SPEC T3).
  *
- * A shard that cannot be read back for it is reported and
- * passed over; the next sweep tries it again.
+ * A shard that cannot be loaded is reported and skipped, and the next sweep tries it again.
  */
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import { hasOwnTimeOnly, isFirstOwner, type FirstOwnerParts } from './first-owner.js'
@@ -26,12 +25,14 @@ export class ExpirySweep {
   readonly #context: CacheContext
   readonly #parts: ExpirySweepParts
   #timer: Timer | undefined
-  /** The place of the placement group to look at next. */
+  /** The index of the next placement group. */
   #next = 0
-  /** How many it has yet to look at in this round, which may take many turns. */
+  /** The number of groups left in this round, which may take many time slices. */
   #left = 0
-  /** The place of the next shard in that group: in a busy one, something is due at each look. */
-  #place = 0
+  /**
+   * The index of the next shard in that group. In a busy group, something is due at every check.
+   */
+  #shardIndex = 0
 
   constructor (context: CacheContext, parts: ExpirySweepParts) {
     this.#context = context
@@ -46,15 +47,17 @@ export class ExpirySweep {
   }
 
   /**
-   * @returns whether it looked at every shard; otherwise enough has expired for now, or the turn is
-   *   over, and the next sweep goes on there
+   * @returns whether it checked every shard. If not, it has expired enough for now or used up its
+   *   time slice, and the next sweep continues there
    */
   sweep (): boolean {
     const { topology, limits, ports } = this.#context
     const { held } = this.#parts
     if (hasOwnTimeOnly(this.#context, this.#parts)) return true
-    turnsOf(ports).isOver() // what follows in this turn has the rest of it
-    // Readers that use their turns up would leave it no time.
+    // starts the time slice, so that later work in this turn gets only the rest
+    timeSlicerOf(ports).isOver()
+    // The sweep has its own budget, because readers that use up their slices would leave it no
+    // time.
     const endMs = ports.clock.monotonicMs() + intervals.turnBudgetMs
     const isOver = (): boolean => ports.clock.monotonicMs() >= endMs
     const groups = [...held.all]
@@ -63,14 +66,14 @@ export class ExpirySweep {
     while (this.#left > 0 && groups.length > 0) {
       const group = groups[this.#next % groups.length] as number
       const shards = isFirstOwner(this.#context, this.#parts, group) ? topology.shardsOf(group) : []
-      while (this.#place < shards.length) {
-        expired += this.#expire(shards[this.#place++] as number)
+      while (this.#shardIndex < shards.length) {
+        expired += this.#expire(shards[this.#shardIndex++] as number)
         const hasMore = expired >= limits.maxExpiredPerSweep
         if (hasMore) this.#left = groups.length + 1 // until it is back at this shard
         if (hasMore || (expired > 0 && isOver())) return false
       }
       this.#next++
-      this.#place = 0
+      this.#shardIndex = 0
       if (--this.#left > 0 && isOver()) return false
     }
     return true

@@ -1,4 +1,4 @@
-/** Which node writes down what time alone has brought about, and when it may. */
+/** Which node performs time-driven writes, such as expiry, and when it may. */
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
@@ -11,8 +11,8 @@ export interface FirstOwnerParts {
 }
 
 /**
- * Whether this node is the first owner that is ready: one that still fetches lacks something.
- * @param goesFirst puts these owners before the others
+ * Whether this node is the first ready owner. An owner that is still fetching lacks data.
+ * @param goesFirst selects owners that take precedence over the others
  */
 export function isFirstOwner (
   { self, membership: { members } }: CacheContext,
@@ -29,7 +29,7 @@ export function isFirstOwner (
   return first === undefined || first === self.id
 }
 
-/** Whether it has heard no other clock, while a node that it knew may come back (SPEC T3). */
+/** Whether this node has seen no other clock, while a node that it knew may come back (SPEC T3). */
 export function hasOwnTimeOnly (
   { membership }: CacheContext,
   { roster }: FirstOwnerParts

@@ -1,14 +1,16 @@
 /**
- * Resets all consumer groups in placement groups whose data has gone back (SPEC C39).
+ * Resets the cursors of all consumer groups in placement groups whose data was rolled back (SPEC
+ * C39).
  *
- * A copy may then have records that the cache no longer has, and no delete will ever come for them.
- * The group's cursors cannot show that, because they were lost or restored with the data.
+ * A consumer's copy may then have records that the cache no longer has, and no delete will ever
+ * come for them. The cursors cannot show that, because they were lost or restored along with the
+ * data.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { startOf } from '../../engine/cursor.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -37,11 +39,11 @@ export class ForcedResets {
 
   constructor (private readonly context: CacheContext, private readonly parts: ForcedResetsParts) {}
 
-  /** These placement groups have begun without a store that had them. */
+  /** Call it for placement groups that have gone on without a store that had them. */
   afterLoss (groups: readonly number[]): void {
     const { peers, client } = this.parts
     this.#run(async () => {
-      // This node may have no cursor left. Any one peer knows nearly all names.
+      // This node may have no cursors left. Any single peer knows nearly all the names.
       const answers = await Promise.allSettled(
         peers.all().map(async ({ id }) => await client.ask(client.life(id), 'consumerGroups', {}))
       )
@@ -49,8 +51,10 @@ export class ForcedResets {
     })
   }
 
-  /** Call it at the start. @param mark is set in a backup, until its resets are stored */
-  afterRestore (mark: KeptText): void {
+  /**
+   * Call it at startup. @param mark set in a restored backup, until its cursor resets are stored
+   */
+  afterRestore (mark: StoredSetting): void {
     if ((mark.read() ?? '') === '') return
     this.#run(async () => {
       await this.#reset(this.parts.held.all, [])
@@ -70,7 +74,7 @@ export class ForcedResets {
     const { topology, limits, membership } = this.context
     const { shards: { cursors }, held, writes } = this.parts
     const names = new Set([...await consumerGroupNames(this.parts), ...otherNames])
-    // Without a cursor the last generation is unknown. A date lies above any count of starts.
+    // Without a cursor the last generation is unknown. A timestamp exceeds any count of starts.
     const date = Math.floor(membership.time.nowMs()) * VERSION_UNITS_PER_MS
     const reset = (shard: number): void => {
       const group = topology.groupOf(shard)
@@ -81,7 +85,7 @@ export class ForcedResets {
       }
     }
     const shards = groups.flatMap(group => topology.shardsOf(group))
-    await inTurns(eachInSteps(shards, limits, reset, () => names.size), this.context)
+    await runInSlices(eachInSteps(shards, limits, reset, () => names.size), this.context)
   }
 
   close (): void {

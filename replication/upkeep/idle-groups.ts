@@ -1,26 +1,26 @@
 /**
- * Consumer groups that nobody uses expire (SPEC C18). Each placement group decides by itself. One
- * committed cursor in it has the date on which the consumer group was in use, and that travels and
- * rests with the cursor.
+ * Unused consumer groups expire (SPEC C18). Each placement group decides on its own. One of its
+ * committed cursors carries the time at which the consumer group was last used, and that time is
+ * replicated and stored with the cursor.
  *
- *   undated --a sweep--> dated --a consumer starts, commits or says that it runs--> dated anew
- *                          +--a sweep after timing.consumerGroupIdleMs--> forgotten
+ *   no timestamp --sweep--> timestamped --a consumer starts, commits or reports in--> renewed
+ *                             +--sweep after timing.consumerGroupIdleMs--> forgotten
  *
- * A date is renewed only once it is an eighth of that time old, so it may be older than the last
- * use by as much: the sweep waits that much longer. Consumers cannot say anything while no node
- * runs, and a clock may jump. So two sweeps in a row have to find a group overdue.
+ * A timestamp is renewed only once its age is an eighth of that period. It may lag the last use by
+ * as much, so the sweep waits that much longer. Consumers cannot report while no node runs, and a
+ * clock may jump, so two consecutive sweeps must find a group overdue.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { forgottenAt } from '../../engine/cursor.js'
 import { groupAliveMs, groupRenewalMs, groupSweepMs, intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { CommittedCursors } from '../../storage/committed-cursors.js'
 import type { CacheContext } from '../contexts.js'
-import { isOutOfReach } from '../peers/peer-client.js'
+import { isUnreachable } from '../peers/peer-client.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import { hasOwnTimeOnly, isFirstOwner, type FirstOwnerParts } from './first-owner.js'
-import { Periodic } from './periodic.js'
+import { PeriodicTask } from './periodic.js'
 
 export interface IdleGroupsParts extends FirstOwnerParts {
   readonly cursors: CommittedCursors
@@ -30,39 +30,39 @@ export interface IdleGroupsParts extends FirstOwnerParts {
 export class IdleGroups {
   readonly #context: CacheContext
   readonly #parts: IdleGroupsParts
-  /** At the last sweep and at this one: a placement group and a name each. */
+  /** Overdue at the last sweep and at this one. Each key is a placement group and a name. */
   #wereOverdue = new Set<string>()
   #overdue = new Set<string>()
-  readonly #rounds: Periodic
+  readonly #rounds: PeriodicTask
 
   constructor (context: CacheContext, parts: IdleGroupsParts) {
     this.#context = context
     this.#parts = parts
-    this.#rounds = new Periodic(
+    this.#rounds = new PeriodicTask(
       context.ports.timers,
       groupSweepMs(context.timing),
       () => this.#sweepAll()
     )
   }
 
-  /** For heartbeats. */
+  /** The heartbeat field that tells consumers how often to report that they are running. */
   get wish (): { readonly aliveMs?: number } {
     const aliveMs = groupAliveMs(this.#context.timing)
     return aliveMs < intervals.maxAliveMs ? { aliveMs } : {}
   }
 
-  /** A consumer of this group runs. */
+  /** Records that a consumer of this group is running. */
   heard (consumerGroup: string): void {
     const { cursors, held } = this.#parts
     const due = this.#versionAgo(groupRenewalMs(this.#context.timing))
-    for (const group of cursors.datedUpTo(consumerGroup, due)) {
+    for (const group of cursors.lastUsedUpTo(consumerGroup, due)) {
       if (held.has(group) && !held.isParting(group) && cursors.isRead(group)) {
-        this.#date(group, consumerGroup)
+        this.#stampUse(group, consumerGroup)
       }
     }
   }
 
-  #date (group: number, consumerGroup: string): void {
+  #stampUse (group: number, consumerGroup: string): void {
     const { cursors, writes } = this.#parts
     for (const shard of this.#context.topology.shardsOf(group)) {
       const cursor = cursors.standing(shard, consumerGroup)
@@ -84,23 +84,23 @@ export class IdleGroups {
     try {
       for (const group of this.#parts.held.in('ready')) await this.#sweep(group, expired)
     } catch (error) {
-      if (!isOutOfReach(error)) onEvent({ type: 'upkeep-failed', cache, work: 'groups', error })
+      if (!isUnreachable(error)) onEvent({ type: 'upkeep-failed', cache, work: 'groups', error })
     }
     for (const [consumerGroup, groups] of expired) {
       onEvent({ type: 'consumer-group-expired', cache, consumerGroup, groups })
     }
   }
 
-  /** @param expired by consumer group, in how many placement groups */
+  /** @param expired counts, for each consumer group, the placement groups in which it expired */
   async #sweep (group: number, expired: Map<string, number>): Promise<void> {
     const { timing, ports } = this.#context
     const uses = this.#parts.cursors.usesOf(group)
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     for (const consumerGroup of [...uses.keys()]) {
       if (turns.isOver()) await turns.next()
       if (!this.#decides(group)) return
       const usedAt = uses.get(consumerGroup)?.usedAt ?? Infinity
-      if (usedAt === 0) this.#date(group, consumerGroup)
+      if (usedAt === 0) this.#stampUse(group, consumerGroup)
       else if (usedAt < this.#versionAgo(timing.consumerGroupIdleMs + groupRenewalMs(timing))) {
         const name = `${group} ${consumerGroup}`
         this.#overdue.add(name)
@@ -117,13 +117,15 @@ export class IdleGroups {
       !hasOwnTimeOnly(this.#context, this.#parts)
   }
 
-  /** Every shard gets a mark, also those without a cursor: a replica that is away may have one. */
+  /**
+   * Writes a marker to every shard, even without a cursor, because an offline replica may have one.
+   */
   async #forget (group: number, consumerGroup: string): Promise<void> {
     const { topology, limits, ports } = this.#context
     const { cursors, writes } = this.#parts
     const now = this.#versionAgo(0)
-    for (const some of piecesOf(topology.shardsOf(group), limits.maxCursorsPerCommit)) {
-      await turnsOf(ports).run(() => {
+    for (const some of chunksOf(topology.shardsOf(group), limits.maxCursorsPerCommit)) {
+      await timeSlicerOf(ports).run(() => {
         for (const shard of this.#decides(group) ? some : []) {
           const standing = cursors.standing(shard, consumerGroup)?.generation ?? 0
           const mark = forgottenAt(shard, Math.max(now, standing + 1))

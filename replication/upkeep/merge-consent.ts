@@ -1,24 +1,25 @@
 /**
- * No node splits in the place of a merge (SPEC R65). Two splits at once are one change, but a split
- * and a merge would part the cluster for good. So a merge waits until every store has consented,
- * and a store that has consented begins no split of these shards.
+ * Merge consent keeps a split from racing with a merge (SPEC R65). Two concurrent splits are the
+ * same change, but a split and a merge would divide the cluster for good. So a merge waits until
+ * every store has consented, and a store that has consented starts no split of these shards.
  *
- *   free --a merge is asked for here, or a consent is heard--> consented --another history--> free
+ *   free --merge requested here, or a peer has consented--> consented --history changes--> free
  *
- *   invariants   a consent is stored before it is told, and is never taken back
- *                a node that has split has another history, so its consent never comes: it wins
+ * Invariants:
+ * - A consent is stored before it is announced, and is never withdrawn.
+ * - A node that has split has a different history, so it never consents, and the split wins.
  */
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 import type { CacheContext } from '../contexts.js'
 
-/** Follows the history in the store. */
+/** Appended to the stored history to record a consent. */
 const MARK = '?'
 
 export class MergeConsent {
   /** The history after which this store begins no split. */
   #after: string | undefined
 
-  constructor (private readonly context: CacheContext, private readonly kept: () => KeptText) {}
+  constructor (private readonly context: CacheContext, private readonly kept: () => StoredSetting) {}
 
   /** @returns the history in the store */
   load (): string {
@@ -53,6 +54,6 @@ export class MergeConsent {
     if (this.isGiven) return
     this.kept().write(history + MARK)
     this.#after = history
-    membership.beatNow()
+    membership.heartbeatNow()
   }
 }

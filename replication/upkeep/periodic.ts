@@ -1,7 +1,9 @@
-/** Maintenance that is repeated, with a pause between the end of one round and the next. */
+/**
+ * Repeats a background task, with a pause between the end of one round and the start of the next.
+ */
 import type { Timer, Timers } from '../../engine/ports.js'
 
-export class Periodic {
+export class PeriodicTask {
   #timer: Timer | undefined
   #isClosed = false
 

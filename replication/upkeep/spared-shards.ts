@@ -1,16 +1,19 @@
 /**
- * Shards that travel in blocks to or from another region. A tombstone that either side drops
- * meanwhile may have the transfer begin anew (SPEC R28), also a stable one. On a narrow link that
- * would be so each time, and the shard would never arrive. So its tombstones wait (SPEC R53).
+ * Shards whose tombstones are pinned, because they are being transferred in blocks to or from
+ * another region (SPEC R53). If either side purges a tombstone meanwhile, even a stable one, the
+ * transfer may restart (SPEC R28). On a narrow link that would happen every time, and the shard
+ * would never arrive.
  *
- *   invariants   a shard is spared for intervals.maxSparedMs in a row at most, whatever is asked
+ * A shard stays pinned for at most intervals.maxSparedMs at a stretch, whatever is requested.
  */
 import { intervals, regionAnswerMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 
-export class SparedShards {
+export class TombstonePins {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
-  /** By shard: the last question for blocks, and the first look that has spared it. */
+  /**
+   * By shard, the time of the last request for blocks, and of the first check that found it pinned.
+   */
   readonly #served = new Map<number, { askedMs: number, sinceMs?: number }>()
 
   constructor (context: Pick<CacheContext, 'ports' | 'timing'>) {
@@ -26,7 +29,7 @@ export class SparedShards {
     this.#served.clear()
   }
 
-  /** Call it once in each round of the collector. @returns whether the shard is spared in it */
+  /** Call it once per round of the collector. @returns whether the shard is pinned in this round */
   look (shard: number): boolean {
     const { ports, timing } = this.#context
     const [served, nowMs] = [this.#served.get(shard), ports.clock.monotonicMs()]

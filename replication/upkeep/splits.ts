@@ -16,18 +16,18 @@ import { countIn, Generations, isHistory, MERGE, SPLIT } from '../../engine/topo
 import { isSameTopology } from '../../engine/topology/topology.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { ParentSweep } from '../../storage/splitting/parent-sweep.js'
-import type { KeptText } from '../../storage/store.js'
+import type { StoredSetting } from '../../storage/store.js'
 import type { CacheContext } from '../contexts.js'
 import { MergeConsent } from './merge-consent.js'
 
 export interface SplitParts {
   readonly shards: ShardSet
-  readonly kept: KeptText
+  readonly kept: StoredSetting
   /** The nodes whose stores have had the cache, and that are not in view. */
   readonly away: () => readonly string[]
-  /** Tables by shard need room for so many numbers, also while the store is read. */
+  /** Lets tables indexed by shard grow to this many numbers. It may be called during loading. */
   readonly onNumbers: (numbers: number) => void
-  /** Parts that know shards by their numbers hear that these are other ones. */
+  /** Notifies components that keep shard numbers that these have changed. */
   readonly onSplit: () => void
 }
 
@@ -44,34 +44,36 @@ export class Splits {
   #failure: string | undefined
   #isClosed = false
   #saved = ''
-  #heard = ''
+  #received = ''
 
-  /** Make it before the other listeners of heartbeats: they compare the shards that were heard. */
+  /**
+   * Create it before the other heartbeat listeners, because they compare shards by the new history.
+   */
   constructor (context: CacheContext, parts: () => SplitParts) {
     this.#context = context
     this.#parts = parts
     this.#consent = new MergeConsent(context, () => parts().kept)
-    context.membership.onBeat(({ caches: { [context.cache]: theirs } }) => {
-      if (this.#isClosed) return // its next life follows
+    context.membership.onHeartbeat(({ caches: { [context.cache]: theirs } }) => {
+      if (this.#isClosed) return // the next incarnation will apply it
       if (theirs?.history === undefined || !isSameTopology(theirs, context.shape)) return
       const { history } = theirs
-      const known = Math.max(this.#heard.length, context.topology.history.length)
+      const known = Math.max(this.#received.length, context.topology.history.length)
       if (history.length > known && this.#excessOf(history) === undefined) {
-        this.#heard = history
-        if (this.#sweep !== undefined) this.#go(history)
+        this.#received = history
+        if (this.#sweep !== undefined) this.#apply(history)
       }
-      if (theirs.mayMerge === true && history === context.topology.history) this.#consentHeard()
+      if (theirs.mayMerge === true && history === context.topology.history) this.#onPeerConsent()
     })
   }
 
-  #consentHeard (): void {
+  #onPeerConsent (): void {
     if (this.#sweep === undefined) return
     try {
       this.#consent.give()
       this.#mergeIfAgreed()
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
-      // The next heartbeat tries again. An idle node has no commit that would tell of its store.
+      // The next heartbeat tries again. Report it here: an idle node has no commit that would fail.
       const { cache, topology: { history }, onEvent } = this.#context
       if (this.#failedAfter === history) return
       this.#failedAfter = history
@@ -106,8 +108,8 @@ export class Splits {
         onEvent({ type: 'upkeep-failed', cache, work: 'split', ...failure })
       }
     })
-    const history = this.#heard.startsWith(topology.history) ? this.#heard : topology.history
-    if (history !== '') this.#go(history)
+    const history = this.#received.startsWith(topology.history) ? this.#received : topology.history
+    if (history !== '') this.#apply(history)
   }
 
   /** For the status: the parents that this node has yet to replace, or to drop from its store. */
@@ -117,8 +119,8 @@ export class Splits {
   }
 
   /**
-   * @param shards twice as many as there are; as many changes nothing
-   * @throws ConfigError, StoreError, UnavailableError; nothing has changed then
+   * @param shards twice the current number. The current number is accepted, and changes nothing
+   * @throws ConfigError, StoreError or UnavailableError, with nothing changed
    */
   split (shards: number): void {
     const { cache, shape } = this.#context
@@ -139,7 +141,7 @@ export class Splits {
   }
 
   /**
-   * As `split`, for half as many. This node merges once all others have consented.
+   * Like `split`, but halves the number. This node merges once all others have consented.
    * @returns whether it has merged
    */
   merge (shards: number): boolean {
@@ -156,7 +158,7 @@ export class Splits {
         `${cache} has ${shape.shards} shards, and a merge must halve that number`
       )
     }
-    // A region that has made a split in the place of this merge would be parted for good.
+    // A region that had split instead of merging would be incompatible for good.
     if (regions !== undefined) {
       const others = regions.others.join(' and ')
       throw new ConfigError(
@@ -164,7 +166,7 @@ export class Splits {
           'Start the nodes without `regions`, then merge it in each region'
       )
     }
-    // Its consent may never come, and no split could be made meanwhile.
+    // Such a node may never consent, and no split could be made meanwhile.
     const [unsure = this.#parts().away()[0]] = [...membership.members.values()]
       .filter(({ caches: { [cache]: it } }) => it !== undefined && it.history !== topology.history)
       .map(({ id }) => id)
@@ -180,12 +182,12 @@ export class Splits {
     return this.#mergeIfAgreed()
   }
 
-  /** The nodes whose consent to a merge is lacking. */
+  /** The nodes that have not yet consented to a merge. */
   get awaited (): string[] {
     return [...this.#consent.lacking, ...this.#parts().away()]
   }
 
-  /** For a client, before it asks any node for so many shards. */
+  /** Previews a change to this number of shards, for a client that is about to request it. */
   outlook (shards: number) {
     const { shape, topology: { history, generations }, limits } = this.#context
     const { shards: own, away } = this.#parts()
@@ -193,15 +195,15 @@ export class Splits {
     const families = isMerge || shards === 2 * shape.shards
       ? this.#familiesOf(isMerge ? MERGE : SPLIT)
       : []
-    const large = families.filter(it => own.bytesWithHeirs(it) > limits.minSplitRoomBytes)
-    const told = { changes: history.length, isLarge: large.length > 0, away: [...away()] }
+    const large = families.filter(it => own.bytesWithChildren(it) > limits.minSplitRoomBytes)
+    const preview = { changes: history.length, isLarge: large.length > 0, away: [...away()] }
     try {
-      for (const parents of large) own.assertRoomForHeirs(parents, 'asked')
+      for (const parents of large) own.assertCapacityForChildren(parents, 'asked')
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error
-      return { ...told, lack: error.message }
+      return { ...preview, lack: error.message }
     }
-    return { ...told, lack: null }
+    return { ...preview, lack: null }
   }
 
   /** @throws StoreError */
@@ -217,17 +219,17 @@ export class Splits {
     const excess = this.#excessOf(topology.history + letter)
     if (excess !== undefined) throw new ConfigError(`${cache} would have ${excess}`)
     const { shards } = this.#parts()
-    for (const parents of this.#familiesOf(letter)) shards.assertRoomForHeirs(parents, 'asked')
+    for (const parents of this.#familiesOf(letter)) shards.assertCapacityForChildren(parents, 'asked')
   }
 
-  /** The shards that a change would replace in one step each. */
+  /** The sets of parent shards that a change would replace, each set in one step. */
   #familiesOf (letter: string): number[][] {
     const { generations: { first }, history } = this.#context.topology
     const after = new Generations(first, history + letter)
     const families: number[][] = []
-    // An heir of a split stands for its sibling too.
-    for (let heir = after.least; heir < after.numbers; heir += letter === SPLIT ? 2 : 1) {
-      families.push(after.parentsOf(heir).map(([parent]) => parent))
+    // A child shard of a split stands for its sibling too.
+    for (let child = after.least; child < after.numbers; child += letter === SPLIT ? 2 : 1) {
+      families.push(after.parentsOf(child).map(([parent]) => parent))
     }
     return families
   }
@@ -235,7 +237,7 @@ export class Splits {
   #change (letter: string): void {
     const history = this.#context.topology.history + letter
     this.#save(history)
-    this.#go(history)
+    this.#apply(history)
   }
 
   /** Call it before each commit. @throws StoreError */
@@ -251,7 +253,7 @@ export class Splits {
     this.#saved = history
   }
 
-  /** The bound that a history breaks, in words. */
+  /** Describes the limit that a history exceeds, if any. */
   #excessOf (history: string): string | undefined {
     const { topology: { generations: { first } }, limits: { maxShards, maxMerges } } = this.#context
     const { least, numbers } = new Generations(first, history)
@@ -273,19 +275,19 @@ export class Splits {
     Object.assign(this.#context.shape, this.#context.topology.shape)
   }
 
-  #go (history: string): void {
+  #apply (history: string): void {
     const { cache, shape, topology, membership, onEvent } = this.#context
     const [before, isNew] = [shape.shards, history !== topology.history]
     this.#take(history)
     this.#parts().onSplit()
     this.#sweep?.start()
     if (!isNew) return
-    membership.beatNow()
+    membership.heartbeatNow()
     onEvent({ type: 'shards-changed', cache, shards: shape.shards, before })
     try {
       this.save()
     } catch {
-      // The next commit tries again, and says so where it fails.
+      // The next commit tries again, and reports a failure.
     }
   }
 

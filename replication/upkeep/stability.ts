@@ -1,6 +1,6 @@
 /**
- * Which entries of a shard are stable: all holders and all committed cursors have seen them. The
- * other holders tell by their heartbeats where these agree with this node, and else are asked.
+ * Which entries of a shard are stable: all replicas and all committed cursors have seen them. The
+ * other replicas tell by their heartbeats where these agree with this node, and else are asked.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { covers, join, meet, EMPTY_VECTOR,
@@ -13,21 +13,24 @@ import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Coverage } from '../peers/coverage.js'
 import type { Roster } from '../roster/roster.js'
-import type { SparedShards } from './spared-shards.js'
+import type { TombstonePins } from './spared-shards.js'
 
 /** The regions that share the cache. Each counts like a replica (regions/seen-there.ts). */
 export interface OtherRegions {
-  /** Whether takeovers and eras are made in this region. In several they would only cost copies. */
+  /**
+   * Whether this region performs writer compactions and makes writer summaries. Doing so in several
+   * regions would only cost copies.
+   */
   readonly leads: boolean
-  /** Their process lives that may write again. */
+  /** Their incarnations that may write again. */
   readonly lives: readonly number[]
-  readonly spared: Pick<SparedShards, 'look'>
-  /** As much of these vectors as each of them has seen. It never rejects. */
+  readonly spared: Pick<TombstonePins, 'look'>
+  /** Lowers these vectors to what every other region has seen. It never rejects. */
   seenByAll(
     group: number,
     here: ReadonlyMap<number, StateVector>
   ): Promise<Map<number, StateVector>>
-  /** How far their consumer groups are. */
+  /** The positions of their consumer groups. */
   positionsIn(shard: number): StateVector[]
 }
 
@@ -43,7 +46,7 @@ export interface StabilityParts {
 export class Stability {
   readonly #context: CacheContext
   readonly #parts: StabilityParts
-  /** By placement group and name, each with its date, and since when it is seen to be overdue. */
+  /** By placement group and consumer group: its last use, and when it was first found overdue. */
   readonly #overdue = new Map<number, Map<string, { usedAt: number, sinceMs: number }>>()
 
   constructor (context: CacheContext, parts: StabilityParts) {
@@ -52,8 +55,9 @@ export class Stability {
   }
 
   /**
-   * The state vector that every replica has seen, per shard; empty unless as many replicas are
-   * there as there should be, and all of them ready. Fewer will do where no other node is known.
+   * For each shard, the state vector that every replica has seen. The result is empty unless the
+   * configured number of replicas is present and all are ready. Fewer suffice if no other node is
+   * known.
    * @param areAllHere whether no other node is expected
    */
   async seenByReplicas (
@@ -64,20 +68,20 @@ export class Stability {
     const { shape, self } = this.#context
     const { held, shards, peers, coverage } = this.#parts
     const replicas = areAllHere ? held.owners(group).length : shape.replicas
-    const holders = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
-    const isSettled = holders.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
+    const peerReplicas = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
+    const isSettled = peerReplicas.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
     if (
-      !isSettled || held.owners(group).length < replicas || holders.length + 1 < replicas ||
+      !isSettled || held.owners(group).length < replicas || peerReplicas.length + 1 < replicas ||
       !held.owners(group).includes(self.id)
     ) return new Map()
     const seen = new Map<number, StateVector>(
       page.map(shard => [shard, new Map(shards.known(shard))])
     )
     const root = shards.root(group)
-    for (const holder of holders) {
+    for (const replica of peerReplicas) {
       // Its heartbeat said that it has seen all that is here.
-      if (peers.groupAt(holder, group)?.root === root) continue
-      const theirs = await coverage.vectors(holder.id, page)
+      if (peers.groupAt(replica, group)?.root === root) continue
+      const theirs = await coverage.vectors(replica.id, page)
       for (const [shard, mine] of seen) {
         seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? EMPTY_VECTOR))
       }
@@ -85,7 +89,10 @@ export class Stability {
     return this.#parts.regions === undefined ? seen : this.#parts.regions.seenByAll(group, seen)
   }
 
-  /** For each shard, what this node or any other replica has. @throws as Coverage.vectors */
+  /**
+   * For each shard, what this node or any other replica has. @throws whatever Coverage.vectors
+   * throws
+   */
   async seenByAnyReplica (
     group: number,
     page: readonly number[]
@@ -94,8 +101,8 @@ export class Stability {
     const seen = new Map<number, StateVector>(
       page.map(shard => [shard, new Map(shards.known(shard))])
     )
-    for (const holder of peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)) {
-      const theirs = await coverage.vectors(holder.id, page)
+    for (const replica of peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)) {
+      const theirs = await coverage.vectors(replica.id, page)
       for (const [shard, mine] of seen) {
         seen.set(shard, join(mine, theirs.get(shard) ?? EMPTY_VECTOR))
       }
@@ -104,8 +111,9 @@ export class Stability {
   }
 
   /**
-   * Nothing while the peer has seen entries that are not here. Among these may be some that its
-   * tombstones hide; such an entry may still be on its way to this node, as it was before.
+   * Returns an empty vector while the peer has seen entries that are missing here. Its tombstones
+   * may hide some of those, and such an entry may still be on its way to this node in its original
+   * form.
    */
   #seenByBoth (shard: number, mine: StateVector, theirs: StateVector): StateVector {
     return covers(this.#parts.shards.known(shard), theirs)
@@ -123,8 +131,8 @@ export class Stability {
   }
 
   /**
-   * The consumer groups that tombstones wait for no longer (SPEC C21), by the dates of
-   * idle-groups.ts. It takes two looks to find one.
+   * The consumer groups that tombstones no longer wait for (SPEC C21), according to the timestamps
+   * of idle-groups.ts. A group must be overdue in two checks.
    */
   abandonedIn (group: number): Set<string> {
     const { timing, membership, ports: { clock } } = this.#context
@@ -138,22 +146,23 @@ export class Stability {
         return [name, known?.usedAt === usedAt ? known : { usedAt, sinceMs: nowMs }] as const
       })
     this.#overdue.set(group, new Map(overdue))
-    // No consumer could be heard while no node ran, and a clock may have jumped.
+    // Consumers could not report while no node ran, and a clock may have jumped.
     const sinceMs = nowMs - Math.min(timing.consumerGroupAbandonedMs, intervals.maxAliveMs * 2)
     return new Set(overdue.filter(([, seen]) => seen.sinceMs <= sinceMs).map(([name]) => name))
   }
 
   /**
-   * The same for incarnations that are to leave the state vector. A consumer group that has not
-   * read one to its end has to start over then. Where too many wait, those that lag most do.
+   * Lowers `stable` to the positions of the consumer groups, for retiring incarnations from the
+   * state vector. A consumer group that has not read a retired incarnation to its end must start
+   * over. If too many incarnations are waiting, the groups that lag most are no longer waited for.
    */
   retirable (shard: number, stable: StateVector): StateVector {
     const { maxWaitingIncarnations: most } = this.#context.limits
-    const lives = [...this.#parts.shards.stateVector(shard)]
+    const incarnations = [...this.#parts.shards.stateVector(shard)]
     const lagsFar = (position: StateVector): boolean =>
-      lives.filter(([life, end]) => (position.get(life) ?? 0) < end).length > most / 2
+      incarnations.filter(([incarnation, end]) => (position.get(incarnation) ?? 0) < end).length > most / 2
     return [...this.#positions(shard), ...this.#parts.regions?.positionsIn(shard) ?? []]
-      .filter(it => lives.length <= most || !lagsFar(it))
+      .filter(it => incarnations.length <= most || !lagsFar(it))
       .reduce(meet, stable)
   }
 
@@ -171,8 +180,8 @@ export class Stability {
   }
 
   /**
-   * Process lives that may write again, as far as is known here. A life that is missing among them
-   * is listed again with its next write.
+   * Incarnations that may write again, as far as this node knows. One that is missed here returns
+   * to the state vector with its next write.
    */
   inUse (shard: number): Set<number> {
     const own = this.#parts.shards.incarnationOf(shard)

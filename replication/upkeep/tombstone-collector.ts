@@ -1,36 +1,36 @@
 /**
- * Decides when tombstones are dropped. At intervals each holder of a placement group finds out
- * which entries of its shards are stable (stability.ts).
+ * Tombstone GC. At intervals each replica of a placement group finds out which entries of its
+ * shards are stable (stability.ts), and purges tombstones by these rules:
  *
- *   tombstone   younger than tombstoneMinAgeMs    stays: an earlier event may still be on its way
- *               stable                            dropped
- *               older than a week, and all        dropped; a replica that has not seen it will get
- *               consumer groups have seen it      a full resync
- *               older than tombstoneMaxAgeMs      dropped; consumer groups are reset too
+ *   younger than tombstoneMinAgeMs    kept: an earlier event may still be in flight
+ *   stable                            purged
+ *   older than a week, and seen by    purged; a replica that has not seen it gets a full resync
+ *   all consumer groups
+ *   older than tombstoneMaxAgeMs      purged; lagging consumer groups are reset too
  *
- * Ages are by the time that the nodes agree on, not by the clock of this one.
+ * Ages are measured in cluster time, not by the local clock.
  *
- * While a group moves, or a replica is missing, nothing is stable. There is no leader: each replica
- * comes to its own conclusion, and those that drop later agree on every record meanwhile. The same
- * round retires incarnations that own nothing live.
+ * Nothing is stable while a group moves or a replica is missing. There is no leader: each replica
+ * decides for itself, and replicas that purge later still agree on every record meanwhile. The same
+ * round retires incarnations that own no live entry.
  */
 import type { Retention } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { chunksOf } from '../../engine/base/pieces.js'
 import { EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
-import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
+import { isUnreachable, type PeerClient } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
 import { intervals } from '../../engine/timing.js'
 import { fetchTombstones } from '../peers/tombstone-transfer.js'
-import { inTurns, type Steps } from '../../engine/steps.js'
-import type { TidyOrder } from '../../storage/residency/shard-access.js'
+import { runInSlices, type Steps } from '../../engine/steps.js'
+import type { ColdGcRequest } from '../../storage/residency/shard-access.js'
 import { WHOLE_SHARD } from '../../storage/residency/residency.js'
-import { ColdLooks } from './cold-looks.js'
-import { Periodic } from './periodic.js'
+import { ColdShardBackoff } from './cold-looks.js'
+import { PeriodicTask } from './periodic.js'
 
-/** An archive is rewritten once its oldest row is this share of its retention overdue. */
+/** An archive is rewritten once its oldest tombstone is overdue by this share of its retention. */
 const OVERDUE_SHARE = 1 / 8
 
 export interface CollectorParts extends StabilityParts {
@@ -41,14 +41,14 @@ export class TombstoneCollector {
   readonly #context: CacheContext
   readonly #parts: CollectorParts
   readonly #stability: Stability
-  readonly #looks = new ColdLooks()
-  readonly #rounds: Periodic
+  readonly #coldBackoff = new ColdShardBackoff()
+  readonly #rounds: PeriodicTask
 
   constructor (context: CacheContext, parts: CollectorParts) {
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
-    this.#rounds = new Periodic(
+    this.#rounds = new PeriodicTask(
       context.ports.timers,
       context.timing.collectIntervalMs,
       () => this.#run()
@@ -65,28 +65,28 @@ export class TombstoneCollector {
 
   #failed (error: unknown): void {
     const { cache, onEvent } = this.#context
-    if (this.#rounds.isClosed || isOutOfReach(error)) return
+    if (this.#rounds.isClosed || isUnreachable(error)) return
     onEvent({ type: 'upkeep-failed', cache, work: 'tombstones', error })
   }
 
   async #collect (group: number): Promise<void> {
     const { topology, ports, timing, limits, membership } = this.#context
     const { held, shards, regions } = this.#parts
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     if (held.phase(group) !== 'ready' || !shards.cursors.isRead(group)) return
     const isWanted = (): boolean => !this.#rounds.isClosed && held.phase(group) === 'ready'
-    this.#stability.abandonedIn(group) // the first look must not wait for a tombstone
+    this.#stability.abandonedIn(group) // the first of its two checks must not wait for a tombstone
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
     const retention = this.#retention(nowMs)
-    for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
+    for (const some of chunksOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
       if (this.#rounds.isClosed) return
       await turns.next() // other work goes first
       const page: number[] = []
-      // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
+      // Searching for tombstones scans the records of a shard, and so does purging them.
       for (const shard of some) {
-        const look = this.#isWorthIt(shard, before)
-        const hasWork = await inTurns(look, this.#context, { isWanted }) === true
+        const scan = this.#hasWork(shard, before)
+        const hasWork = await runInSlices(scan, this.#context, { isWanted }) === true
         if (regions?.spared.look(shard) !== true && hasWork) page.push(shard)
         await this.#tidyArchive(shard, retention, !hasWork, isWanted)
       }
@@ -96,13 +96,13 @@ export class TombstoneCollector {
         return new Map<number, StateVector>()
       })
       for (const shard of page) {
-        if (shards.isPutOff(shard)) continue
+        if (shards.isDeferred(shard)) continue
         const terms = () => this.#terms(shard, seen.get(shard) ?? EMPTY_VECTOR, nowMs)
         const order = { before, retention, terms, isWanted }
-        if (shards.isOversize(shard) && await shards.tidyCold(shard, order)) continue
+        if (shards.isOversize(shard) && await shards.collectCold(shard, order)) continue
         await shards.during(
           shard,
-          () => inTurns(this.#drop(shard, order), this.#context, { isWanted })
+          () => runInSlices(this.#drop(shard, order), this.#context, { isWanted })
         )
       }
     }
@@ -127,7 +127,7 @@ export class TombstoneCollector {
     const { shards } = this.#parts
     try {
       if (shards.pageReader?.isIncomplete(shard) === true) await this.#refetch(shard)
-      await inTurns(shards.tidyingArchive(shard, retention, isIdle), this.#context, { isWanted })
+      await runInSlices(shards.maintainingArchive(shard, retention, isIdle), this.#context, { isWanted })
     } catch (error) {
       this.#failed(error)
     }
@@ -141,12 +141,12 @@ export class TombstoneCollector {
     if (peer === undefined) return
     const archive = await fetchTombstones(after => client.ask(peer, 'tombstones', { shard, after }))
     if (this.#rounds.isClosed || shards.at(shard).state === 'absent') return
-    await shards.visit(shard, WHOLE_SHARD, () => shards.restoreTombstones(shard, archive))
+    await shards.withShard(shard, WHOLE_SHARD, () => shards.restoreTombstones(shard, archive))
     await shards.context.persister.synced()
     shards.pageReader?.onComplete(shard)
   }
 
-  #terms (shard: number, byReplicas: StateVector, nowMs: number): ReturnType<TidyOrder['terms']> {
+  #terms (shard: number, byReplicas: StateVector, nowMs: number): ReturnType<ColdGcRequest['terms']> {
     const { tombstoneMinAgeMs, tombstoneMaxAgeMs } = this.#context.timing
     const ago = (ms: number): number => (nowMs - ms) * VERSION_UNITS_PER_MS
     const positions = this.#stability.ofConsumers(shard)
@@ -162,28 +162,29 @@ export class TombstoneCollector {
     }
   }
 
-  *#drop (shard: number, { terms, retention }: TidyOrder): Steps {
+  *#drop (shard: number, { terms, retention }: ColdGcRequest): Steps {
     const { shards } = this.#parts
-    yield* shards.tidyingArchive(shard, retention, false) // a cold shard is in memory only now
+    // a cold shard has only now been loaded
+    yield* shards.maintainingArchive(shard, retention, false)
     yield* shards.collecting(shard, terms().options)
     const { retirable, inUse } = terms()
     shards.retire(shard, retirable, inUse)
   }
 
-  *#isWorthIt (shard: number, before: number): Steps<boolean> {
+  *#hasWork (shard: number, before: number): Steps<boolean> {
     const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
         if (found.stateVector.size > maxIdleIncarnations) return true
-        const look = found.hasTombstones(before)
-        return (yield* this.#parts.shards.whileResident(found, look)) === true
+        const scan = found.hasTombstones(before)
+        return (yield* this.#parts.shards.whileResident(found, scan)) === true
       }
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts
         const mayHaveWork = stateVector.size > maxIdleIncarnations || oldestTombstone < before
-        return !this.#parts.shards.isPutOff(shard) && this.#looks.isDue(shard, mayHaveWork)
+        return !this.#parts.shards.isDeferred(shard) && this.#coldBackoff.isDue(shard, mayHaveWork)
       }
       case 'absent':
         return false

@@ -1,16 +1,16 @@
-/** All work that a node does on a cache as time goes by, begun and ended together. */
-import { everyStep } from '../../engine/base/every-step.js'
+/** All background tasks of one cache on one node. They are started and stopped together. */
+import { runAllSteps } from '../../engine/base/every-step.js'
 import type { CacheContext } from '../contexts.js'
 import type { ScrubParts } from '../scrub/scrub-context.js'
 import { Scrub } from '../scrub/scrub.js'
-import { EndedLives, type EndedLivesParts } from './ended-lives.js'
+import { WriterCompactor, type WriterCompactorParts } from './ended-lives.js'
 import { Erasure, type ErasureParts } from './erasure.js'
 import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
 import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
 import { OperationCompactor } from './operation-compactor.js'
 import { TombstoneCollector } from './tombstone-collector.js'
 
-export class Upkeep {
+export class Maintenance {
   readonly idleGroups: IdleGroups
   readonly scrub: Scrub
   readonly erasure: Erasure
@@ -20,7 +20,7 @@ export class Upkeep {
     context: CacheContext,
     parts:
       & ExpirySweepParts
-      & EndedLivesParts
+      & WriterCompactorParts
       & Pick<IdleGroupsParts, 'writes'>
       & ScrubParts
       & ErasureParts
@@ -33,13 +33,13 @@ export class Upkeep {
       collector,
       compactor,
       this.erasure = new Erasure(context, parts, () => compactor.times()),
-      new EndedLives(context, parts, shard => this.scrub.mayCopy(shard)),
+      new WriterCompactor(context, parts, shard => this.scrub.mayCopy(shard)),
       this.scrub = new Scrub(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })
     ]
   }
 
   close (): void {
-    everyStep(this.#all.map(work => () => work.close()))
+    runAllSteps(this.#all.map(work => () => work.close()))
   }
 }

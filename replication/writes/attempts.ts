@@ -1,10 +1,10 @@
-/** Which holder the next attempt of a write goes to, and how long that holder may take. */
+/** Chooses the replica for the next attempt of a write, and the timeout of that attempt. */
 import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
 import { type WriteConcern } from '../deltas/write-concern.js'
 import type { Router } from '../membership/router.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
-export class Attempts {
+export class AttemptPlanner {
   readonly #timing: Timing
   readonly #router: Router
 
@@ -13,21 +13,22 @@ export class Attempts {
     this.#router = router
   }
 
-  holdersOf (outgoing: OutgoingWrite): readonly string[] {
-    return this.#router.holders(this.groupOf(outgoing))
+  replicasOf (outgoing: OutgoingWrite): readonly string[] {
+    return this.#router.replicas(this.groupOf(outgoing))
   }
 
   groupOf (outgoing: OutgoingWrite): number {
     return outgoing.group ??= this.#router.topology.groupOfKey(outgoing.write.key)
   }
 
-  /** Each attempt goes to the next holder, in rounds: meanwhile their order may have changed. */
-  holderFor (outgoing: OutgoingWrite, nowMs: number): string | undefined {
-    if (this.#router.isUnheard) return undefined
-    const holders = outgoing.untriedOf(this.holdersOf(outgoing))
-    const [first, followed] = [holders[0], outgoing.holder]
-    const mayFollow = followed !== undefined && followed !== first && holders.includes(followed)
-    // Writes that never pause would follow for ever, and the old replica could not hand over.
+  /** Tries each replica once per round, since their order may change between attempts. */
+  replicaFor (outgoing: OutgoingWrite, nowMs: number): string | undefined {
+    if (this.#router.isUndiscovered) return undefined
+    const replicas = outgoing.untriedOf(this.replicasOf(outgoing))
+    const [first, followed] = [replicas[0], outgoing.replica]
+    const mayFollow = followed !== undefined && followed !== first && replicas.includes(followed)
+    // The time is bounded. Continuous writes would follow each other to the old replica for ever,
+    // and it could never hand over.
     outgoing.followsSinceMs = mayFollow ? outgoing.followsSinceMs ?? nowMs : undefined
     const follows = nowMs - (outgoing.followsSinceMs ?? -Infinity) <= intervals.maxFollowWritesMs
     const id = follows ? followed : first
@@ -36,27 +37,27 @@ export class Attempts {
 
   waitMs (outgoing: OutgoingWrite, nowMs: number): number {
     const { deadlineMs, attempts, concern } = outgoing
-    const leftMs = inSteps(deadlineMs - nowMs)
-    const holders = this.holdersOf(outgoing)
-    // Another holder may store it sooner. Where each other one has failed, a slow disk has all the
-    // time.
-    const isLastHope = concern !== 'buffered' && outgoing.untriedOf(holders).length <= 1
-    if (outgoing.needsAllTime || isLastHope) return leftMs
-    const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
-    return this.#shareMs(concern, leftMs, holders.length - attempts, silentRounds)
+    const leftMs = roundUpToStep(deadlineMs - nowMs)
+    const replicas = this.replicasOf(outgoing)
+    // Another replica may store the write sooner. If all others have failed, a slow disk gets all
+    // the remaining time.
+    const isLastReplica = concern !== 'buffered' && outgoing.untriedOf(replicas).length <= 1
+    if (outgoing.needsAllTime || isLastReplica) return leftMs
+    const silentRounds = Math.floor(outgoing.silences / Math.max(1, replicas.length))
+    return this.#shareMs(concern, leftMs, replicas.length - attempts, silentRounds)
   }
 
-  #shareMs (concern: WriteConcern, leftMs: number, holders: number, silentRounds = 0): number {
-    const shareMs = attemptMs(this.#timing, leftMs, holders, silentRounds)
+  #shareMs (concern: WriteConcern, leftMs: number, replicas: number, silentRounds = 0): number {
+    const shareMs = attemptMs(this.#timing, leftMs, replicas, silentRounds)
     if (concern !== 'in-sync') return shareMs
-    // The holder may have to wait until a silent replica drops out, and then for its own store.
+    // The replica may have to wait until a silent peer drops out, and then for its own store.
     const neededMs = this.#router.pace.failureTimeoutMs + intervals.storeSlowMs
     return Math.min(leftMs, Math.max(shareMs, neededMs))
   }
 }
 
-/** Writes of nearly the same time share a batch. */
-function inSteps (leftMs: number): number {
+/** Rounds up, so that writes with nearly the same deadline can share a batch. */
+function roundUpToStep (leftMs: number): number {
   const stepMs = intervals.writeWaitStepMs
   return Math.max(1, Math.ceil(leftMs / stepMs) * stepMs)
 }

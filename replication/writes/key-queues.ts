@@ -1,13 +1,15 @@
 /**
- * The writes of this process that are under way, in one queue for each key (SPEC T2).
+ * The pending writes of this process, in one queue per key (SPEC T2).
  *
- * The first write of a queue is sent, and takes those behind it along in the same batch. Writes
- * that come meanwhile wait for its answer, and coalesce. A replica takes the writes of a key in
- * order, and skips the rest once it has refused one that may be tried again. So they take effect in
- * the order of their calls, whatever is retried or restamped.
+ * The first write of a queue is sent together with those behind it, in one batch. Writes that
+ * arrive meanwhile wait for its reply, and coalesce. A replica applies the writes of a key in
+ * order, and skips the rest once it has rejected one that may be retried. So writes take effect in
+ * call order, despite retries and restamps.
  *
- *   invariants   a key has writes in at most one batch, apart from those whose callers gave up
- *                a write that has failed, and may stand, stays until all before it have ended
+ * Invariants:
+ * - A key has writes in at most one batch, apart from writes whose callers gave up.
+ * - A failed write that may have been applied stays in its queue until all writes before it have
+ *   ended.
  */
 import { hashOfKey } from '../../engine/base/hash.js'
 import type { Limits } from '../../engine/limits.js'
@@ -16,20 +18,20 @@ import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
 import { isSameConcern } from '../deltas/write-concern.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
-/** A power of two. The write window bounds the keys at twice as many. */
+/** A power of two. The write window limits the number of keys to twice this. */
 const BUCKETS = 8192
 
 export class KeyQueues {
   readonly #limits: Pick<Limits, 'maxCoalescedFeeds'>
   readonly #seed: number
   /**
-   * A hash table of the last write of each key, chained through `sibling`. A Map takes several
-   * times as long for keys that come and go, and would be a sixth of a writer's work.
+   * A hash table of the last write of each key, chained through `sibling`. A Map is several times
+   * slower for keys that come and go, and would account for a sixth of a writer's work.
    */
   readonly #buckets = new Array<OutgoingWrite | undefined>(BUCKETS).fill(undefined)
   #keys = 0
 
-  /** @param seed random, so that nobody can choose keys that collide */
+  /** @param seed random, so that an attacker cannot choose keys that collide */
   constructor (limits: Pick<Limits, 'maxCoalescedFeeds'>, seed: number) {
     this.#limits = limits
     this.#seed = seed
@@ -45,7 +47,7 @@ export class KeyQueues {
     return last
   }
 
-  /** Queues a write, unless it makes a waiting put pointless. @returns that put then */
+  /** Queues a write, unless it supersedes a waiting put. @returns that put, if there is one */
   add (outgoing: OutgoingWrite): OutgoingWrite | undefined {
     const { key } = outgoing.write
     const last = this.#find(key, outgoing.hash = hashOfKey(key, this.#seed))
@@ -76,7 +78,7 @@ export class KeyQueues {
     this.#keys++
   }
 
-  /** The waiting put that a new one makes pointless, if there is one nearby (SPEC K12). */
+  /** Searches the end of the queue for a waiting put that the new one supersedes (SPEC K12). */
   #supersededBy (put: OutgoingWrite, last: OutgoingWrite): OutgoingWrite | undefined {
     const { shape } = put.write.row
     let other: OutgoingWrite | undefined = last
@@ -87,7 +89,7 @@ export class KeyQueues {
     return undefined
   }
 
-  /** Takes out a write that has ended. @returns the write that has become the first, if any */
+  /** Removes a write that has ended. @returns the write that has become the first, if any */
   remove (ended: OutgoingWrite): OutgoingWrite | undefined {
     if (ended.isRemoved) return undefined
     if (ended.previous !== undefined) {
@@ -120,8 +122,8 @@ export class KeyQueues {
 }
 
 /**
- * A call with a signal may end alone, and a traced one needs its own place. A put that was rejected
- * has used up restamps that a new call is owed.
+ * A call with a signal may be aborted on its own, and a traced call needs its own write. A put that
+ * was rejected has used up restamps that a new call is entitled to.
  */
 function mayCoalesce (outgoing: OutgoingWrite): boolean {
   const { write, isAsked, mayStand, isSettled, stopListening } = outgoing

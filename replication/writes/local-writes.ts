@@ -10,7 +10,7 @@ import { settledWithin } from '../../engine/base/settled-within.js'
 import { checkText } from '../../engine/base/values.js'
 import type { MergeResult } from '../../engine/shard.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf, type Turns } from '../../engine/turns.js'
+import { timeSlicerOf, type TimeSlicer } from '../../engine/turns.js'
 import { isClearing, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -20,13 +20,13 @@ import type { Acks } from '../deltas/acks.js'
 import type { FlushSchedule } from '../deltas/flush-schedule.js'
 import type { Outbox } from '../deltas/outbox.js'
 import type { InSyncPeers } from '../deltas/in-sync-peers.js'
-import { involvesPeers, needsDisk, replicasNeeded, textOf,
+import { involvesPeers, needsDisk, replicasNeeded, describeConcern,
   type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { Remembered } from '../peers/remembered.js'
-import { isProven } from '../membership/phase-names.js'
+import type { StoreRegistration } from '../peers/remembered.js'
+import { isInSync } from '../membership/phase-names.js'
 import type { RecordTraces } from '../tracing/record-traces.js'
-import { isTakenIn } from '../groups/taken-in.js'
+import { acceptsWrite } from '../groups/taken-in.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {
@@ -41,11 +41,11 @@ export interface LocalWritesParts {
     Persister,
     'synced' | 'committing' | 'backlogged' | 'failure' | 'hasUnstored'
   >
-  readonly remembered: Pick<Remembered, 'waiting'>
+  readonly remembered: Pick<StoreRegistration, 'waiting'>
   readonly traces: Pick<RecordTraces, 'taking'>
 }
 
-/** The end of every write that has nothing to wait for. */
+/** The shared result of every write that has nothing to wait for. */
 export const TAKEN: Promise<void> = Promise.resolve()
 
 interface SharedWait {
@@ -53,30 +53,32 @@ interface SharedWait {
   readonly reached: Promise<void>
 }
 
-/** Writes that are taken together. */
+/** State shared by the writes of one call of `together`. */
 interface WriteGroup {
-  /** By shard: its 'durable' writes share one wait. */
+  /** By shard, the wait that its 'durable' writes share. */
   readonly waits: Map<number, SharedWait>
-  /** These begin the waits, once all writes are buffered. */
+  /** Callbacks that start the waits, once all writes are buffered. */
   readonly begins: Array<() => void>
   /** By placement group. */
   readonly hasInSyncPeers: Array<boolean | undefined>
   brake?: Promise<void>
 }
 
-/** A row of so many is taken and flushed in some microseconds. */
+/** Encoded values up to this size are applied and flushed within microseconds. */
 const SMALL_ROW_BYTES = 4096
 
 export class LocalWrites {
   /** How many writes were taken since the node started. */
   taken = 0
-  /** Is called in the middle of each write, so it may only count. */
+  /** Called in the middle of each write, so it must do no more than count. */
   onTaken: ((shard: number, key: string) => void) | undefined
   readonly #context: CacheContext
   readonly #parts: LocalWritesParts
   readonly #deadlines: Deadlines
-  readonly #turns: Turns
-  /** The last wait for the store until it has ended, and how many starts of cursors it covers. */
+  readonly #turns: TimeSlicer
+  /**
+   * The latest wait for the store, until it ends, and the number of cursor starts that it covers.
+   */
   #storing: { readonly starts: number, wait?: Promise<void> } = { starts: 0 }
   #batch: WriteGroup | undefined
   #closed = false
@@ -85,20 +87,21 @@ export class LocalWrites {
     this.#context = context
     this.#parts = parts
     this.#deadlines = new Deadlines(context.ports)
-    this.#turns = turnsOf(context.ports)
+    this.#turns = timeSlicerOf(context.ports)
   }
 
   /**
-   * Takes one write and resolves when its write concern is reached. It is readable at once. Where
-   * the flush is overdue, or this turn of the event loop has lasted long enough, the promise
-   * resolves in a later one: a loop of awaited writes would let no timer run.
-   * @param timeoutMs how long that may take, in milliseconds
-   * @param onOwnTaken for a write of this process: is called at once, unless that is refused
-   * @throws at once, with nothing changed: ConfigError as assertReachable; UnavailableError if this
-   *   node does not hold the shard's placement group, or needs all of it (`takes`); BusyError,
-   *   KindError, LimitError
-   * @throws by rejecting: WriteConcernError (the write stands); StoreError or TimeoutError if a
-   *   durable write may not be durable
+   * Applies one write, and resolves when its write concern is reached. The write is readable at
+   * once. If a flush is overdue or the time slice is used up, the promise resolves in a later turn
+   * of the event loop, because a loop of awaited writes would otherwise starve timers.
+   * @param timeoutMs how long the write concern may take
+   * @param onOwnTaken given for a write of this process. It is called at once, unless the write is
+   *   rejected
+   * @throws synchronously, with nothing changed: ConfigError from assertReachable; UnavailableError
+   *   if this node does not hold the placement group, or the write needs an in-sync replica (see
+   *   `takes`); BusyError, KindError, LimitError
+   * @throws by rejecting: WriteConcernError (the write stays applied); StoreError or TimeoutError
+   *   if a durable write may not be durable
    */
   take (
     shard: number,
@@ -113,7 +116,7 @@ export class LocalWrites {
     const needsPeers = this.#needsPeers(shard, concern)
     const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable) ||
       (concern === 'durable' && !gate.isOpen)
-    if (waits) acks.assertRoom()
+    if (waits) acks.assertCapacity()
     if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
     else this.#writeTraced(shard, write, write.traceparent, needsPeers)
     this.taken++
@@ -121,9 +124,9 @@ export class LocalWrites {
     onOwnTaken?.(write)
     if (waits) return this.stored(shard, concern, timeoutMs)
     if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)
-    if (persister.backlogged || shards.pressure !== undefined) return this.#sharedBrake(timeoutMs)
-    if (!this.#isOver(write)) return TAKEN
-    // The next writes of other processes come in messages, which have their own pace.
+    if (persister.backlogged || shards.pressure !== undefined) return this.#sharedThrottle(timeoutMs)
+    if (!this.#isSliceOver(write)) return TAKEN
+    // Writes of other processes arrive in messages, which are paced separately.
     return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
   }
 
@@ -138,7 +141,7 @@ export class LocalWrites {
     replicasNeeded(concern, shape.replicas)
     if (store.durable || !needsDisk(concern)) return
     throw new ConfigError(
-      `write concern ${textOf(concern)} needs a disk, but ${self.id} keeps its data in ` +
+      `write concern ${describeConcern(concern)} needs a disk, but ${self.id} keeps its data in ` +
         'memory. Give the node a data directory, or use the default write concern'
     )
   }
@@ -174,24 +177,25 @@ export class LocalWrites {
     }
   }
 
-  /** As isTakenIn, here and now. */
+  /** Evaluates acceptsWrite for the current phase and time. */
   takes (group: number, write: Write): boolean {
     const phase = this.#parts.held.phase(group)
-    if (isProven(phase)) return true // as a rule, and without a look at the clock
+    if (isInSync(phase)) return true // the common case needs no clock read
     const { membership: { time }, timing } = this.#context
-    return isTakenIn(phase, write, (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS)
+    return acceptsWrite(phase, write, (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS)
   }
 
   /**
-   * Merges an update of an import or of upkeep, which has its dots, and publishes it as a delta.
-   * One that is known is published again: its first holder may have told nobody.
-   * @throws UnavailableError when this node lacks the updates before, or gives the group up;
+   * Merges an update that already has its dots, from an import or from maintenance, and publishes
+   * it as a delta. A known update is published again, because its first replica may not have sent
+   * it to any peer.
+   * @throws UnavailableError if this node lacks earlier updates, or is handing the group over;
    *   UpdateRefusedError
    */
   takeUpdate (shard: number, update: Uint8Array): MergeResult {
     const { shards, outbox, flushes } = this.#parts
     this.#assertStaying(shard)
-    shards.assertRoom()
+    shards.assertCapacity()
     const result = shards.merge(shard, update)
     if (result.outcome === 'refused') {
       throw new UpdateRefusedError(result.reason, `shard ${shard} refused the update`)
@@ -217,8 +221,9 @@ export class LocalWrites {
   }
 
   /**
-   * Durable writes that `takeAll` takes are logged when it returns, in one delta per shard (group
-   * commit). Each delta costs every replica a merge. Like writes to a shard share their promise.
+   * Group commit: the durable writes that `takeAll` applies are logged when it returns, in one
+   * delta per shard. This matters because each delta costs every replica a merge. Writes to a shard
+   * with the same timeout share their promise.
    */
   together<T> (takeAll: () => T): T {
     if (this.#batch !== undefined) return takeAll() // they join the outer group
@@ -237,7 +242,7 @@ export class LocalWrites {
     flushes.hurry(persister.committing)
     const stored = acks.stored(this.#context.topology.groupOf(shard), shard, concern, timeoutMs)
     if (!persister.backlogged && shards.pressure === undefined) return stored
-    return Promise.all([stored, this.#sharedBrake(timeoutMs)]).then(() => {})
+    return Promise.all([stored, this.#sharedThrottle(timeoutMs)]).then(() => {})
   }
 
   #storedHereTogether (shard: number, timeoutMs: number): Promise<void> {
@@ -257,11 +262,12 @@ export class LocalWrites {
     const { held, persister, remembered } = this.#parts
     const group = this.#context.topology.groupOf(shard)
     this.#log(shard)
-    // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
-    // that waited for that attempt would keep back the answer to the puts of its batch.
+    // Fail fast: another replica stores a put sooner than the next commit attempt here would (SPEC
+    // K4). An operation that waited for that attempt would delay the reply to the puts of its
+    // batch.
     if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
     await Promise.all([
-      this.#parts.shards.pressure && this.#brake(timeoutMs),
+      this.#parts.shards.pressure && this.#throttle(timeoutMs),
       this.#within(timeoutMs, persister.synced(), 'waiting for the disk to store a write'),
       remembered.waiting === undefined ? undefined : this.#within(
         timeoutMs,
@@ -271,31 +277,35 @@ export class LocalWrites {
     ])
   }
 
-  /** An operation, a delete of a large record or a long row may take a hundred times as long. */
-  #isOver (write: Write): boolean {
+  /**
+   * Whether the time slice is used up. Small writes read the clock only now and then. An operation,
+   * a delete of a large record or a large value may take a hundred times as long, and always reads
+   * it.
+   */
+  #isSliceOver (write: Write): boolean {
     const { dueMs } = this.#parts.flushes
     const isSmall = write.operations === undefined && !isClearing(write) &&
       write.row.bytes.length <= SMALL_ROW_BYTES
-    return isSmall ? this.#turns.isOverAtLast(dueMs) : this.#turns.isOver(dueMs)
+    return isSmall ? this.#turns.isOverSampled(dueMs) : this.#turns.isOver(dueMs)
   }
 
-  #sharedBrake (timeoutMs: number): Promise<void> {
-    if (this.#batch === undefined) return this.#brake(timeoutMs)
-    return this.#batch.brake ??= this.#brake(timeoutMs)
+  #sharedThrottle (timeoutMs: number): Promise<void> {
+    if (this.#batch === undefined) return this.#throttle(timeoutMs)
+    return this.#batch.brake ??= this.#throttle(timeoutMs)
   }
 
   /**
-   * Slows down a writer that is faster than the store, or than the spills. The write itself has all
-   * that was asked for: a store that fails, or takes too long, does not fail it.
+   * Slows down a writer that outpaces the store or the spilling of shards. The write has already
+   * met its write concern, so a failing or slow store does not fail it.
    */
-  async #brake (timeoutMs: number): Promise<void> {
+  async #throttle (timeoutMs: number): Promise<void> {
     const mostMs = Math.min(timeoutMs / 2, intervals.maxStoreRetryMs)
     const { persister, shards } = this.#parts
     const caughtUp = Promise.all([persister.synced(), shards.pressure])
     await settledWithin(caughtUp, this.#context.ports.timers, mostMs)
   }
 
-  /** @throws what the promise throws; TimeoutError when it takes longer, which names `what` */
+  /** @throws whatever the promise throws; a TimeoutError that names `what` if it takes too long */
   async #within (timeoutMs: number, promise: Promise<void>, what: string): Promise<void> {
     let forget = (): void => {}
     const late = new Promise<never>((_, reject) => {
@@ -316,10 +326,10 @@ export class LocalWrites {
   }
 
   /**
-   * Joins a cursor that a consumer group commits.
-   * @throws UnavailableError when this node closes, or gives the group up; LimitError, ValueError
-   *   when the name of the consumer group cannot be; LimitError when the shard remembers as many
-   *   consumer groups as it may
+   * Merges a cursor that a consumer group commits.
+   * @throws UnavailableError if this node is closing or handing the group over; LimitError or
+   *   ValueError if the name of the consumer group is invalid; LimitError if the shard already has
+   *   the maximum number of consumer groups
    */
   commitCursor (shard: number, consumerGroup: string, cursor: Cursor): void {
     const { shards, outbox, flushes } = this.#parts
@@ -333,9 +343,10 @@ export class LocalWrites {
   }
 
   /**
-   * Waits until the store has the new starts of all cursors that are here, has failed, or has had
-   * intervals.storeSlowMs for it: a full or slow disk must not stop consumers. It never rejects.
-   * @returns undefined where that wait is over
+   * Waits until the store has committed the new starts of all local cursors, or has failed. It
+   * waits at most intervals.storeSlowMs, because a full or slow disk must not stop consumers. It
+   * never rejects.
+   * @returns undefined if that wait is already over
    */
   startsStored (): Promise<void> | undefined {
     const { shards: { cursors: { starts } }, persister } = this.#parts
@@ -362,7 +373,7 @@ export class LocalWrites {
     return settledWithin(persister.synced(), timers, timing.requestTimeoutMs / 6)
   }
 
-  /** Takes no more writes, and gives those that wait for replicas the time to end. */
+  /** Stops taking writes, and gives those that wait for replicas time to finish. */
   async finish (): Promise<void> {
     const { ports: { timers }, membership: { pace } } = this.#context
     const { acks } = this.#parts

@@ -1,62 +1,62 @@
 /**
- * One write on its way to a holder, through all its attempts, and what its writer is told at the
- * end.
+ * One write on its way to a replica, through all its attempts, and the result that its caller gets.
  *
- *   attempt --taken--> done
- *           --refused for good--> rejected
- *           --no answer, or refused for now--> pause --> attempt, at the next holder
- *   anything --time is up--> rejected (SPEC K1)
+ *   attempt --applied--> done
+ *           --rejected for good--> failed
+ *           --no reply, or a retryable error--> backoff --> attempt at the next replica
+ *   any state --timeout--> failed (SPEC K1)
  *
- * A write keeps its version through every attempt, so trying again after a lost answer changes
- * nothing; one that was refused because something newer stands there is restamped (restamping.ts).
- * An increment has an identity, by which its copies count once.
+ * A write keeps its version through all attempts, so a retry after a lost reply changes nothing.
+ * Only a write that was rejected because the record has a newer version is restamped
+ * (restamping.ts). An increment has an identity, so its copies count once.
  *
- * A holder that refuses a write as one of the future may hear other clocks than the next one does,
- * so each holder is asked. A holder whose store failed, or is slow, may have the write in memory
- * alone. The write is then sent to the next holder, unless its effect depends on where it is taken.
+ * If a replica rejects a write as being in the future, the other replicas are tried, because they
+ * may see different clocks. If a replica's store has failed or is slow, the write may be only in
+ * its memory. The write is then sent to the next replica, unless its effect depends on which
+ * replica applies it.
  */
-import { besides } from '../../engine/calls/all-of.js'
+import { asPartialFailure } from '../../engine/calls/all-of.js'
 import { abortedBy } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { EnvelopeError, MillpondError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
-import { bytesOfUse } from '../../engine/record/entry-size.js'
+import { bytesOfFieldChange } from '../../engine/record/entry-size.js'
 import { intervals, writeRetryMs } from '../../engine/timing.js'
 import { asRetry, dependsOnReplica, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import { MAY_SUCCEED_ELSEWHERE, type WriteOutcome } from './write-protocol.js'
 
-/** The names and numbers of an operation, beside its field and its value. */
+/** The size of an operation's names and numbers, apart from its field and value. */
 const OPERATION_BYTES = 64
 
-/** Is told once how a write has ended, never during the call that began it. Must not throw. */
+/** Receives the result of a write once, never during the call that began it. Must not throw. */
 export interface WriteCaller {
   settled(): void
   failed(write: Write, error: Error): void
 }
 
 export interface OutgoingWriteOptions {
-  /** Undefined where no node that runs the cache was heard of yet. */
+  /** Undefined if no node that runs the cache is known yet. */
   readonly group: number | undefined
   readonly write: Write
   readonly concern: WriteConcern
   readonly timeoutMs: number
   /** On the monotonic clock. */
   readonly deadlineMs: number
-  /** Is called once. */
+  /** Called once. */
   readonly onEnded: (outgoing: OutgoingWrite) => void
-  /** Is asked when its time is up. @returns whether it has been given more */
+  /** Called at the deadline. @returns whether the deadline was extended */
   readonly renew?: ((outgoing: OutgoingWrite) => boolean) | undefined
 }
 
-/** Whether there can be other attempts. */
-export interface Others {
-  /** There is none: the connection is closed. */
+/** What decides whether a write can be retried. */
+export interface RetryContext {
+  /** No retry is possible, because the connection is closed. */
   readonly isLast: boolean
   /** How many nodes hold the write's placement group. */
-  readonly holders: number
-  /** The node that was asked refuses for good, and others may not. */
+  readonly replicas: number
+  /** The error is final for this replica, but another one may accept the write. */
   readonly isRefusedHere?: boolean
 }
 
@@ -67,35 +67,35 @@ export class OutgoingWrite {
   readonly timeoutMs: number
   /** On the monotonic clock. */
   deadlineMs: number
-  /** About as many as it takes in a batch. */
+  /** Its approximate size in a batch. */
   bytes: number
-  /** Writes of other processes from this version on came after its call. */
+  /** Writes of other processes with at least this version were made after this one was called. */
   calledAt: number
-  /** Its neighbours in the queue of its key, and whether it has left that (key-queues.ts). */
+  /** Its links in the queue of its key, and whether it has left that queue (key-queues.ts). */
   previous: OutgoingWrite | undefined
   next: OutgoingWrite | undefined
   sibling: OutgoingWrite | undefined
   hash = 0
   isRemoved = false
-  /** Whether its next attempt is planned, and the pause before that. */
+  /** Whether its next attempt is scheduled, and the backoff before that attempt. */
   isScheduled = false
   pauseMs = 0
   timesRestamped = 0
-  /** The replica of its last attempt, or the one that it follows an earlier write to. */
-  holder: string | undefined
-  /** Since when its key's writes have followed each other there, though another comes first. */
+  /** The replica of its last attempt, or the replica of the earlier write that it follows. */
+  replica: string | undefined
+  /** Since when the writes of its key have stuck to that replica, although another is preferred. */
   followsSinceMs: number | undefined
-  /** Whether a holder was sent it and has not answered: it may take the write yet. */
+  /** Whether it was sent to a replica that has not replied yet, and so may still apply it. */
   isAsked = false
   isInWindow = false
   /**
-   * When a write of its queue last succeeded, and why the last attempt since has failed. A queue of
-   * one write has none.
+   * When a write of its queue last succeeded, and the error of the last failed attempt since then.
+   * Undefined for a queue of one write.
    */
   progress: { atMs: number, error?: Error | undefined } | undefined
   /** Why it has failed, once it has. */
   error: Error | undefined
-  /** The forwarder keeps these here until the end: a map for them would cost more. */
+  /** State of the forwarder. It is kept here because a map would cost more. */
   caller: WriteCaller | undefined
   deadline: Timer | undefined
   stopListening: (() => void) | undefined
@@ -104,7 +104,7 @@ export class OutgoingWrite {
   #write: Write
   /** The callers of puts that were coalesced into it. */
   #laterCallers: WriteCaller[] | undefined
-  /** The holders at which an attempt of this round has failed. */
+  /** The replicas at which an attempt of this round has failed. */
   #failedAt: Set<string> | undefined
   #restamps = true
   #isSettled = false
@@ -112,7 +112,7 @@ export class OutgoingWrite {
   #silences = 0
   #storesFailed = 0
   #refusals = 0
-  /** An attempt got no answer so far, or one that does not rule out a change. */
+  /** Set once an attempt got no reply, or a reply that does not rule out a change. */
   #mayStand = false
   #wasTaken = false
   /** The error of the last attempt. */
@@ -137,39 +137,39 @@ export class OutgoingWrite {
   }
 
   /**
-   * Whether this process dates it anew where something newer stands above it. Else a holder is to
-   * take it as it is.
+   * Whether this process restamps the write if the record has a newer version. If not, the replica
+   * must accept it as it is.
    */
   get restamps (): boolean {
     return this.#restamps
   }
 
-  /** Whether a holder may have taken it, as far as is known. */
+  /** Whether a replica may have applied it. */
   get mayStand (): boolean {
     return this.#mayStand
   }
 
-  /** Whether a holder is known to have taken it, and could not store it. */
+  /** Whether a replica is known to have applied it, but could not store it. */
   get wasTaken (): boolean {
     return this.#wasTaken
   }
 
   /**
-   * Whether the holder that is asked gets all the time that is left, and no other one a part of it.
-   * The replicas that a write concern waits for need it. So does a write that goes to no
-   * other holder when no answer comes, or when the store is slow.
+   * Whether one attempt gets all the remaining time, with none reserved for other replicas. That
+   * applies if the write concern waits for replicas, and to a write that cannot move to another
+   * replica after a missing reply or a slow store.
    */
   get needsAllTime (): boolean {
     if (this.concern === 'buffered') return false
     return !mayTryElsewhere(this.concern) || dependsOnReplica(this.#write)
   }
 
-  /** No holder has taken it: it goes on with a later date, or with less. */
+  /** Replaces the write with a restamped or reduced one. No replica may have applied it. */
   becomes (write: Write): void {
     this.#write = write
   }
 
-  /** A later put takes its place, and both callers get the outcome of that. */
+  /** Replaces the write with a later put. Both callers get the outcome of that put. */
   coalesce (write: Write, caller: WriteCaller): void {
     this.#write = write
     this.calledAt = write.version
@@ -182,28 +182,30 @@ export class OutgoingWrite {
     return 1 + (this.#laterCallers?.length ?? 0)
   }
 
-  /** Tells its callers how it has ended. */
+  /** Reports the outcome to its callers. */
   tell (): void {
-    if (this.caller !== undefined) this.#tell(this.caller)
-    this.#laterCallers?.forEach(caller => this.#tell(caller))
+    if (this.caller !== undefined) this.#notify(this.caller)
+    this.#laterCallers?.forEach(caller => this.#notify(caller))
   }
 
-  #tell (caller: WriteCaller): void {
+  #notify (caller: WriteCaller): void {
     if (this.error === undefined) caller.settled()
     else caller.failed(this.#write, this.error)
   }
 
   /**
-   * It goes to the replica that took the write before it, unless all have that. A removal takes
-   * only the adds that its replica has seen, and a delete only the increments.
+   * Directs it to the replica that applied the previous write, unless all replicas have that one. A
+   * set removal affects only the adds that its replica has seen, and a delete only the increments.
    */
   follow (earlier: OutgoingWrite): void {
     if (earlier.error !== undefined || earlier.concern === 'in-sync' || this.isAsked) return
-    this.holder = earlier.holder
+    this.replica = earlier.replica
     this.followsSinceMs = earlier.followsSinceMs
   }
 
-  /** It shares a batch with the write before it, which may be an event of the future. */
+  /**
+   * Call it if it shares a batch with the previous write, whose event time may be in the future.
+   */
   comesAfter ({ calledAt, write }: OutgoingWrite): void {
     this.calledAt = Math.max(this.calledAt, calledAt, write.version + 1)
   }
@@ -214,7 +216,7 @@ export class OutgoingWrite {
 
   /** Whether it is alone in its queue, and nothing has happened to it yet. */
   get isFresh (): boolean {
-    return this.holder === undefined && this.#attempts === 0 && this.progress === undefined
+    return this.replica === undefined && this.#attempts === 0 && this.progress === undefined
   }
 
   /** Attempts that failed so far. */
@@ -222,31 +224,31 @@ export class OutgoingWrite {
     return this.#attempts
   }
 
-  /** Those of them that got no answer in their time. */
+  /** Failed attempts that timed out. */
   get silences (): number {
     return this.#silences
   }
 
-  /** The writer was told: what comes later changes nothing. */
+  /** Whether the outcome is final. Later replies change nothing. */
   get isSettled (): boolean {
     return this.#isSettled
   }
 
-  failedAt (holder: string): void {
+  failedAt (replica: string): void {
     this.#failedAt ??= new Set()
-    this.#failedAt.add(holder)
+    this.#failedAt.add(replica)
   }
 
-  /** Those at which no attempt of this round has failed. Where none is left, a new round begins. */
-  untriedOf (holders: readonly string[]): readonly string[] {
-    if (this.#failedAt === undefined) return holders
-    const left = holders.filter(holder => this.#failedAt?.has(holder) === false)
+  /** The replicas that have not failed in this round. If none is left, a new round begins. */
+  untriedOf (replicas: readonly string[]): readonly string[] {
+    if (this.#failedAt === undefined) return replicas
+    const left = replicas.filter(replica => this.#failedAt?.has(replica) === false)
     if (left.length > 0) return left
     this.#failedAt = undefined
-    return holders
+    return replicas
   }
 
-  /** A failed attempt on this node came before. */
+  /** Records a failed attempt on this node, made before the write was forwarded. */
   triedHere (error: Error, node?: string): void {
     if (node !== undefined) this.failedAt(node)
     this.#attempts++
@@ -264,10 +266,10 @@ export class OutgoingWrite {
   }
 
   /**
-   * A holder has refused it, or could not reach its write concern.
-   * @returns how long to wait before the next attempt, in milliseconds; null when there is none
+   * Handles a rejection by a replica, or its failure to reach the write concern.
+   * @returns the backoff before the next attempt in milliseconds, or null if there is none
    */
-  answered (outcome: WriteOutcome, nowMs: number, others: Others): number | null {
+  answered (outcome: WriteOutcome, nowMs: number, retry: RetryContext): number | null {
     if (this.#isSettled) return null
     const { code, message, changed, retryable, concern } = outcome
     const error = concern === undefined
@@ -284,24 +286,24 @@ export class OutgoingWrite {
         this.deadlineMs - nowMs > intervals.storeSlowMs)
     this.#wasTaken ||= isStoreAtFault && changed !== 'no'
     const isElsewhere = isStoreAtFault && !dependsOnReplica(this.write) &&
-      ++this.#storesFailed < others.holders
-    const isOfHolder = MAY_SUCCEED_ELSEWHERE.includes(code)
-    if (isElsewhere || (isOfHolder && ++this.#refusals < others.holders)) {
-      return this.failed(error, nowMs, { ...others, isRefusedHere: true })
+      ++this.#storesFailed < retry.replicas
+    const isOfReplica = MAY_SUCCEED_ELSEWHERE.includes(code)
+    if (isElsewhere || (isOfReplica && ++this.#refusals < retry.replicas)) {
+      return this.failed(error, nowMs, { ...retry, isRefusedHere: true })
     }
-    if (changed === 'no' && retryable) return this.failed(error, nowMs, others)
+    if (changed === 'no' && retryable) return this.failed(error, nowMs, retry)
     this.#giveUp(error)
     return null
   }
 
   /**
-   * An attempt failed.
-   * @returns how long to wait before the next one, in milliseconds; null when there is none
+   * Handles a failed attempt.
+   * @returns the backoff before the next attempt in milliseconds, or null if there is none
    */
   failed (
     error: Error,
     nowMs: number,
-    { isLast, isRefusedHere = false }: Pick<Others, 'isLast' | 'isRefusedHere'>
+    { isLast, isRefusedHere = false }: Pick<RetryContext, 'isLast' | 'isRefusedHere'>
   ): number | null {
     if (this.#isSettled) return null
     this.#attempts++
@@ -321,7 +323,7 @@ export class OutgoingWrite {
     return writeRetryMs(this.#attempts)
   }
 
-  /** The time that the write was given is up. */
+  /** Fails the write with a timeout, unless its deadline is extended. */
   expire (): void {
     if (this.#isSettled || this.renew?.(this) === true) return
     const waited = this.previous === undefined ? '' : ' (behind an earlier write to that key)'
@@ -339,22 +341,25 @@ export class OutgoingWrite {
     this.#fail(late)
   }
 
-  /** @throws what a signal of the program's own making throws */
+  /** @throws whatever a custom AbortSignal implementation throws */
   abandonOn (signal: AbortSignal): void {
     const abandon = (): void => this.abandon(abortedBy(signal, this.isAsked ? 'maybe' : 'no'))
     this.stopListening = onAbort(signal, abandon)
   }
 
-  /** There will be no further attempt. */
+  /** Fails the write without further attempts. */
   abandon (error: Error): void {
     if (!this.#isSettled) this.#giveUp(error)
   }
 
-  /** A last attempt that was refused says nothing about those before it. */
+  /**
+   * A rejected last attempt does not rule out that an earlier one took effect, so the error says
+   * so.
+   */
   #giveUp (error: Error): void {
     this.#fail(
       this.#mayStand && error instanceof MillpondError
-        ? besides(error, 'an earlier attempt may have taken effect')
+        ? asPartialFailure(error, 'an earlier attempt may have taken effect')
         : error
     )
   }
@@ -367,13 +372,13 @@ export class OutgoingWrite {
   }
 }
 
-/** An answer that cannot be read was sent by a holder that may have taken the write. */
+/** An unreadable reply counts too: the replica that sent it may have applied the write. */
 function mayHaveChanged (error: Error): boolean {
   return !(error instanceof MillpondError) || error.changed !== 'no' ||
     error instanceof EnvelopeError
 }
 
-/** About as many bytes as the write takes in a batch. */
+/** The approximate size of the write in a batch. */
 export function sizeOf (
   { key, row, operations }: Pick<Write, 'key' | 'row' | 'operations'>
 ): number {
@@ -381,7 +386,7 @@ export function sizeOf (
   if (operations === undefined) return size
   return operations.reduce(
     (sum, each) =>
-      sum + OPERATION_BYTES + bytesOfUse(each.kind === 'remove' ? { ...each, kind: 'add' } : each),
+      sum + OPERATION_BYTES + bytesOfFieldChange(each.kind === 'remove' ? { ...each, kind: 'add' } : each),
     size
   )
 }

@@ -1,20 +1,21 @@
 /**
- * Lets an event dated `new Date()` win over the write that this process made just before it
+ * Lets an event with the time `new Date()` win over the write that this process made just before it
  * (SPEC T6).
  *
- * A Date has whole milliseconds, and a write without event time has a version in microseconds. That
- * version may also come from the nodes' time, if the local clock is slow, or follow an entry that
- * is dated ahead. Either way the write seems newer than an event that the program dated after it.
- * Such an event is therefore raised just above the write. The raise is remembered, so that later
- * events of the key keep their order with the raised one.
+ * A Date has whole milliseconds, whereas a write without an event time has a version in
+ * microseconds. That version may also come from cluster time if the local clock is slow, or follow
+ * an entry with a future timestamp. In each case the write looks newer than an event that the
+ * program created after it. Such an event is therefore raised to just above the write. The raise is
+ * remembered, so that later events of the key stay in order with the raised one.
  *
- *   invariants   an event is raised only if, by the local clock, it happened between a write
- *                without event time of this process to its key and now
- *                while a raise is remembered, a later event time never gets a lower version
+ * Invariants:
+ * - An event is raised only if, by the local clock, it happened between now and a write without an
+ *   event time that this process made to its key.
+ * - While a raise is remembered, a later event time never gets a lower version.
  */
 import { fingerprintOf } from '../../engine/base/hash.js'
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
-import { ownText } from '../../engine/base/own-text.js'
+import { detachedText } from '../../engine/base/own-text.js'
 import type { Limits } from '../../engine/limits.js'
 
 /** A write without event time. */
@@ -30,12 +31,10 @@ export interface Restamp {
   readonly to: number
 }
 
-/**
- * The writes of a stretch of time. Few programs write events too, so the index is made on demand.
- */
+/** The writes of one period. Few programs also write events, so the index is built on demand. */
 class Generation {
   readonly #keys: number[] = []
-  /** `called` and `version` in turn. */
+  /** `called` and `version`, alternating. */
   readonly #times: number[] = []
   #places: Map<number, number> | undefined
   #indexed = 0
@@ -70,7 +69,7 @@ class Generation {
 export class RecentWrites {
   readonly #clock: HybridClock
   readonly #limits: Limits
-  /** The last writes, in two generations, so that forgetting needs no walk. */
+  /** The latest writes, in two generations, so that old ones can be dropped without a scan. */
   #young = new Generation()
   #old = new Generation()
   /** The version that was given when the old generation ended. */
@@ -83,7 +82,7 @@ export class RecentWrites {
     this.#limits = limits
   }
 
-  /** @param version that was just given to a write without event time */
+  /** @param version the version just given to a write without an event time */
   note (key: string, version: number): void {
     const wall = this.#clock.lastWall
     const { minRecentWrites, maxRecentWrites } = this.#limits
@@ -109,8 +108,8 @@ export class RecentWrites {
   }
 
   /**
-   * An event had won over a write that was restamped since. Unless it is in the future, it stays
-   * above that write, as if it had been called after the restamp.
+   * Call it for an event that had won over a write that has since been restamped. Unless the event
+   * is in the future, it stays above that write, as if it had been called after the restamp.
    */
   afterRestamp (key: string, { from, to }: Restamp, event: number): void {
     const known = this.#raises.get(key)?.find(write => write.version === from)
@@ -120,10 +119,10 @@ export class RecentWrites {
     }
   }
 
-  /** The version of an event, by the raises that are remembered. */
+  /** The version of an event after applying the remembered raises. */
   raised (key: string, event: number): number {
     let raised = event
-    for (const { called, version } of this.#raises.get(key) ?? NONE) {
+    for (const { called, version } of this.#raises.get(key) ?? NO_WRITES) {
       if (event < called) continue
       // One microsecond for each millisecond keeps the order among raised events.
       raised = Math.max(raised, version + 1 + Math.floor((event - called) / VERSION_UNITS_PER_MS))
@@ -138,11 +137,11 @@ export class RecentWrites {
     if (writes.at(-1)?.called === write.called) writes.pop()
     if (writes.push(write) > maxRaisesPerKey) writes.shift()
     this.#raises.delete(key)
-    this.#raises.set(ownText(key), writes)
+    this.#raises.set(detachedText(key), writes)
     if (this.#raises.size <= maxRaisedKeys) return
     const [oldest] = this.#raises.keys()
     this.#raises.delete(oldest as string)
   }
 }
 
-const NONE: readonly RecentWrite[] = []
+const NO_WRITES: readonly RecentWrite[] = []

@@ -10,7 +10,7 @@
  *                unless these date from a time when the clock was far ahead, and alone
  */
 import type { HybridClock } from '../../engine/base/hlc.js'
-import { ownText } from '../../engine/base/own-text.js'
+import { detachedText } from '../../engine/base/own-text.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Write } from '../../engine/write/write.js'
 import { RecentWrites, type Restamp } from './recent-writes.js'
@@ -19,11 +19,11 @@ export class RecordClock {
   readonly clock: HybridClock
   readonly #maxKeys: number
   readonly #recent: RecentWrites
-  /** The last version of each key that runs ahead of the clock. */
+  /** The last version of each key that is ahead of the clock. */
   readonly #ahead = new Map<string, number>()
-  /** No key runs further ahead. */
+  /** An upper bound for the versions of those keys. */
   #newest = 0
-  /** The last version of all other keys, once too many ran ahead to tell them apart. */
+  /** The last version of all other keys, once too many were ahead to track them separately. */
   #ofAll = 0
 
   constructor (clock: HybridClock, limits: Limits) {
@@ -32,25 +32,27 @@ export class RecordClock {
     this.#recent = new RecentWrites(clock, limits)
   }
 
-  /** As HybridClock.next. */
+  /** Like HybridClock.next, for one key. */
   next (key: string): number {
-    return this.#give(key, this.clock.next())
+    return this.#issue(key, this.clock.next())
   }
 
-  /** As HybridClock.further. */
+  /** Like HybridClock.further, for one key. */
   further (key: string): number {
-    return this.#give(key, this.clock.further())
+    return this.#issue(key, this.clock.further())
   }
 
-  /** As HybridClock.stamp. */
+  /** Like HybridClock.stamp, for one key. */
   stamp (key: string): number {
     return this.#after(key, this.clock.stamp())
   }
 
   /**
-   * An event takes two stamps: an old replacement is taken in two parts, and an expiry writes right
-   * after this event, before another one of equal time (engine/write/ending-writes.ts).
-   * @param version of the event. An equal stamp would say that it has no event time
+   * Returns the write time of an event. It uses up two: an old replacement is applied in two parts,
+   * and an expiry writes right after this event, before another event of the same time
+   * (engine/write/ending-writes.ts).
+   * @param version the version of the event. The result differs from it, because a write time equal
+   *   to the version means "no event time"
    */
   eventStamp (key: string, version?: number): number {
     this.stamp(key)
@@ -58,19 +60,19 @@ export class RecordClock {
     return stamp === version ? this.stamp(key) : stamp
   }
 
-  /** Lets an event of "now" come after an operation of this date, which would survive a tie. */
+  /** Orders an event of "now" after an operation of this version, which would survive a tie. */
   noteOperation (key: string, version: number): void {
     this.#recent.note(key, version + 1)
   }
 
-  /** As RecentWrites.versionOf. Call it after taking the stamp of the event. */
+  /** See RecentWrites.versionOf. Call it after taking the write time of the event. */
   ofEvent (key: string, event: number): number {
     return this.#recent.versionOf(key, event)
   }
 
   /**
-   * @param restamps of earlier writes to the key, oldest first. Those that the event had won over
-   *   are taken out, since they are remembered from now on
+   * @param restamps the restamps of earlier writes to the key, oldest first. Those that the event
+   *   had won over are removed, because they are remembered from now on
    * @returns the version that keeps the event above those writes
    */
   afterRestamps ({ key, version, firstVersion = version }: Write, restamps: Restamp[]): number {
@@ -84,15 +86,15 @@ export class RecordClock {
     return Math.max(version, this.#recent.raised(key, firstVersion))
   }
 
-  #give (key: string, ofClock: number): number {
+  #issue (key: string, ofClock: number): number {
     const version = this.#after(key, ofClock)
     this.#recent.note(key, version)
     return version
   }
 
   /**
-   * @param version one that the clock has just given
-   * @returns the same, or a later one if the key runs ahead
+   * @param version a version that the clock has just issued
+   * @returns that version, or a later one if the key is ahead of the clock
    */
   #after (key: string, version: number): number {
     if (version > this.#newest) {
@@ -109,21 +111,21 @@ export class RecordClock {
   }
 
   /**
-   * Makes later versions of the key exceed one that its record holds.
-   * @returns false if that one is too far in the future to follow
+   * Makes later versions of the key exceed a version that its record has.
+   * @returns false if that version is too far in the future to follow
    */
   observe (key: string, version: number): boolean {
     if (!this.clock.observe(version)) return false
     const own = this.#ahead.get(key)
     if (own !== undefined && own >= version && !this.clock.isStale(own)) return true
-    if (own === undefined && this.#ahead.size >= this.#maxKeys) this.#makeRoom()
-    this.#ahead.set(own === undefined ? ownText(key) : key, version)
+    if (own === undefined && this.#ahead.size >= this.#maxKeys) this.#freeCapacity()
+    this.#ahead.set(own === undefined ? detachedText(key) : key, version)
     this.#newest = Math.max(this.#newest, version)
     return true
   }
 
-  /** Frees at least half of the table, so that the walk is rare. */
-  #makeRoom (): void {
+  /** Frees at least half of the table, so that this scan is rare. */
+  #freeCapacity (): void {
     const passed = this.clock.stamp()
     let newest = this.#ofAll
     for (const [key, version] of this.#ahead) {

@@ -1,11 +1,11 @@
 /**
- * What becomes of a write without an event time that a replica has rejected, because the record has
- * a newer version. The clock of this process is behind another, or another write came first.
+ * Restamping: handles a write without an event time that a replica has rejected because the record
+ * has a newer version. Either this process's clock is behind another, or another write came first.
  *
- * If no replica can have the write, it gets a later version, and so do the writes that wait behind
- * it. Otherwise an earlier attempt got no answer, and someone may have seen the write and replaced
- * it. Then it keeps its version. It is sent as it is where losing is right, and fails if that is
- * not certain.
+ * If no replica can have applied the write, it gets a later version, and so do the writes queued
+ * behind it. Otherwise an earlier attempt got no reply, and another writer may have seen the write
+ * and replaced it. The write then keeps its version. It is sent unchanged if losing is the right
+ * outcome, and fails if that is uncertain.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/errors.js'
@@ -18,7 +18,7 @@ import type { RecordClock } from './record-clock.js'
 export class Restamping {
   readonly #records: RecordClock
   readonly #limits: Pick<Limits, 'maxRestamps'>
-  /** Is told of each restamp, for writes of the key that have not reached its queue yet. */
+  /** Called at each restamp, for writes of the key that have not reached its queue yet. */
   onRestamped: ((key: string, restamps: Restamps) => void) | undefined
 
   constructor (records: RecordClock, limits: Pick<Limits, 'maxRestamps'>) {
@@ -27,17 +27,17 @@ export class Restamping {
   }
 
   /**
-   * Prepares the write for its next attempt, or ends it.
-   * @param above the newest version that the replica has in its way
-   * @param lead by how much an entry there may be older than its version says
+   * Prepares the write for its next attempt, or fails it.
+   * @param above the newest conflicting version at the replica
+   * @param lead how much older an entry there may be than its version says
    */
   rejected (outgoing: OutgoingWrite, above: number, lead = 0): void {
     const { write } = outgoing
-    // New calls would otherwise be rejected in turn.
+    // Otherwise new calls would be rejected too.
     this.#records.observe(write.key, above)
     if (outgoing.mayStand) return this.#keepVersion(outgoing, above, lead)
-    // It is above all that stood there at its call. Those that beat it now came later, and a
-    // writer that is nearer to the replica could go on doing so for ever.
+    // By now the write is above all versions that existed when it was called. Those that beat it
+    // came later, and a writer that is nearer to the replica could keep beating it for ever.
     if (outgoing.timesRestamped++ >= this.#limits.maxRestamps) return outgoing.restampsNoMore()
     try {
       const restamps = new Restamps(this.#records, above)
@@ -55,14 +55,14 @@ export class Restamping {
     const { clock } = this.#records
     const own = laterWriteAt(outgoing, above)
     if (own !== undefined) {
-      // A replica has taken that one, and so all that came before it in its batch.
+      // A replica has applied that later write, and so also all before it in its batch.
       for (let taken = own.previous; taken !== undefined; taken = taken.previous) {
         taken.restampsNoMore()
       }
       return
     }
     // A put or an increment may lose to a write that came after its call. The lead counts twice,
-    // since a part of it has passed on the way to the replica.
+    // because part of it has elapsed on the way to the replica.
     const { write } = outgoing
     const mayLose = isPut(write) || (write.operations !== undefined && !dependsOnReplica(write))
     const cameLater = mayLose && above - lead * 2 >= outgoing.calledAt
@@ -73,7 +73,7 @@ export class Restamping {
   }
 }
 
-/** The later write of this process that may be what stands at this version. */
+/** Finds a later write of this process that may be the one with this version. */
 function laterWriteAt ({ next }: OutgoingWrite, version: number): OutgoingWrite | undefined {
   for (let later = next; later !== undefined; later = later.next) {
     const isTaken = later.mayStand || (later.isSettled && later.error === undefined)
@@ -85,11 +85,11 @@ function laterWriteAt ({ next }: OutgoingWrite, version: number): OutgoingWrite 
 /** Gives the writes of one key later versions, and keeps their order. */
 export class Restamps {
   readonly #records: RecordClock
-  /** The next write gets a stamp above it. */
+  /** The next write gets a write time above this. */
   #above: number
-  /** Of writes without an event time that no event has followed yet. */
+  /** The restamps of writes without an event time that no event has followed yet. */
   #done: Restamp[] = []
-  /** The last of them, from its first version. */
+  /** The last restamp, from the write's original version. */
   #last: Restamp | undefined
 
   constructor (records: RecordClock, above: number) {
@@ -97,26 +97,26 @@ export class Restamps {
     this.#above = above
   }
 
-  /** Takes in what was restamped before, for writes that waited behind both. */
+  /** Adds earlier restamps, for writes that were queued behind both. */
   include (earlier: Restamps): void {
     this.#above = Math.max(this.#above, earlier.#above)
     this.#done = earlier.#done.concat(this.#done)
   }
 
   /**
-   * The next write in the order of the calls. An event keeps its version, unless it would have won
-   * over a write before it and now would not (SPEC T6).
-   * @throws ShadowedError if it would be further ahead than a write may be; FutureVersionError if
-   *   the clock of this process is
+   * Restamps the next write in call order. An event keeps its version, unless it would have won
+   * over an earlier write and now would not (SPEC T6).
+   * @throws ShadowedError if the write would be too far in the future; FutureVersionError if the
+   *   clock of this process is
    */
   next (write: Write): Write {
     const [records, { key }] = [this.#records, write]
     const firstVersion = write.firstVersion ?? write.version
     if (hasNoEventTime(write)) {
-      // Events dated between two writes must fit between them, at one unit for each millisecond.
+      // Leave space for the events between two writes, at one unit for each millisecond.
       const { from, to: lastTo } = this.#last ?? { from: firstVersion, to: 0 }
-      const room = Math.ceil(Math.max(0, firstVersion - from) / VERSION_UNITS_PER_MS) + 1
-      this.#above = Math.max(this.#above, lastTo + room)
+      const spacing = Math.ceil(Math.max(0, firstVersion - from) / VERSION_UNITS_PER_MS) + 1
+      this.#above = Math.max(this.#above, lastTo + spacing)
       this.#follow(key)
       const to = this.#above = records.next(key)
       this.#done.push({ from: write.version, to })

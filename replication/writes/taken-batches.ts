@@ -1,26 +1,29 @@
 /**
- * The batches of writes that this process has taken, with their outcomes. A batch may arrive more
- * than once: the network copies a message, and a writer sends a batch again that seems lost. A
- * second taking could count an increment again, or take a write that was refused at first, after
- * its writer was told that nothing changed. So the first copy is taken, and answered when its
- * outcomes are known. A copy that comes before that is not answered; a later one gets the same
- * outcomes. A writer who misses the answer reminds this process of the batch until it has it.
+ * Deduplication of batches. A batch may arrive more than once, because the network duplicates a
+ * message or the writer resends a batch that seems lost. Applying it twice could count an increment
+ * again, or apply a write after its writer was told that it was rejected. So only the first copy is
+ * applied, and answered once its outcomes are known. A copy that arrives before then gets no reply,
+ * and a later one gets the same outcomes. A writer that misses the reply sends reminders until it
+ * has it.
  *
- * A writer numbers its batches to this process without gaps, as long as it waits for any. So only
- * few numbers have to be remembered: the greatest, and those below it that have not come. RIFL has
- * the idea (Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP 2015).
+ * A writer numbers its batches to this process consecutively, as long as it waits for any. So
+ * little needs to be remembered: the greatest number, and the lower ones that have not arrived. The
+ * idea is from RIFL (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
+ * SOSP 2015).
  *
- *   number   below `first`             --> ended: nothing
- *            greater than all, missing --> taken, or asked for where it is a reminder
- *            any other                 --> known: its outcomes, while its writer waits for them
+ *   below `first`                  ended: ignored
+ *   above `last`, or in `missing`  new: applied, or requested if the message is a reminder
+ *   any other number               known: answered with its outcomes while its writer waits
  *
- * With each batch the writer tells which have ended, so that their outcomes can go. These messages
- * come in any order: numbers leave `missing`, and outcomes are forgotten, for good.
+ * Each batch lists the batches that have ended, so that their outcomes can be dropped. Messages
+ * arrive in any order, so a number that has left `missing` never returns, and neither does an
+ * outcome.
  *
- *   invariants   1. a number is taken once, however late a copy of it comes, while its writer is
- *                   remembered: as long as there is room, or the writer may wait for an answer
- *                2. no writer is forgotten that may wait for something here: where there is no room
- *                   for another one, that one waits, and reminds this process until there is
+ * Invariants:
+ * 1. A batch is applied once, however late a copy arrives, while its writer is remembered. A writer
+ *    is remembered while there is capacity, or while it may be waiting for a reply.
+ * 2. A writer that may be waiting is never evicted. If there is no capacity for a new writer, that
+ *    writer waits and sends reminders until there is.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
@@ -34,21 +37,21 @@ interface TakenBatch {
 }
 
 interface WriterBatches {
-  /** The writer waits for none below it. */
+  /** The writer waits for no batch below this number. */
   first: number
   /** The greatest number so far. */
   last: number
-  /** Numbers from `first` to `last` that have not come. */
+  /** Numbers from `first` to `last` that have not arrived. */
   readonly missing: Set<number>
   readonly taken: Map<number, TakenBatch>
-  /** How long it may wait for them, on the monotonic clock. */
+  /** Until when the writer may be waiting, on the monotonic clock. */
   untilMs: number
 }
 
-export class TakenBatches {
+export class BatchDeduplicator {
   readonly #limits: Pick<Limits, 'maxRememberedWriters' | 'maxWritesInFlight'>
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  /** By cache and process life. The one that was not looked at for longest stands first. */
+  /** By cache and incarnation, least recently checked first. */
   readonly #writers = new Map<string, WriterBatches>()
 
   constructor (
@@ -62,8 +65,8 @@ export class TakenBatches {
   /**
    * Calls `take` for the first copy of a batch.
    * @returns the outcomes, the same for each copy and reminder; MISSING for a reminder of a batch
-   *   that has not come; undefined where the first copy will be answered, where the writer waits no
-   *   more, or has to wait for room
+   *   that has not arrived; undefined if the first copy will be answered, if the writer no longer
+   *   waits, or if there is no capacity for the writer
    */
   once (
     { cache, writer, number, first, ended, timeoutMs, writes }: WriteBatch,
@@ -90,8 +93,8 @@ export class TakenBatches {
   }
 
   /**
-   * Numbers up to this one that are new are missing from now on. The bound is on the work for one
-   * message: behind a longer gap older numbers are given up, as if they had come.
+   * Marks all new numbers up to this one as missing. To bound the work for one message, the older
+   * numbers of a very long gap are treated as if they had arrived.
    */
   #reach (batches: WriterBatches, number: number): void {
     const { first, last, missing } = batches
@@ -102,7 +105,7 @@ export class TakenBatches {
 
   #batchesOf (name: string, timeoutMs: number): WriterBatches | undefined {
     const nowMs = this.#clock.monotonicMs()
-    this.#tidy(nowMs)
+    this.#evictOne(nowMs)
     let batches = this.#writers.get(name)
     if (batches === undefined) {
       if (this.#writers.size >= this.#limits.maxRememberedWriters) return undefined
@@ -113,8 +116,8 @@ export class TakenBatches {
     return batches
   }
 
-  /** Looks at one writer, in turns, so that a call costs the same however many there are. */
-  #tidy (nowMs: number): void {
+  /** Checks one writer per call, round-robin, so that the cost does not depend on their number. */
+  #evictOne (nowMs: number): void {
     const [longest] = this.#writers
     if (longest === undefined) return
     const [name, batches] = longest
@@ -127,8 +130,8 @@ export class TakenBatches {
 }
 
 /**
- * `taken` may have a late number behind a greater one. The late one is deleted once the greater one
- * has gone.
+ * Drops the ended numbers. In `taken`, a late number may follow a greater one. It is then deleted
+ * once the greater one is gone.
  */
 function forget ({ first, missing, taken }: WriterBatches, ended: readonly number[]): void {
   for (const numbers of [missing, taken]) {

@@ -18,30 +18,30 @@ import { Deadlines } from '../../engine/calls/deadlines.js'
 import { KeyQueues } from './key-queues.js'
 import { OutgoingWrite, type WriteCaller } from './outgoing-write.js'
 import { RecordClock } from './record-clock.js'
-import { FollowedHolders } from './followed-holders.js'
+import { RecentReplicas } from './followed-holders.js'
 import { Restamping } from './restamping.js'
 import { WriteSender } from './write-sender.js'
 import { WriteWindow } from './write-window.js'
 
-/** About the memory of a waiting call, beside its key and values. */
+/** The approximate memory of a waiting call, apart from its key and values. */
 export const CALL_BYTES = 512
 
 export interface SubmitOptions {
-  /** The error with which this node failed to take the write, where the write may stand here. */
+  /** The error of an earlier attempt on this node, which may have applied the write. */
   readonly triedHere?: Error
-  /** Ends the call, and further attempts. */
+  /** Aborts the call and any further attempts. */
   readonly signal?: AbortSignal | undefined
 }
 
-export interface WriteTerms extends SubmitOptions {
+export interface ForwardOptions extends SubmitOptions {
   readonly concern: WriteConcern
   readonly timeoutMs: number
-  /** False where the caller gave none. Default: true. */
+  /** False if the caller gave no timeout. Default: true. */
   readonly hasOwnTimeout?: boolean
 }
 
 export class WriteForwarder {
-  /** Dates the writes of this cache, at their call and again when they are overtaken. */
+  /** Assigns versions to the writes of this cache, at their call and at each restamp. */
   readonly recordClock: RecordClock
   readonly restamping: Restamping
   readonly #context: CacheAccess
@@ -50,7 +50,7 @@ export class WriteForwarder {
   readonly #sender: WriteSender
   readonly #deadlines: Deadlines
   readonly #window: WriteWindow
-  readonly #followed = new FollowedHolders()
+  readonly #followed = new RecentReplicas()
   #ended: OutgoingWrite[] = []
   #calls = 0
   #bytes = 0
@@ -58,8 +58,8 @@ export class WriteForwarder {
   #closed = false
 
   /**
-   * @param clock dates the writes that enter here
-   * @param writer the life of this process
+   * @param clock gives versions to the writes of this process
+   * @param writer the incarnation of this process
    */
   constructor (context: CacheAccess, router: Router, clock: HybridClock, writer: number) {
     this.#context = context
@@ -80,13 +80,12 @@ export class WriteForwarder {
   }
 
   /**
-   * @param shard undefined where no node that runs the cache was heard of yet: the write waits for
+   * Forwards a write. The promise rejects with the replica's error or a WriteConcernError, or with
+   * an UnavailableError or TimeoutError if no replica replied in time.
+   * @param shard undefined if no node that runs the cache is known yet. The write then waits for
    *   one
-   * @param timeoutMs how long the write may take, in milliseconds
-   * @throws at once `triedHere`, where that was given, or else: BusyError when as many writes are
-   *   on their way as may be (maxWritesInFlight, maxWriteBytesInFlight), ClosedError after close.
-   *   The promise rejects with what the holder refused, WriteConcernError, or UnavailableError /
-   *   TimeoutError when no holder answered in time
+   * @throws synchronously: BusyError at maxWritesInFlight or maxWriteBytesInFlight, and ClosedError
+   *   after close. If `triedHere` is given, it is thrown instead of these
    */
   submit (
     shard: number | undefined,
@@ -103,15 +102,15 @@ export class WriteForwarder {
     return done
   }
 
-  /** As submit, without a promise. */
+  /** Like `submit`, with callbacks instead of a promise. */
   forward (
     shard: number | undefined,
     write: Write,
-    terms: WriteTerms,
+    terms: ForwardOptions,
     caller: WriteCaller
   ): void {
     const { concern, timeoutMs, triedHere, signal } = terms
-    // Neither refusal says anything about an attempt on this node.
+    // Prefer the local error: these two do not say that an attempt on this node may have applied.
     if (this.#closed) throw triedHere ?? new ClosedError('connection')
     if (this.#exceeds(this.#context.limits.maxWritesInFlight)) throw triedHere ?? this.#busy()
     const outgoing = new OutgoingWrite({
@@ -124,7 +123,7 @@ export class WriteForwarder {
       renew: terms.hasOwnTimeout === false ? this.#renew : undefined
     })
     if (triedHere !== undefined) outgoing.triedHere(triedHere, this.#router.here)
-    // First: a signal of the program's own making may throw, and then nothing has begun.
+    // This comes first, because a custom signal may throw, and nothing must have started then.
     if (signal !== undefined) outgoing.abandonOn(signal)
     const superseded = this.#queues.add(outgoing)
     this.#calls++
@@ -158,12 +157,12 @@ export class WriteForwarder {
     return true
   }
 
-  /** Not at once: the other outcomes of its batch are judged first. */
+  /** Deferred, so that the other outcomes of the batch are handled first. */
   readonly #onEnded = (outgoing: OutgoingWrite): void => {
-    if (this.#ended.push(outgoing) === 1) void Promise.resolve().then(() => this.#tellEnded())
+    if (this.#ended.push(outgoing) === 1) void Promise.resolve().then(() => this.#reportEnded())
   }
 
-  #tellEnded (): void {
+  #reportEnded (): void {
     const [ended, nowMs] = [this.#ended, this.#context.ports.clock.monotonicMs()]
     this.#ended = []
     for (const outgoing of ended) {
@@ -196,34 +195,34 @@ export class WriteForwarder {
       this.#bytes + waitingCalls * CALL_BYTES >= this.#context.limits.maxWriteBytesInFlight
   }
 
-  /** Whether a write to this record is under way. The next one has to come this way too. */
+  /** Whether a write to this record is pending. If so, the next one must be forwarded too. */
   has (key: string): boolean {
     return this.#queues.lastOf(key) !== undefined
   }
 
   /**
-   * The holder that a read of this record is to ask first, because it took what this process wrote
-   * to it a moment ago; undefined for any.
+   * The replica that a read of this record should ask first, because it recently took a write of
+   * this process to the record. Undefined if any replica will do.
    */
-  holderToRead (key: string): string | undefined {
+  replicaToRead (key: string): string | undefined {
     const last = this.#queues.lastOf(key)
-    if (last?.isAsked === true) return last.holder
+    if (last?.isAsked === true) return last.replica
     return this.#followed.isEmpty
       ? undefined
       : this.#followed.forRead(key, this.#context.ports.clock.monotonicMs())
   }
 
-  /** How many writes are on their way. */
-  get onTheirWay (): number {
+  /** The number of calls that are pending. */
+  get pendingCalls (): number {
     return this.#calls
   }
 
-  /** Resolves when no write is on its way any more. */
+  /** Resolves when no write is pending. */
   async idle (): Promise<void> {
     if (this.#calls > 0) await new Promise<void>(resolve => this.#idle.push(resolve))
   }
 
-  /** A write was taken on this node. */
+  /** Records a write that was applied on this node, for later reads. */
   takenHere ({ key, operations }: Write): void {
     const { here } = this.#router
     if (here === undefined || (operations === undefined && this.#followed.isEmpty)) return

@@ -1,6 +1,6 @@
 /**
- * How writes travel from where they enter to a holder of their shard: batches, each write with its
- * own outcome.
+ * The messages that carry writes from the process that made them to a replica. Writes travel in
+ * batches, and each has its own outcome.
  */
 import * as v from '../../engine/checks/schema.js'
 import { Refusal } from '../messages/request-reply.js'
@@ -15,13 +15,13 @@ const Concern = v.union([
 
 const WriteOutcome = v.object({
   ...Refusal.entries,
-  /** The version that stands above the write, when it was not taken for that. */
+  /** The newer version of the record, if the write was rejected because of it. */
   above: v.optional(v.count),
-  /** With `above`: as HybridClock.lead at the holder. Default: 0. */
+  /** Accompanies `above`: HybridClock.lead at the replica. Default: 0. */
   lead: v.optional(v.count),
-  /** It was not looked at, because an earlier write to its key in the batch was not taken. */
+  /** The write was skipped, because an earlier write to its key in the batch was rejected. */
   isSkipped: v.optional(v.boolean()),
-  /** How far the write concern was reached, when the write failed for that. */
+  /** How far the write concern was reached, if that is why the write failed. */
   concern: v.optional(
     v.object({
       wanted: v.string(),
@@ -35,28 +35,30 @@ const WriteOutcome = v.object({
 export const WriteBatch = v.object({
   cache: v.string(),
   /**
-   * The process life that is asked. An earlier life of that name may have taken the batch, so a
-   * later one must neither refuse it nor take it again.
+   * The incarnation that the batch is for. An earlier incarnation of that name may have applied the
+   * batch, so a later one must neither reject it nor apply it again.
    */
   to: v.count,
   concern: Concern,
   timeoutMs: v.count,
-  /** Whether the writer dates a write anew that something newer has overtaken. */
+  /** Whether the writer restamps a write if the record has a newer version. */
   restamps: v.boolean(),
-  /** The process life in which the writes entered. */
+  /** The incarnation of the process that made the writes. */
   writer: v.count,
   /**
-   * Ascending by one from batch to batch that the writer sends for this cache to this process life;
-   * where it waited for none there, the next number may be any greater one.
+   * Increases by one with each batch that the writer sends to this incarnation for this cache. If
+   * the writer was waiting for no batch there, it may jump to any greater number.
    */
   number: v.count,
-  /** The lowest number that the writer waits for there. */
+  /** The lowest number for which the writer is waiting at this replica. */
   first: v.count,
-  /** Numbers above `first` that have ended and that no earlier batch told. None in a reminder. */
+  /**
+   * Numbers above `first` that have ended, and that no earlier batch listed. Empty in a reminder.
+   */
   ended: v.array(v.count),
   /**
-   * As engine/write/write-bytes.ts has them: at most limits.maxWritesPerBatch. Absent in a
-   * reminder, which asks for the outcomes of a batch that had no answer.
+   * At most limits.maxWritesPerBatch writes, encoded by engine/write/write-bytes.ts. Absent in a
+   * reminder, which asks for the outcomes of a batch that got no reply.
    */
   writes: v.optional(v.bytes),
   /** The contexts of traced writes. */
@@ -66,14 +68,14 @@ export type WriteBatch = v.InferOutput<typeof WriteBatch>
 
 export type WriteOutcome = v.InferOutput<typeof WriteOutcome>
 
-/** Per write: null when it was taken and its write concern reached, else why not. */
+/** For each write, null if it was applied and reached its write concern, otherwise the reason. */
 export type WriteOutcomes = Array<WriteOutcome | null>
 
-/** Outcomes as they travel. A number stands for so many more of the outcome before it. */
+/** Run-length encoded outcomes. A number repeats the preceding outcome that many more times. */
 const OutcomeRanges = v.array(v.union([v.count, v.nullable(WriteOutcome)]))
 export type OutcomeRanges = v.InferOutput<typeof OutcomeRanges>
 
-/** The answer to a batch. The longer form says how long it queued, where that was too long. */
+/** The reply to a batch. The longer form is used if the batch was queued for too long. */
 export type WriteAnswer = OutcomeRanges | {
   readonly ranges: OutcomeRanges,
   readonly queuedMs: number
@@ -89,7 +91,7 @@ export function inRanges (outcomes: WriteOutcomes): OutcomeRanges {
   return ranges
 }
 
-/** Undefined unless the answer has the outcomes of exactly so many writes. */
+/** Decodes the outcomes. Returns undefined unless the reply has exactly `count` of them. */
 export function outcomesIn (answer: unknown, count: number): WriteOutcomes | undefined {
   const ranges = v.safeParse(OutcomeRanges, answer)
   if (!ranges.success) return undefined
@@ -102,5 +104,5 @@ export function outcomesIn (answer: unknown, count: number): WriteOutcomes | und
   return outcomes.length === count ? outcomes : undefined
 }
 
-/** Refusals that another replica may not give: it goes by another time, or has more room. */
+/** Error codes that another replica may not return, for example because its time differs. */
 export const MAY_SUCCEED_ELSEWHERE: readonly string[] = ['VERSION_IN_FUTURE']

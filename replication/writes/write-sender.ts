@@ -1,7 +1,7 @@
 /**
  * Sends the writes whose turn has come, in batches for each replica, and gives each its outcome.
  *
- *   first of its key --gathering--> batch, with the writes behind it --> HolderRequests
+ *   first of its key --gathering--> batch, with the writes behind it --> ReplicaRequests
  *          ^                                                                  |
  *          +---------- pause <-- OutgoingWrite: try again? <-- outcome -------+
  *
@@ -19,10 +19,10 @@ import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { CacheAccess } from '../contexts.js'
 import { isSameConcern } from '../deltas/write-concern.js'
-import { noHolder, type Router } from '../membership/router.js'
-import { Attempts } from './attempts.js'
-import type { FollowedHolders } from './followed-holders.js'
-import { HolderRequests, parcelOf } from './holder-requests.js'
+import { noReplica, type Router } from '../membership/router.js'
+import { AttemptPlanner } from './attempts.js'
+import type { RecentReplicas } from './followed-holders.js'
+import { ReplicaRequests, encodedBatchOf } from './holder-requests.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Restamping } from './restamping.js'
 import type { WriteOutcome } from './write-protocol.js'
@@ -35,19 +35,19 @@ export interface WriteSenderParts {
   /** The incarnation of this process. */
   readonly writer: number
   readonly restamping: Restamping
-  readonly followed: FollowedHolders
+  readonly followed: RecentReplicas
   readonly window: WriteWindow
-  /** Restarts the timeout of a write, if it has waited for earlier ones that have succeeded. */
+  /** Restarts the timeout of a write, if it was queued behind earlier writes that succeeded. */
   readonly renew: (outgoing: OutgoingWrite) => void
 }
 
-/** Writes for one replica that share a write concern, and the time for their answer. */
+/** Writes for one replica that share a write concern and a timeout. */
 interface Batch {
-  readonly holder: string
+  readonly replica: string
   readonly waitMs: number
   readonly writes: OutgoingWrite[]
-  /** As roomOf counts it. */
-  room: number
+  /** The sum of #weightOf for its writes. */
+  capacity: number
   bytes: number
 }
 
@@ -60,8 +60,8 @@ interface Planned {
 export class WriteSender {
   readonly #context: CacheAccess
   readonly #parts: WriteSenderParts
-  readonly #requests: HolderRequests
-  readonly #attempts: Attempts
+  readonly #requests: ReplicaRequests
+  readonly #attempts: AttemptPlanner
   /** Each is the first of its key. */
   #due: OutgoingWrite[] = []
   #rounds = 0
@@ -73,11 +73,11 @@ export class WriteSender {
     const { timing } = context
     this.#context = context
     this.#parts = parts
-    this.#requests = new HolderRequests(context, parts.writer)
-    this.#attempts = new Attempts(timing, parts.router)
+    this.#requests = new ReplicaRequests(context, parts.writer)
+    this.#attempts = new AttemptPlanner(timing, parts.router)
   }
 
-  /** Plans the next attempt of a write, if it is the first of its key and none is under way. */
+  /** Schedules the next attempt of a write, if it is the first of its key and none is in flight. */
   schedule (outgoing: OutgoingWrite): void {
     const { previous, isAsked, isScheduled, isSettled, pauseMs } = outgoing
     if (previous !== undefined || isAsked || isScheduled || isSettled) return
@@ -121,11 +121,11 @@ export class WriteSender {
       if (first.isSettled) continue
       const like = first.isFresh ? lastFresh[first.group ?? -1] : undefined
       if (like !== undefined && this.#joins(first, like)) continue
-      const holder = this.#attempts.holderFor(first, nowMs)
-      if (holder === undefined) this.#failWithoutHolder(first, errors)
+      const replica = this.#attempts.replicaFor(first, nowMs)
+      if (replica === undefined) this.#failWithoutReplica(first, errors)
       else {
         const isModel = first.isFresh && first.group !== undefined
-        const batch = this.#add(first, holder, nowMs, batches)
+        const batch = this.#add(first, replica, nowMs, batches)
         if (isModel) lastFresh[first.group as number] = { model: first, batch }
       }
     }
@@ -136,13 +136,13 @@ export class WriteSender {
     this.#plan()
   }
 
-  /** Nearly every write goes where the last one of its placement group went, without a new plan. */
+  /** Fast path: nearly every write joins the batch of the previous write of its placement group. */
   #joins (first: OutgoingWrite, { model, batch }: Planned): boolean {
-    const room = this.#roomOf(first)
+    const capacity = this.#weightOf(first)
     const isLike = first.deadlineMs - model.deadlineMs < 1 && first.timeoutMs === model.timeoutMs &&
       first.concern === model.concern && first.needsAllTime === model.needsAllTime
-    if (!isLike || batch.room + room > this.#context.limits.maxDeltaBytes) return false
-    batch.room += room
+    if (!isLike || batch.capacity + capacity > this.#context.limits.maxDeltaBytes) return false
+    batch.capacity += capacity
     this.#put(first, batch)
     return true
   }
@@ -150,46 +150,46 @@ export class WriteSender {
   #put (outgoing: OutgoingWrite, batch: Batch): void {
     this.#parts.window.enter(outgoing)
     outgoing.isAsked = true
-    outgoing.holder = batch.holder
+    outgoing.replica = batch.replica
     batch.writes.push(outgoing)
     batch.bytes += outgoing.bytes
     this.#bytesAhead += outgoing.bytes
   }
 
-  /** @param errors by placement group: one serves all of its writes */
-  #failWithoutHolder (first: OutgoingWrite, errors: Map<number, UnavailableError>): void {
+  /** @param errors by placement group, so that all its writes share one error object */
+  #failWithoutReplica (first: OutgoingWrite, errors: Map<number, UnavailableError>): void {
     const { router } = this.#parts
-    const group = router.isUnheard ? -1 : this.#attempts.groupOf(first)
+    const group = router.isUndiscovered ? -1 : this.#attempts.groupOf(first)
     const error = errors.getOrInsertComputed(
       group,
-      () => group === -1 ? router.unheard() : noHolder(router, [group])
+      () => group === -1 ? router.unheard() : noReplica(router, [group])
     )
     this.#failed(first, error)
     this.schedule(first)
   }
 
-  /** Puts a write into a batch, with as many of the same key as may follow it there. */
-  #add (first: OutgoingWrite, holder: string, nowMs: number, batches: Batch[]): Batch {
+  /** Adds a write to a batch, together with as many later writes of its key as may follow it. */
+  #add (first: OutgoingWrite, replica: string, nowMs: number, batches: Batch[]): Batch {
     const { maxDeltaBytes } = this.#context.limits
     this.#parts.renew(first)
-    let [last, room, waitMs] = [first, this.#roomOf(first), this.#attempts.waitMs(first, nowMs)]
+    let [last, capacity, waitMs] = [first, this.#weightOf(first), this.#attempts.waitMs(first, nowMs)]
     let { spare } = this.#parts.window
     for (let { next } = first; next !== undefined && spare > 0; next = next.next) {
       if (next.isSettled) continue
       spare--
-      if (!areAlike(next, first) || room + this.#roomOf(next) > maxDeltaBytes) break
+      if (!areAlike(next, first) || capacity + this.#weightOf(next) > maxDeltaBytes) break
       next.comesAfter(last)
       this.#parts.renew(next)
-      room += this.#roomOf(last = next)
+      capacity += this.#weightOf(last = next)
       waitMs = Math.max(waitMs, this.#attempts.waitMs(next, nowMs))
     }
     let batch = batches.findLast(it =>
-      it.holder === holder && it.waitMs === waitMs && areAlike(it.writes[0] as OutgoingWrite, first)
+      it.replica === replica && it.waitMs === waitMs && areAlike(it.writes[0] as OutgoingWrite, first)
     )
-    if (batch === undefined || batch.room + room > maxDeltaBytes) {
-      batches.push(batch = { holder, waitMs, writes: [], room: 0, bytes: 0 })
+    if (batch === undefined || batch.capacity + capacity > maxDeltaBytes) {
+      batches.push(batch = { replica, waitMs, writes: [], capacity: 0, bytes: 0 })
     }
-    batch.room += room
+    batch.capacity += capacity
     for (let each = first;; each = each.next as OutgoingWrite) {
       if (!each.isSettled) this.#put(each, batch)
       if (each === last) return batch
@@ -197,30 +197,30 @@ export class WriteSender {
   }
 
   /**
-   * A write's share of a batch, in bytes. Small ones count for more, which bounds their number. An
-   * operation takes its replica as long as a write does.
+   * A write's share of a batch, in bytes. Small writes count for more, which bounds their number.
+   * Each operation counts as a write, because it takes the replica just as long.
    */
-  #roomOf ({ bytes, write: { operations } }: OutgoingWrite): number {
+  #weightOf ({ bytes, write: { operations } }: OutgoingWrite): number {
     const { maxDeltaBytes, maxWritesPerBatch } = this.#context.limits
     return Math.max(bytes, (operations?.length ?? 1) * Math.ceil(maxDeltaBytes / maxWritesPerBatch))
   }
 
-  async #send ({ holder, waitMs, writes, bytes }: Batch): Promise<void> {
+  async #send ({ replica, waitMs, writes, bytes }: Batch): Promise<void> {
     const { router, writer, followed, window } = this.#parts
-    const free = this.#freeing(bytes)
+    const free = this.#releaserOf(bytes)
     try {
-      const life = { id: holder, incarnation: router.incarnationOf(holder) as number }
-      const [parcel, { generation }] = [parcelOf(writes, writer), window]
-      parcel.onAnswer = queuedMs => window.answered(generation, writes.length, queuedMs)
-      const outcomes = await this.#requests.send(life, parcel, waitMs)
+      const incarnation = { id: replica, incarnation: router.incarnationOf(replica) as number }
+      const [encodedBatch, { generation }] = [encodedBatchOf(writes, writer), window]
+      encodedBatch.onAnswer = queuedMs => window.answered(generation, writes.length, queuedMs)
+      const outcomes = await this.#requests.send(incarnation, encodedBatch, waitMs)
       const nowMs = this.#context.ports.clock.monotonicMs()
-      followed.took(writes.map(({ write }) => fingerprintOf(write.key)), holder, nowMs)
+      followed.took(writes.map(({ write }) => fingerprintOf(write.key)), replica, nowMs)
       this.#endAttempts(writes)
-      writes.forEach((outgoing, i) => this.#answered(outgoing, holder, outcomes[i] ?? null, nowMs))
+      writes.forEach((outgoing, i) => this.#answered(outgoing, replica, outcomes[i] ?? null, nowMs))
     } catch (error) {
       this.#endAttempts(writes)
       for (const outgoing of writes) {
-        outgoing.failedAt(holder)
+        outgoing.failedAt(replica)
         this.#failed(outgoing, asError(error))
       }
     } finally {
@@ -238,7 +238,7 @@ export class WriteSender {
 
   #answered (
     outgoing: OutgoingWrite,
-    holder: string,
+    replica: string,
     outcome: WriteOutcome | null,
     nowMs: number
   ): void {
@@ -247,8 +247,8 @@ export class WriteSender {
     if (outcome.above !== undefined) {
       return this.#parts.restamping.rejected(outgoing, outcome.above, outcome.lead)
     }
-    outgoing.failedAt(holder)
-    const others = { isLast: this.#closed, holders: this.#attempts.holdersOf(outgoing).length }
+    outgoing.failedAt(replica)
+    const others = { isLast: this.#closed, replicas: this.#attempts.replicasOf(outgoing).length }
     outgoing.pauseMs = outgoing.answered(outcome, nowMs, others) ?? 0
   }
 
@@ -258,10 +258,11 @@ export class WriteSender {
   }
 
   /**
-   * @returns gives the room of a batch back, once. That is also done when the batch has left for a
-   *   while: its replica may be waiting for others
+   * @returns an idempotent function that releases the batch's share of the send budget. The share
+   *   is also released some time after the batch has left, because its replica may be waiting for
+   *   others
    */
-  #freeing (bytes: number): () => void {
+  #releaserOf (bytes: number): () => void {
     const { ports: { timers }, messenger: { transport } } = this.#context
     let isFree = false
     const free = (): void => {
@@ -272,7 +273,7 @@ export class WriteSender {
       this.#plan()
     }
     const timer = timers.after(intervals.sendRoomMs, () => {
-      // Where the connection is lost, so is all that was on it.
+      // If the connection is lost, so is everything that was queued on it.
       void transport.flush().then(free, free)
     })
     return free

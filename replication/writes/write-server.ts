@@ -1,12 +1,12 @@
 /**
  * Takes batches of writes that entered elsewhere. Versions come with the writes and are kept as
  * they are, but for late events and the entries of operations, so the same write sent to another
- * holder changes nothing the second time. A write that something newer has overtaken is not taken:
+ * replica changes nothing the second time. A write that something newer has overtaken is not taken:
  * where it entered, it is restamped (restamping.ts). The later writes of its key in the batch are
  * skipped, as they are after any refusal, so that a retry cannot change their order.
  *
  * Each batch is taken once, though it may arrive several times (taken-batches.ts). A batch for an
- * earlier process life of this name is left alone, because that life may have taken it or not.
+ * earlier incarnation of this name is left alone, because that life may have taken it or not.
  */
 import { EnvelopeError, FutureVersionError, LimitError, MillpondError,
   WriteConcernError } from '../../engine/errors.js'
@@ -16,13 +16,13 @@ import type { Clock } from '../../engine/ports.js'
 import * as v from '../../engine/checks/schema.js'
 import { checkKey } from '../../engine/base/values.js'
 import { intervals } from '../../engine/timing.js'
-import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
+import { decodeWrites, type DecodedWrite } from '../../engine/write/write-bytes.js'
 import { checkOperations, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
 import { withTraces } from '../tracing/write-traces.js'
 import { TAKEN, type LocalWrites } from './local-writes.js'
-import { TakenBatches } from './taken-batches.js'
+import { BatchDeduplicator } from './taken-batches.js'
 import { MAY_SUCCEED_ELSEWHERE, inRanges, WriteBatch, type WriteOutcome, type WriteOutcomes,
   type WriteAnswer } from './write-protocol.js'
 
@@ -31,12 +31,12 @@ export interface ServedReplicator {
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
   readonly shards: Pick<
     ShardSet,
-    'standingAbove' | 'takesAtOnce' | 'visit' | 'homeOf'
+    'standingAbove' | 'takesAtOnce' | 'withShard' | 'homeOf'
   >
 }
 
 export interface WriteServerOptions {
-  /** This process life. */
+  /** This incarnation. */
   readonly incarnation: number
   readonly replicatorOf: (cache: string) => ServedReplicator
   readonly clock: HybridClock
@@ -46,18 +46,19 @@ export interface WriteServerOptions {
 
 export class WriteServer {
   readonly #options: WriteServerOptions
-  readonly #taken: TakenBatches
+  readonly #taken: BatchDeduplicator
 
   constructor (options: WriteServerOptions) {
     this.#options = options
-    this.#taken = new TakenBatches(options.limits, options.monotonic)
+    this.#taken = new BatchDeduplicator(options.limits, options.monotonic)
   }
 
   /**
    * @param queuedMs how long the batch has waited on this node
-   * @param isBehindWrites whether many other writes were before it. Only then is its writer slowed
-   * @throws EnvelopeError when it is not shaped as a batch; UnavailableError when the cache does
-   *   not run here. Each write's own problem is in its outcome
+   * @param isBehindWrites whether many other writes were ahead of it. Only then is its writer
+   *   slowed
+   * @throws EnvelopeError if the batch is malformed; UnavailableError if the cache does not run
+   *   here. Errors of single writes are in their outcomes
    */
   async take (
     value: unknown,
@@ -70,7 +71,7 @@ export class WriteServer {
     }
     const batch = parsed.output
     if (batch.to !== this.#options.incarnation) return NO_ANSWER
-    // Its writer has gone on. To take it now would only make later batches late as well.
+    // The writer has stopped waiting. Applying the batch now would only make later ones late too.
     if (queuedMs > batch.timeoutMs + intervals.writeQueueTargetMs) return NO_ANSWER
     const replicator = this.#options.replicatorOf(batch.cache)
     const take = (writes: Uint8Array) => this.#takeAll(batch, writes, replicator)
@@ -87,16 +88,16 @@ export class WriteServer {
   ): Promise<WriteOutcomes> {
     const { clock, limits } = this.#options
     const arrived = withTraces(arrivedIn(writes, batch.writer, limits), batch.traces)
-    // The latest as a rule: the others then cost no look at the wall clock.
+    // The last write time is usually the latest, so the others need no read of the wall clock.
     clock.observe(arrived.at(-1)?.stamp ?? 0)
     const intake = new BatchIntake(this.#options, replicator, batch, arrived.length)
-    replicator.writes.together(() => arrived.forEach((write, place) => intake.take(write, place)))
+    replicator.writes.together(() => arrived.forEach((write, index) => intake.take(write, index)))
     return await intake.outcomes()
   }
 }
 
-/** A write with its place in the batch. */
-type PlacedWrite = readonly [write: Write, place: number]
+/** A write with its index in the batch. */
+type IndexedWrite = readonly [write: Write, place: number]
 
 /** Takes the writes of one batch, and collects their outcomes. */
 class BatchIntake {
@@ -105,11 +106,11 @@ class BatchIntake {
   readonly #batch: WriteBatch
   readonly #horizon: number
   readonly #outcomes: WriteOutcomes
-  /** The places of the writes that wait for each promise: a batch has few promises. */
+  /** For each promise, the indexes of the writes that wait for it. A batch has few promises. */
   readonly #waits = new Map<Promise<void>, number[]>()
   readonly #refusedKeys = new Set<string>()
   /** By key, the writes that wait for their record to be read from a cold shard. */
-  readonly #unread = new Map<string, PlacedWrite[]>()
+  readonly #unread = new Map<string, IndexedWrite[]>()
   readonly #reads: Array<Promise<void>> = []
 
   constructor (
@@ -125,25 +126,25 @@ class BatchIntake {
     this.#outcomes = new Array<WriteOutcome | null>(count).fill(null)
   }
 
-  take (arrived: ArrivedWrite, place: number): void {
+  take (arrived: DecodedWrite, index: number): void {
     const { shards } = this.#replicator
     try {
       const write = this.#checked(arrived)
       const unread = this.#unread.size === 0 ? undefined : this.#unread.get(write.key)
       const shard = shards.homeOf(write.key)
-      if (unread !== undefined) unread.push([write, place])
+      if (unread !== undefined) unread.push([write, index])
       else if (shards.takesAtOnce(shard, write)) {
-        this.#takeNow(shard, write, place, this.#batch.timeoutMs)
-      } else this.#reads.push(this.#takeAfterRead(shard, [write, place]))
+        this.#takeNow(shard, write, index, this.#batch.timeoutMs)
+      } else this.#reads.push(this.#takeAfterRead(shard, [write, index]))
     } catch (error) {
-      this.#refuse(arrived.key, place, outcomeOf(error))
+      this.#refuse(arrived.key, index, outcomeOf(error))
     }
   }
 
-  #takeNow (shard: number, write: Write, place: number, leftMs: number): void {
+  #takeNow (shard: number, write: Write, index: number, leftMs: number): void {
     const [{ shards, writes }, { restamps, concern }] = [this.#replicator, this.#batch]
     if (this.#refusedKeys.size > 0 && this.#refusedKeys.has(write.key)) {
-      this.#outcomes[place] = SKIPPED
+      this.#outcomes[index] = SKIPPED
       return
     }
     try {
@@ -151,59 +152,59 @@ class BatchIntake {
       if (above > 0) {
         return this.#refuse(
           write.key,
-          place,
-          overtaken(write.key, above, this.#options.clock.lead())
+          index,
+          staleVersionOutcome(write.key, above, this.#options.clock.lead())
         )
       }
       const wait = writes.take(shard, write, concern, leftMs)
-      if (wait === TAKEN || this.#waits.get(wait)?.push(place) !== undefined) return
-      this.#waits.set(wait, [place])
+      if (wait === TAKEN || this.#waits.get(wait)?.push(index) !== undefined) return
+      this.#waits.set(wait, [index])
       wait.catch(() => {}) // it is awaited once all reads have ended
     } catch (error) {
-      this.#refuse(write.key, place, outcomeOf(error))
+      this.#refuse(write.key, index, outcomeOf(error))
     }
   }
 
-  #refuse (key: string, place: number, outcome: WriteOutcome): void {
-    this.#outcomes[place] = outcome
-    // A write that is never tried again holds nobody back.
+  #refuse (key: string, index: number, outcome: WriteOutcome): void {
+    this.#outcomes[index] = outcome
+    // A write that will not be retried does not block the later writes of its key.
     if (outcome.retryable || MAY_SUCCEED_ELSEWHERE.includes(outcome.code)) {
       this.#refusedKeys.add(key)
     }
   }
 
-  /** Takes the writes of a key once its record in a cold shard is at hand (SPEC S16). */
-  async #takeAfterRead (shard: number, first: PlacedWrite): Promise<void> {
+  /** Applies the writes of a key once its record has been read from a cold shard (SPEC S16). */
+  async #takeAfterRead (shard: number, first: IndexedWrite): Promise<void> {
     const [{ monotonic }, { timeoutMs }, [{ key }]] = [this.#options, this.#batch, first]
     const [endMs, waiting] = [monotonic.monotonicMs() + timeoutMs, [first]]
     const work = (): void => {
       const leftMs = Math.max(0, Math.floor(endMs - monotonic.monotonicMs()))
       this.#unread.delete(key)
-      for (const [write, place] of waiting) this.#takeNow(shard, write, place, leftMs)
+      for (const [write, index] of waiting) this.#takeNow(shard, write, index, leftMs)
     }
     this.#unread.set(key, waiting)
     try {
       const need = { kind: 'keys', keys: [key], isChange: true } as const
-      await this.#replicator.shards.visit(shard, need, work, { timeoutMs })
+      await this.#replicator.shards.withShard(shard, need, work, { timeoutMs })
     } catch (error) {
       await Promise.resolve() // the rest of the batch may still add to `waiting`
-      for (const [, place] of waiting) this.#outcomes[place] = outcomeOf(error)
+      for (const [, index] of waiting) this.#outcomes[index] = outcomeOf(error)
     }
   }
 
   /** Resolves when each write has reached its write concern, or has failed. */
   async outcomes (): Promise<WriteOutcomes> {
     if (this.#reads.length > 0) await Promise.all(this.#reads)
-    await Promise.all(Array.from(this.#waits, ([wait, places]) =>
+    await Promise.all(Array.from(this.#waits, ([wait, indexes]) =>
       wait.catch((error: unknown) => {
         const outcome = outcomeOf(error)
-        for (const place of places) this.#outcomes[place] = outcome
+        for (const index of indexes) this.#outcomes[index] = outcome
       })))
     return this.#outcomes
   }
 
-  /** @throws FutureVersionError, LimitError, and as checkKey and checkOperations */
-  #checked (arrived: ArrivedWrite): Write {
+  /** @throws FutureVersionError, LimitError; whatever checkKey and checkOperations throw */
+  #checked (arrived: DecodedWrite): Write {
     const { limits } = this.#options
     const { key, row, operations } = arrived
     this.#assertNotAhead(arrived, this.#horizon)
@@ -223,7 +224,7 @@ class BatchIntake {
   }
 
   /** @throws FutureVersionError that says whose clock is off, and by how much */
-  #assertNotAhead (write: ArrivedWrite, horizon: number): void {
+  #assertNotAhead (write: DecodedWrite, horizon: number): void {
     const { key, version, written: stamp = write.stamp } = write
     const { clock } = this.#options
     if (version <= horizon && stamp <= horizon) return
@@ -235,8 +236,8 @@ class BatchIntake {
   }
 }
 
-/** @throws EnvelopeError when the bytes are no writes */
-function arrivedIn (writes: Uint8Array, writer: number, limits: Limits): ArrivedWrite[] {
+/** @throws EnvelopeError if the writes are malformed */
+function arrivedIn (writes: Uint8Array, writer: number, limits: Limits): DecodedWrite[] {
   try {
     return decodeWrites(writes, writer, limits)
   } catch (error) {
@@ -253,7 +254,7 @@ const SKIPPED: WriteOutcome = {
   isSkipped: true
 }
 
-function overtaken (key: string, above: number, lead: number): WriteOutcome {
+function staleVersionOutcome (key: string, above: number, lead: number): WriteOutcome {
   const message = `${JSON.stringify(key)} has a newer version`
   const outcome = { code: 'OVERTAKEN', message, changed: 'no', retryable: true, above } as const
   return lead === 0 ? outcome : { ...outcome, lead }

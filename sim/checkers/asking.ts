@@ -1,43 +1,40 @@
 /**
- * A consumer that is given nothing new pauses before it asks again (SPEC C12). Without the pause it
- * would keep a replica busy: each question would come as soon as the last was answered, until there
- * is a change to deliver.
+ * A consumer whose poll returns nothing must pause before it polls again (SPEC C12). Without the
+ * pause it would keep a replica busy with back-to-back requests until there is a change to deliver.
  */
-import { ShardReader, type Reading } from '../../pubsub/consumer/shard-reader.js'
+import { ShardReader, type ReadResult } from '../../pubsub/consumer/shard-reader.js'
 import { patch, type Undo } from '../patch.js'
 
-/** Between an answer and a question that come this close there was no pause. */
-const AT_ONCE_MS = 5
+/** A request that follows an answer within this time counts as sent without a pause. */
+const NO_PAUSE_MS = 5
 /**
- * A consumer may ask about each dirty shard in vain once at each of its holders, and hints come
- * meanwhile.
+ * Some empty polls in a row are legitimate: one for each dirty shard at each of its replicas, while
+ * more hints arrive.
  */
-const MAX_IN_VAIN = 200
+const MAX_EMPTY_POLLS = 200
 
-interface Asked {
-  inVain: number
+interface PollHistory {
+  emptyPolls: number
   answeredMs: number
 }
 
-/**
- * Watches all consumers until it is undone. Watching changes nothing, not even when a step happens.
- */
-export function watchAsking (nowMs: () => number, fail: (detail: string) => void): Undo {
-  const readers = new WeakMap<ShardReader, Asked>()
+/** Watches all consumers until it is undone. It changes nothing, not even the timing of a step. */
+export function watchPolling (nowMs: () => number, fail: (detail: string) => void): Undo {
+  const readers = new WeakMap<ShardReader, PollHistory>()
   return patch(
     ShardReader.prototype,
     'read',
     original =>
-      function (this: ShardReader, limit: number): Promise<Reading> {
-        const asked = readers.get(this) ?? { inVain: 0, answeredMs: -Infinity }
-        readers.set(this, asked)
-        if (nowMs() - asked.answeredMs > AT_ONCE_MS) asked.inVain = 0
+      function (this: ShardReader, limit: number): Promise<ReadResult> {
+        const history = readers.get(this) ?? { emptyPolls: 0, answeredMs: -Infinity }
+        readers.set(this, history)
+        if (nowMs() - history.answeredMs > NO_PAUSE_MS) history.emptyPolls = 0
         const reading = original.call(this, limit)
         reading.then(({ changes, resets }) => {
-          asked.inVain = changes.length + resets.length > 0 ? 0 : asked.inVain + 1
-          asked.answeredMs = nowMs()
-          if (asked.inVain > MAX_IN_VAIN) {
-            fail(`${asked.inVain} polls in a row brought nothing, each at once after the last`)
+          history.emptyPolls = changes.length + resets.length > 0 ? 0 : history.emptyPolls + 1
+          history.answeredMs = nowMs()
+          if (history.emptyPolls > MAX_EMPTY_POLLS) {
+            fail(`${history.emptyPolls} polls in a row brought nothing, each at once after the last`)
           }
         }, () => {})
         return reading

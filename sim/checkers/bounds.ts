@@ -12,43 +12,43 @@ export function checkBounds (
 ): void {
   if (inside === undefined) return
   const { messenger, membership, caches, replicas } = inside
-  within(
+  assertWithin(
     machine,
     'requests waiting',
     messenger.requestsWaiting,
     limits.maxRequestsInFlight + limits.maxWritesInFlight
   )
-  within(machine, 'partial messages', messenger.partialMessages, limits.maxPartialMessages)
-  within(
+  assertWithin(machine, 'partial messages', messenger.partialMessages, limits.maxPartialMessages)
+  assertWithin(
     machine,
     'writes on their way',
-    caches.writesOnTheirWay,
+    caches.writesInFlight,
     limits.maxWritesInFlight * replicas.size + limits.maxWritesInFlight
   )
-  within(machine, 'members', membership.members.size, limits.maxMembers)
+  assertWithin(machine, 'members', membership.members.size, limits.maxMembers)
   for (const [cache, { replicator }] of replicas) {
     const { keptBatches, keptBytes, ackWaiters } = replicator.queues
-    within(
+    assertWithin(
       machine,
       `${cache}: kept batches`,
       keptBatches,
       limits.maxResendBatches * replicator.shape.groups
     )
-    within(machine, `${cache}: kept bytes`, keptBytes, limits.maxResendBytes + limits.maxDeltaBytes)
-    within(machine, `${cache}: writers waiting for replicas`, ackWaiters, limits.maxAckWaiters)
+    assertWithin(machine, `${cache}: kept bytes`, keptBytes, limits.maxResendBytes + limits.maxDeltaBytes)
+    assertWithin(machine, `${cache}: writers waiting for replicas`, ackWaiters, limits.maxAckWaiters)
     for (const shard of replicator.shards.residents()) {
       const { pendingEntries, deadEntries } = shard
       const maxDead = (limits.minHolesToPack + 1) * shard.liveEntries // SPEC E12
-      // Naming each shard takes longer than looking at it.
+      // Building the message for every shard would cost more than the check.
       if (pendingEntries <= limits.maxPendingEntries && deadEntries <= maxDead) continue
       const where = `shard ${shard.shard} of ${cache}`
-      within(machine, `pending entries in ${where}`, pendingEntries, limits.maxPendingEntries)
-      within(machine, `dead entries in ${where}`, deadEntries, maxDead)
+      assertWithin(machine, `pending entries in ${where}`, pendingEntries, limits.maxPendingEntries)
+      assertWithin(machine, `dead entries in ${where}`, deadEntries, maxDead)
     }
   }
 }
 
-/** The queues that are not empty of a machine that should be at rest, or null. */
+/** Describes the non-empty queues of a machine that should be at rest, or returns null. */
 export function notAtRest (machine: string, inside: Inside | undefined): string | null {
   if (inside === undefined) return null
   const { messenger, caches, replicas } = inside
@@ -57,7 +57,7 @@ export function notAtRest (machine: string, inside: Inside | undefined): string 
     if (count > 0) left.push(`${count} ${what}`)
   }
   note('requests without an answer', messenger.requestsWaiting - memberHeartbeatsOf(messenger))
-  note('writes on their way', caches.writesOnTheirWay)
+  note('writes on their way', caches.writesInFlight)
   for (const [cache, replica] of replicas) {
     const { replicator } = replica
     note(`writers of ${cache} that wait for replicas`, replicator.queues.ackWaiters)
@@ -72,18 +72,18 @@ export function notAtRest (machine: string, inside: Inside | undefined): string 
 }
 
 /** Counts that could grow with the number of consumers and clients of a node. */
-export interface Kept {
+export interface ResourceCounts {
   readonly timers: number
   readonly cursors: number
   readonly queued: number
 }
 
-export function keptBy (
+export function resourceCountsOf (
   { inside, process }: {
     readonly inside: Inside | undefined,
     readonly process: { readonly timers: number } | undefined
   }
-): Kept {
+): ResourceCounts {
   const { messenger, caches, replicas } = inside ?? {}
   const replicators = [...replicas?.values() ?? []].map(({ replicator }) => replicator)
   return {
@@ -94,12 +94,12 @@ export function keptBy (
       0
     ),
     queued: (messenger?.requestsWaiting ?? 0) + (messenger?.partialMessages ?? 0) +
-      (caches?.writesOnTheirWay ?? 0) +
+      (caches?.writesInFlight ?? 0) +
       replicators.reduce((sum, { queues }) => sum + queues.ackWaiters, 0)
   }
 }
 
-function within (machine: string, what: string, value: number, bound: number): void {
+function assertWithin (machine: string, what: string, value: number, bound: number): void {
   if (value > bound) {
     throw new Violation(
       'queues stay within their bounds',

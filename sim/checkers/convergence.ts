@@ -1,8 +1,8 @@
 /**
- * Replicas agree (SPEC E2): the owners of a placement group hold it, ready; no other node does; and
- * all holders have seen the same and have the same records, and the same canonical bytes where none
- * has dropped a tombstone. The question is put again and again once the world is healed, until
- * the answer is yes or time is up.
+ * Replicas agree (SPEC E2). The owners of a placement group hold it in the phase `ready`, and no
+ * other node holds it. All replicas have seen the same entries and have the same records. If none
+ * has purged a tombstone, they also have the same canonical bytes. Once the world is healed, this
+ * check is repeated until it passes or time is up.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Shard } from '../../engine/shard.js'
@@ -17,14 +17,14 @@ import { heldShard, heldShards } from './shard-contents.js'
 
 const NOTHING = new Uint8Array(0)
 
-interface Holder {
+interface NamedReplica {
   readonly name: string
   readonly replica: CacheReplica
 }
 
 /** The reason why a cluster has not converged yet, or null. */
 export function notConverged (machines: readonly NodeMachine[], cache: string): string | null {
-  const holders: Holder[] = []
+  const replicas: NamedReplica[] = []
   for (const machine of machines) {
     const replica = machine.inside?.replicas.get(cache)
     if (!machine.up || replica === undefined) return `${machine.name} is not up`
@@ -35,12 +35,12 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
     }
     const busy = notAtRest(machine.name, machine.inside)
     if (busy !== null) return busy
-    holders.push({ name: machine.nodeName, replica })
+    replicas.push({ name: machine.nodeName, replica })
   }
-  const [first] = holders
+  const [first] = replicas
   if (first === undefined) return null
   const { shape, topology } = first.replica.replicator
-  for (const { name, replica: { replicator, splits } } of holders) {
+  for (const { name, replica: { replicator, splits } } of replicas) {
     if (replicator.shape.shards !== shape.shards) {
       return `${name} has other shards than ${first.name}`
     }
@@ -49,10 +49,10 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
   }
   for (const group of topology.allGroups()) {
     const owners = first.replica.replicator.held.owners(group)
-    if (owners.length !== Math.min(shape.replicas, holders.length)) {
+    if (owners.length !== Math.min(shape.replicas, replicas.length)) {
       return `${first.name} sees owners ${owners.join(', ')} of group ${group}`
     }
-    for (const { name, replica: { replicator } } of holders) {
+    for (const { name, replica: { replicator } } of replicas) {
       if (replicator.held.owners(group).join() !== owners.join()) {
         return `${name} sees other owners of group ${group} than ${first.name}`
       }
@@ -66,14 +66,14 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
         }`
       }
     }
-    const difference = differenceBetween(holders.filter(({ name }) => owners.includes(name)), group)
+    const difference = differenceBetween(replicas.filter(({ name }) => owners.includes(name)), group)
     if (difference !== null) return difference
   }
   return null
 }
 
-function differenceBetween (holders: readonly Holder[], group: number): string | null {
-  const [first, ...others] = holders
+function differenceBetween (replicas: readonly NamedReplica[], group: number): string | null {
+  const [first, ...others] = replicas
   if (first === undefined) return null
   const { shards } = first.replica.replicator
   for (const { name, replica: { replicator } } of others) {
@@ -81,7 +81,7 @@ function differenceBetween (holders: readonly Holder[], group: number): string |
       if (shards.digest(shard) !== replicator.shards.digest(shard)) {
         return `shard ${shard} differs between ${first.name} and ${name}`
       }
-      // A digest that leaves something out would agree with itself.
+      // Compare the contents too: digests that leave something out would still be equal.
       if (!sameContents(heldShard(shards, shard), heldShard(replicator.shards, shard))) {
         return `shard ${shard} has different contents on ${first.name} and ${name}`
       }
@@ -99,12 +99,12 @@ function bytesOf (shard: Shard | undefined): Uint8Array {
 }
 
 /**
- * Replicas that have dropped nothing hold the same bytes; others may differ in tombstones, and
- * agree on every record.
+ * Replicas that have purged nothing must hold the same bytes. Others may differ in tombstones, but
+ * must agree on every record.
  */
 function sameContents (a: Shard | undefined, b: Shard | undefined): boolean {
   if (Buffer.compare(bytesOf(a), bytesOf(b)) === 0) return true
-  if (a === undefined || b === undefined || a.floor.below.size + b.floor.below.size === 0) {
+  if (a === undefined || b === undefined || a.horizon.below.size + b.horizon.below.size === 0) {
     return false
   }
   const keys = new Set([...a.index.keys(), ...b.index.keys()])
@@ -112,8 +112,8 @@ function sameContents (a: Shard | undefined, b: Shard | undefined): boolean {
 }
 
 /**
- * Fields that have expired and are not unset count as there: whether they read as absent depends on
- * the clock of the machine.
+ * Expired fields count as present until they are unset, because whether they read as absent depends
+ * on the clock of the machine.
  */
 function recordAt (shard: Shard, key: string): Fields | undefined {
   const head = shard.index.get(key)
@@ -124,8 +124,8 @@ function describeDifference (a: Shard, b: Shard): string {
   for (const key of new Set([...a.index.keys(), ...b.index.keys()])) {
     const [mine, theirs] = [entriesAt(a, key), entriesAt(b, key)]
     if (mine !== theirs && !isDeepStrictEqual(recordAt(a, key), recordAt(b, key))) {
-      return `${key} is ${mine} on one and ${theirs} on the other; floors ${a.floor.newest} and ` +
-        `${b.floor.newest}`
+      return `${key} is ${mine} on one and ${theirs} on the other; floors ${a.horizon.newest} and ` +
+        `${b.horizon.newest}`
     }
   }
   return 'the same records in other bytes'
@@ -144,15 +144,16 @@ function entriesAt (shard: Shard, key: string): string {
 }
 
 /**
- * Equal digests mean equal state: at any time, between any two nodes that have joined. One that
- * loads may be between two blocks of a snapshot. It serves nothing then, and tells no digest.
- * @param right the pairs that need no further look, to which it adds
+ * Checks that equal digests mean equal state, at any time and between any two nodes that have
+ * joined. A node that is still loading is skipped: it may be between two blocks of a snapshot, but
+ * it serves nothing and announces no digest.
+ * @param passed the pairs that have passed already; this call adds to it
  */
 export function checkEqualDigests (
   machines: readonly NodeMachine[],
   place: string,
   cache: string,
-  right: Set<string>
+  passed: Set<string>
 ): void {
   const seen = new Map<string, { readonly name: string, readonly shard: Shard }>()
   for (const { name, inside, node } of machines) {
@@ -167,7 +168,7 @@ export function checkEqualDigests (
         continue
       }
       const pair = `${place} ${id} ${other.name} ${name}`
-      if (right.has(pair)) continue
+      if (passed.has(pair)) continue
       if (!sameContents(other.shard, shard)) {
         throw new Violation(
           'equal digests mean equal state',
@@ -175,7 +176,7 @@ export function checkEqualDigests (
             `${other.name} and ${name}: ${describeDifference(other.shard, shard)}`
         )
       }
-      right.add(pair)
+      passed.add(pair)
     }
   }
 }

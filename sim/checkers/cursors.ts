@@ -1,30 +1,30 @@
 /**
- * Committed cursors never go back while a node holds their group, in the order in which they join
- * (SPEC C3, C8).
+ * While a node holds a placement group, its committed cursors never go back in the order by which
+ * cursors are merged (SPEC C3, C8).
  */
 import { comparePositions, decodeCursor, isStart, type Cursor } from '../../engine/cursor.js'
 import { covers } from '../../engine/base/state-vector.js'
-import { eraOf, membersOf, spelledOut } from '../../engine/garbage/eras.js'
-import type { FloorMarks } from '../../engine/garbage/floor.js'
+import { writerSummaryOf, membersOf, expandWriterSummaries } from '../../engine/garbage/eras.js'
+import type { HorizonBounds } from '../../engine/garbage/floor.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 import { shiftedVector } from '../../engine/split/shifting.js'
 
-interface Seen {
+interface SeenCursor {
   readonly bytes: Uint8Array
   readonly cursor: Cursor
 }
 
 export class CursorWatch {
   /**
-   * Per process life, cache and placement group: the cursors found at the last look, by shard and
-   * consumer group.
+   * For each incarnation, cache and placement group: the cursors found by the last check, by shard
+   * and consumer group.
    */
-  readonly #seen = new Map<string, Map<string, Seen>>()
+  readonly #seen = new Map<string, Map<string, SeenCursor>>()
 
   /**
-   * A process gave a placement group up. Cursors that are there when it takes the group up again
-   * may come from another node.
+   * Notes that a process dropped a placement group. If it acquires the group again, the cursors may
+   * come from another node.
    */
   dropped (process: string | undefined, cache: string, group: number): void {
     this.#seen.delete(`${process} ${cache} ${group}`)
@@ -34,7 +34,7 @@ export class CursorWatch {
     const replicator = inside?.replicas.get(cache)?.replicator
     for (const group of replicator?.held.all ?? []) {
       const id = `${process?.label} ${cache} ${group}`
-      const seen = this.#seen.get(id) ?? new Map<string, Seen>()
+      const seen = this.#seen.get(id) ?? new Map<string, SeenCursor>()
       this.#seen.set(id, seen)
       const { shards } = replicator as NonNullable<typeof replicator>
       for (
@@ -44,7 +44,7 @@ export class CursorWatch {
         const before = seen.get(name)
         if (before?.bytes === bytes) continue
         const cursor = decodeCursor(bytes, shard, world.limits)
-        if (before !== undefined && !isNoEarlier(cursor, before.cursor, shards.floor(shard))) {
+        if (before !== undefined && !isNoEarlier(cursor, before.cursor, shards.horizon(shard))) {
           throw new Violation(
             'a committed cursor never goes back',
             `${process?.label} ${cache} ${name}`
@@ -52,22 +52,22 @@ export class CursorWatch {
         }
         seen.set(name, { bytes, cursor })
       }
-      // SPEC R64: each heir has come as far as its parent had.
+      // SPEC R64: the cursor of each child shard is at least as far as that of its parent was.
       for (const [name, { cursor }] of seen) {
         if (!shards.topology.isParent(cursor.shard)) continue
         seen.delete(name)
         const consumerGroup = name.slice(name.indexOf(' ') + 1)
         const { generations } = shards.topology
-        for (const [heir, shift] of generations.routesOf(cursor.shard)) {
-          const now = seen.get(`${heir} ${consumerGroup}`)?.cursor
+        for (const [child, shift] of generations.routesOf(cursor.shard)) {
+          const now = seen.get(`${child} ${consumerGroup}`)?.cursor
           const isKept = generations.isMergedSince(cursor.shard) ? isMergedInto : isNoEarlier
-          const before = { ...cursor, witness: shiftedVector(cursor.witness, shift) }
+          const before = { ...cursor, readDependency: shiftedVector(cursor.readDependency, shift) }
           if (
-            now !== undefined && isKept(now, before, withShiftedEras(shards.floor(heir), shift))
+            now !== undefined && isKept(now, before, withShiftedWriterSummaries(shards.horizon(child), shift))
           ) continue
           throw new Violation(
             'a committed cursor never goes back',
-            `${process?.label} ${cache} ${name}, in its heir ${heir}`
+            `${process?.label} ${cache} ${name}, in its heir ${child}`
           )
         }
       }
@@ -76,30 +76,34 @@ export class CursorWatch {
 }
 
 /**
- * A cursor names an era of the second sibling by its shifted id, and the floor tells the shifted
- * members under another one. The hash of the members proves which id stands for them.
+ * After a shard merge, a cursor refers to a writer summary of the second sibling by its shifted id,
+ * while the GC horizon lists the shifted members under another id. The hash of the members shows
+ * which id means them.
  */
-function withShiftedEras (floor: FloorMarks, shift: number): FloorMarks {
-  const eras = floor.eras.flatMap(era => [
-    era,
+function withShiftedWriterSummaries (horizon: HorizonBounds, shift: number): HorizonBounds {
+  const eras = horizon.eras.flatMap(writerSummary => [
+    writerSummary,
     ...Array.from({ length: shift }, (_, less) => {
       const by = shift - less
-      return { ...era, id: eraOf(shiftedVector(membersOf([era]), -by)).id + by }
+      return { ...writerSummary, id: writerSummaryOf(shiftedVector(membersOf([writerSummary]), -by)).id + by }
     })
   ])
-  return { ...floor, eras }
+  return { ...horizon, eras }
 }
 
-/** A merged cursor may be a start, or have lost to one of the other sibling: it is read again. */
-function isMergedInto (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {
+/**
+ * After a shard merge, a cursor may be back at the start, or may have lost to a cursor of the other
+ * sibling. The shard is then read again.
+ */
+function isMergedInto (now: Cursor, before: Cursor, { eras }: HorizonBounds): boolean {
   if (now.generation !== before.generation) return now.generation > before.generation
   return (now.generation > 0 && isStart(now)) ||
-    covers(spelledOut(eras, now.witness), before.witness)
+    covers(expandWriterSummaries(eras, now.readDependency), before.readDependency)
 }
 
-function isNoEarlier (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {
+function isNoEarlier (now: Cursor, before: Cursor, { eras }: HorizonBounds): boolean {
   if (now.generation !== before.generation) return now.generation > before.generation
-  // The position of a later member stands, even if an earlier one had come further (SPEC C38).
+  // The position of a later member wins, even if an earlier member had come further (SPEC C38).
   const order = (now.term ?? 0) - (before.term ?? 0) || comparePositions(now, before)
-  return order >= 0 && covers(spelledOut(eras, now.witness), before.witness)
+  return order >= 0 && covers(expandWriterSummaries(eras, now.readDependency), before.readDependency)
 }

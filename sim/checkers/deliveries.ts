@@ -1,36 +1,37 @@
 /**
- * The records handed to one consumer group (SPEC C1, C2): every final value at least once, and
- * within the life of one consumer no key ever in an older version than before. The group keeps one
- * copy, as a target that compares tokens does, and that has to end equal to the cache (SPEC C38).
+ * Checks the records that one consumer group receives (SPEC C1, C2). Every final value arrives at
+ * least once, and one consumer never gets a key in an older version than before. The group also
+ * keeps a copy of the data, like a sink that compares tokens. That copy must end up equal to the
+ * cache (SPEC C38).
  */
 import type { Change } from '../../engine/changes.js'
 import type { Fields } from '../../engine/base/values.js'
-import { goneBack, type Shown } from '../judges/going-back.js'
+import { regressionOf, type DeliveredState } from '../judges/going-back.js'
 import type { Model } from '../model.js'
 import type { Generations } from '../../engine/topology/generations.js'
 
-interface Row {
+interface CopiedRecord {
   readonly shard: number
   readonly token: string
   readonly state: string
 }
 
 export class Deliveries {
-  /** Per key, every state of its record that was handed out. */
+  /** For each key, every state of its record that was delivered. */
   readonly #states = new Map<string, Set<string>>()
   /** Per key, the delivery with the greatest token since the last reset of its shard. */
-  readonly #copy = new Map<string, Row>()
+  readonly #copy = new Map<string, CopiedRecord>()
   count = 0
   resets = 0
 
-  /** @param generations all that the cache may go through */
+  /** @param generations all splits and merges that the cache may go through */
   constructor (
     readonly place: string,
     readonly group: string,
     readonly generations?: Generations
   ) {}
 
-  /** @param shownIn the shard or parent in which the key was shown */
+  /** @param shownIn the shard or parent shard from which the key was delivered */
   #isIn (shard: number, key: string, shownIn: number): boolean {
     return shard === shownIn ||
       shard === this.generations?.shardAfter(this.generations.ageOf(shard), key)
@@ -41,9 +42,12 @@ export class Deliveries {
     this.#copy.clear()
   }
 
-  /** A consumer of the group begins, which knows nothing of the records shown to others. */
+  /**
+   * Starts a new consumer of the group, which knows nothing of what earlier consumers received.
+   * @returns a function that records one batch, and describes its first mistake or returns null
+   */
   begin (model: Model): (changes: readonly Change[], resets: readonly number[]) => string | null {
-    const versions = new Map<string, Shown & { readonly shard: number }>()
+    const versions = new Map<string, DeliveredState & { readonly shard: number }>()
     return (changes, resets) => {
       for (const shard of resets) {
         this.resets++
@@ -54,9 +58,9 @@ export class Deliveries {
       for (const change of changes) {
         const { key, shard, version, fields } = change
         const before = versions.get(key)
-        const meetsItsEnd = model.fields.unknownEnds.has(key) &&
+        const meetsUnknownDelete = model.fields.unknownDeletes.has(key) &&
           (change.deleted || Number(fields['n'] ?? 0) < Number(before?.fields['n'] ?? 0))
-        const back = before === undefined || meetsItsEnd ? null : goneBack(key, before, change)
+        const back = before === undefined || meetsUnknownDelete ? null : regressionOf(key, before, change)
         if (back !== null) return `group ${this.group} was shown ${key} in ${back}`
         versions.set(key, { shard, version, fields })
         const problem = model.judge(
@@ -81,7 +85,7 @@ export class Deliveries {
     else states.add(state)
   }
 
-  /** A final record that the group was never handed in one piece, or null. */
+  /** Describes a final record that was never delivered as a whole, or returns null. */
   missing (records: ReadonlyMap<string, Fields>): string | null {
     for (const [key, fields] of records) {
       if (this.#states.get(key)?.has(stateOf(fields)) !== true) {
@@ -93,7 +97,7 @@ export class Deliveries {
     return null
   }
 
-  /** A final record that the copy lacks or has in another state, or null. */
+  /** Describes a final record that the copy lacks or has in another state, or returns null. */
   stale (records: ReadonlyMap<string, Fields>, isExcused = (_key: string) => false): string | null {
     for (const [key, fields] of records) {
       const [final, state] = [stateOf(fields), this.#copy.get(key)?.state ?? 'nothing']
@@ -104,7 +108,7 @@ export class Deliveries {
     return null
   }
 
-  /** A record that is gone and that the copy still has, or null. */
+  /** Describes a deleted record that the copy still has, or returns null. */
   undeleted (
     records: ReadonlyMap<string, Fields>,
     isExcused = (_key: string) => false

@@ -1,7 +1,7 @@
 /**
- * Fields that have expired read as absent on every replica, at any time, by the time that the
- * replica's node takes its cluster to agree on (SPEC E23, T3). Once the world is healed they are
- * unset, so that consumers hear of their end (C10).
+ * Expired fields read as absent on every replica at any time, judged by the cluster time of the
+ * replica's node (SPEC E23, T3). Once the world is healed they are also unset, so that consumers
+ * learn of the expiry (C10).
  */
 import { hasExpired } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
@@ -30,7 +30,7 @@ export function checkExpired (
     const fields = heldShardOf(shards, key)?.get(key) ?? {}
     for (const [field, value] of Object.entries(fields)) {
       const source = ops.find(({ body }) => body.sets[field] === value)
-      // In the very millisecond in which a field expires it may read as there or as absent.
+      // In the millisecond in which a field expires, it may read as present or as absent.
       if (source?.body.expiresMs !== undefined && source.body.expiresMs <= now - 1) {
         throw new Violation(
           'what has expired reads as absent',
@@ -44,7 +44,8 @@ export function checkExpired (
 }
 
 /**
- * A record with fields that have expired, or soon will, and are not unset yet; or null.
+ * Describes a record with fields that have expired, or soon will, and are not unset yet. Returns
+ * null if there is none.
  */
 export function notYetUnset (machines: readonly NodeMachine[], cache: string): string | null {
   for (const { inside, name } of machines) {

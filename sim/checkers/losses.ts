@@ -1,22 +1,22 @@
 /**
- * No store is declared lost early (SPEC R22). Other checkers excuse what a node lacks once it has
- * told of a loss, so a loss that is told too soon would hide every fault behind it.
+ * No store is declared lost too early (SPEC R22). Other checks excuse missing data once a node has
+ * reported a loss, so a premature report would hide every bug behind it.
  *
- * It judges nodes in their first life that nobody stood in for: only time can make their stores
- * lost. Nodes tell each other of losses, so it is enough that any node missed the store for so
- * long.
+ * This covers only nodes in their first incarnation whose name no other process has used, because
+ * only a timeout can make their stores lost. Nodes pass losses on to each other, so it is enough
+ * that any one node missed the store for that long.
  */
 import type { Timing } from '../../engine/timing.js'
 import type { Machines } from '../world/machines.js'
 import { NodeMachine } from '../world/node-machine.js'
 import type { Host } from '../world/surroundings.js'
 
-/** Views are looked at only now and then: so much of a wait is seen for certain. */
+/** Membership views are only sampled, so only this share of a wait is certain to be observed. */
 const SEEN_SHARE = 0.5
 
 export class LossWatch {
   readonly #lostAfterMs: number
-  /** By the machine that missed a node, and the machine of that node. */
+  /** Keyed by the observing machine and the machine that is missing from its view. */
   readonly #missedMs = new Map<string, number>()
   /** By machine, the longest that any other one has missed it. */
   readonly #longestMs = new Map<string, number>()
@@ -25,7 +25,7 @@ export class LossWatch {
     this.#lostAfterMs = Math.min(timing.memoryLostAfterMs, timing.diskLostAfterMs)
   }
 
-  /** Notes which nodes of a cluster miss which, for the time since the last look. */
+  /** Adds the time since the last sample to each pair of nodes of which one misses the other. */
   look (all: readonly Host[], sinceLastMs: number): void {
     const nodes = all.filter(host => host instanceof NodeMachine)
     for (const { name, process, inside } of nodes) {
@@ -40,8 +40,8 @@ export class LossWatch {
     }
   }
 
-  /** @returns the first of these losses that came too soon, in words */
-  tooSoon (machines: Machines, lost: readonly string[]): string | undefined {
+  /** @returns a description of the first loss that was declared too early */
+  prematureLoss (machines: Machines, lost: readonly string[]): string | undefined {
     for (const name of lost) {
       if (machines.byName.get(name)?.life !== 1 || machines.doubled.has(name)) continue
       const ms = this.#longestMs.get(name) ?? 0

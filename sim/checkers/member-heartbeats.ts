@@ -1,6 +1,7 @@
 /**
- * Tells the periodic requests of group members from other messages. They go on in a cluster at
- * rest, as the heartbeats of nodes do, so the checks of rest leave them out (SPEC R5).
+ * Separates the periodic requests of consumer group members from other messages. Like the
+ * heartbeats of nodes they continue in an idle cluster, so the checks for idleness ignore them
+ * (SPEC R5).
  */
 import { Messenger } from '../../replication/messages/messenger.js'
 import type { SentMessage } from '../network/network.js'
@@ -35,13 +36,13 @@ export function watchMemberHeartbeats (): Undo {
   )
 }
 
-/** Call it for each message as it is sent. True for replies too. */
+/** Must be called for each message as it is sent. Also true for the replies. */
 export function isMemberHeartbeat ({ subject, replyTo = '' }: SentMessage): boolean {
   if (isSending) inboxes.add(replyTo)
   return inboxes.has(replyTo) || inboxes.has(subject)
 }
 
-/** How many of a process's requests without an answer are such. */
+/** Counts the unanswered requests of a process that are member heartbeats. */
 export function memberHeartbeatsOf (messenger: Messenger): number {
   return waiting.get(messenger) ?? 0
 }

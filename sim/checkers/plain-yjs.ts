@@ -1,7 +1,7 @@
 /**
- * Any Yjs document can read a shard (SPEC E7): a plain one that is given the shard in Yjs's own
- * format ends at the same state vector with the same live entries, and the way back gives the same
- * bytes. To be asked when a cluster is at rest.
+ * Any Yjs document can read a shard (SPEC E7). A plain Y.Doc that is given the shard in the Yjs
+ * format ends up with the same state vector and the same live entries, and converting back gives
+ * the same bytes.
  */
 import { sameVector } from '../../engine/base/state-vector.js'
 import { yjs } from '../../engine/yjs/load.js'
@@ -12,14 +12,14 @@ import { Violation } from '../violation.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { heldShards } from './shard-contents.js'
 
-/** Looks at each shard once: replicas that agree hold the same bytes. */
+/** Checks each distinct shard once, because replicas that agree hold the same bytes. */
 export function checkYjs (machines: readonly NodeMachine[], cache: string): void {
-  const looked = new Set<string>()
+  const checked = new Set<string>()
   for (const { name, inside, world: { limits } } of machines) {
     for (const shard of heldShards(inside?.replicas.get(cache)?.replicator.shards)) {
       const id = `${shard.shard} ${shard.digest}`
-      if (looked.has(id)) continue
-      looked.add(id)
+      if (checked.has(id)) continue
+      checked.add(id)
       const difference = differenceToYjs(shard, limits)
       if (difference === null) continue
       throw new Violation(
@@ -31,7 +31,7 @@ export function checkYjs (machines: readonly NodeMachine[], cache: string): void
 }
 
 export function differenceToYjs (shard: Shard, ofWorld: Limits): string | null {
-  // A shard may be larger than one update of a world with small limits.
+  // With small limits, a whole shard may exceed the maximum size of one update.
   const limits = { ...ofWorld, maxUpdateBytes: Infinity }
   const update = shard.encode()
   const inYjs = toYjsUpdate(update, limits)

@@ -1,23 +1,23 @@
 /**
- * At rest all ways to read agree, on every node and client. scan and getMany give the records that
- * the replicas hold. A query gives the records among them that meet its conditions, as checked by
- * hand (SPEC E20).
+ * At rest, all ways to read agree on every node and client. `scan` and `getMany` return the records
+ * that the replicas hold. A query returns those that meet its conditions, which are evaluated
+ * independently of the engine (SPEC E20).
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Where } from '../../engine/query/query.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Cache } from '../../node/cache/cache.js'
-import { strangersTo } from '../judges/matching.js'
+import { unmetCondition } from '../judges/matching.js'
 import type { Machine } from '../world/machine.js'
 import type { Scheduler } from '../world/scheduler.js'
 import { Violation } from '../violation.js'
 import { COUNTRIES } from '../workloads/fields/dated.js'
 
-/** So long may it take to read everything once, while no fault lasts. */
-const PATIENCE_MS = 20_000
+/** The time allowed for reading everything once, without faults. */
+const TIMEOUT_MS = 20_000
 const KEYS_AT_ONCE = 50
 
-/** The queries: by each index, by both, and for records that do not exist. */
+/** Queries by each index, by both, and for records that do not exist. */
 const QUERIES: readonly Where[] = [
   ...COUNTRIES.map(country => ({ country })),
   { price: { gte: 10, lt: 30 } },
@@ -45,12 +45,12 @@ export async function checkReads (
       ended = true
     })
   })
-  const deadlineMs = scheduler.nowMs + PATIENCE_MS
+  const deadlineMs = scheduler.nowMs + TIMEOUT_MS
   await scheduler.run(() => ended || scheduler.nowMs >= deadlineMs)
   if (!ended) {
     throw new Violation(
       'reads at rest are answered',
-      `${machine.name} still reads ${cacheName} after ${PATIENCE_MS} ms`
+      `${machine.name} still reads ${cacheName} after ${TIMEOUT_MS} ms`
     )
   }
   if (problem !== undefined) {
@@ -90,7 +90,7 @@ async function readAll (
     compare(
       `the query ${JSON.stringify(where)}`,
       found,
-      new Map([...records].filter(([, fields]) => strangersTo(fields, where) === null))
+      new Map([...records].filter(([, fields]) => unmetCondition(fields, where) === null))
     )
   }
 }

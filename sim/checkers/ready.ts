@@ -1,26 +1,25 @@
 /**
- * A node that says that it is ready has everything of each placement group that it should hold
- * (SPEC R24): it is past fetching them, and has each record that every holder had and that was
- * never deleted.
+ * A node that reports ready has all data of each placement group that it should hold (SPEC R24). It
+ * has finished fetching, and has each record that was on every replica and was never deleted.
  */
 import { isEverywhere, replicasOf, type HeldRecord } from './replicas.js'
-import { NO_FLOOR } from '../../engine/garbage/floor.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { NO_HORIZON } from '../../engine/garbage/floor.js'
+import { isInSync } from '../../replication/membership/phase-names.js'
 import { describe } from '../model.js'
 import type { NodeMachine } from '../world/node-machine.js'
-import type { Host, Surroundings } from '../world/surroundings.js'
+import type { Host, Environment } from '../world/surroundings.js'
 import { heldShardOf } from './shard-contents.js'
 
-const INVARIANT = 'a node that is ready has all that it should hold'
+const READY_INVARIANT = 'a node that is ready has all that it should hold'
 
-export function checkReady (world: Surroundings, machine: NodeMachine): void {
+export function checkReady (world: Environment, machine: NodeMachine): void {
   const { inside, nodeName, cluster, name } = machine
   for (const [cache, { replicator }] of inside?.replicas ?? []) {
     const { held, shards, topology } = replicator
     for (const group of held.all) {
-      if (!held.owners(group).includes(nodeName) || isProven(held.phase(group))) continue
+      if (!held.owners(group).includes(nodeName) || isInSync(held.phase(group))) continue
       world.fail(
-        INVARIANT,
+        READY_INVARIANT,
         `${name} said so while group ${group} is ${held.phase(group) ?? 'dropped'}`
       )
     }
@@ -30,7 +29,7 @@ export function checkReady (world: Surroundings, machine: NodeMachine): void {
       if (!isOwner || heldShardOf(shards, op.key)?.get(op.key) !== undefined) continue
       if (!world.model.isGuaranteed(op) || world.isBegunAnew(cluster, cache, op)) continue
       world.fail(
-        INVARIANT,
+        READY_INVARIANT,
         `${name} said so and lacks ${op.key}: ${describe(op)}`
       )
     }
@@ -38,12 +37,12 @@ export function checkReady (world: Surroundings, machine: NodeMachine): void {
 }
 
 /**
- * A node has fetched a placement group: it has what all other holders have known for a while (SPEC
- * R20), the records that stay and the deletes that ended an epoch.
- * @returns the first record that it lacks, in words
+ * Checks a node that has just fetched a placement group. It must have what all other replicas have
+ * known for a while (SPEC R20): the permanent records, and the deletes that ended an epoch.
+ * @returns a description of the first record that it lacks
  */
-export function lackAfterFetch (
-  world: Surroundings,
+export function missingAfterFetch (
+  world: Environment,
   host: Host,
   cache: string,
   group: number
@@ -55,15 +54,16 @@ export function lackAfterFetch (
   const place = `${cluster}/${cache}`
   const others = world.hostsOf(cluster).filter(other => other !== host)
   const isKnown = (replica: HeldRecord): boolean => replica.isKnown
-  // A node of a new cluster knows nothing of an older one, until that is back and merges with it.
+  // A node that started a new cluster knows nothing of the old one until that returns and the two
+  // merge.
   const { anewSinceMs = 0 } = host
   const kept = world.model.kept(place).filter(({ ackedMs = 0 }) => ackedMs >= anewSinceMs)
   const keys = [...kept.map(({ key }) => key),
     ...anewSinceMs > 0 ? [] : world.model.fields.ended(place)]
   for (const key of keys) {
     const shard = topology.shardOf(key)
-    // A delete that was dropped here may stand elsewhere: nothing is lacking.
-    if (topology.groupOf(shard) !== group || shards.floor(shard) !== NO_FLOOR) continue
+    // A tombstone that was purged here may still exist elsewhere, and that is not missing data.
+    if (topology.groupOf(shard) !== group || shards.horizon(shard) !== NO_HORIZON) continue
     if (replicasOf([host], cache, key).every(isKnown)) continue
     if (!isEverywhere(replicasOf(others, cache, key), isKnown)) continue
     return `${name} fetched group ${group} of ${place} without ${key}`
@@ -72,12 +72,13 @@ export function lackAfterFetch (
 }
 
 /**
- * The same by the messages of a world in which each arrives and is answered: nothing is missing
- * that another holder was heard to have published.
- * @param wasLeaving whether the group was proven all along: batches may wait for a cold shard then
+ * Checks a completed fetch by batch numbers, in a world where every message arrives and is
+ * answered: the node lacks no batch that it knows another replica to have published.
+ * @param wasLeaving whether the group was in sync all along, in which case batches may be waiting
+ *   for a cold shard
  */
-export function checkHeard (
-  world: Surroundings,
+export function checkPublishedBatches (
+  world: Environment,
   { inside, cluster, name }: Host,
   cache: string,
   group: number,

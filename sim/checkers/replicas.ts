@@ -1,37 +1,41 @@
 /**
- * The replicas of a record as they are now, and which of them would answer for it (SPEC R18).
+ * The current replicas of a record, and which of them would answer reads of it (SPEC R18).
  *
- * No later reader may miss a write that every holder had but those that are still fetching: one of
- * these has it before it answers (SPEC R20). It is not enough that those have it which would answer
- * now. A holder that was cut off may go on without what the others take meanwhile (SPEC R19).
+ * If every replica has a write, apart from those that are still fetching, no later reader may miss
+ * it: a fetching replica gets it before it answers (SPEC R20). It is not enough that the replicas
+ * which would answer now have the write, because a replica that was cut off may continue without
+ * what the others accept meanwhile (SPEC R19).
  */
 import type { Fields } from '../../engine/base/values.js'
 import { heldShardOf } from './shard-contents.js'
 import type { Inside } from '../../node/inside.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { isInSync } from '../../replication/membership/phase-names.js'
 
 export interface HeldRecord {
-  /** Undefined: it has none. */
+  /** Undefined if the replica has no such record. */
   readonly fields: Fields | undefined
-  /** Whether it has one, or knows that there was one. */
+  /** Whether the replica has the record or its tombstone. */
   readonly isKnown: boolean
-  /** Whether it knows that there was one, which was deleted. */
+  /** Whether the replica has a tombstone for the record. */
   readonly isDeleted: boolean
-  /** Whether it answers reads of the record, and says that it has none. */
+  /** Whether the replica answers reads of the record, including with "not found". */
   readonly answers: boolean
-  /** Whether it takes operations. One that is giving the placement group up does not (SPEC R7). */
+  /**
+   * Whether the replica accepts operations. It does not while it hands the placement group over
+   * (SPEC R7).
+   */
   readonly operates: boolean
-  /** Whether it is still to become whole for the first time. */
+  /** Whether the replica is still in its initial sync. */
   readonly isFetching: boolean
 }
 
 /** Whether `isSo` holds for every replica that is past its first fetch; false for none. */
 export function isEverywhere (
   replicas: readonly HeldRecord[],
-  isSo: (replica: HeldRecord) => boolean
+  predicate: (replica: HeldRecord) => boolean
 ): boolean {
   const whole = replicas.filter(({ isFetching }) => !isFetching)
-  return whole.length > 0 && whole.every(isSo)
+  return whole.length > 0 && whole.every(predicate)
 }
 
 /** The record on each host that holds its placement group. */
@@ -54,8 +58,8 @@ export function replicasOf (
       fields,
       isKnown,
       isDeleted: isKnown && fields === undefined,
-      answers: isProven(phase),
-      operates: isProven(phase) && !replicator.held.isParting(group),
+      answers: isInSync(phase),
+      operates: isInSync(phase) && !replicator.held.isParting(group),
       isFetching: phase === 'syncing'
     }]
   })

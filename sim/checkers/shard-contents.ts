@@ -1,34 +1,34 @@
 /**
- * The shards of a replica with their records, for checkers that compare contents: a cold shard is
- * read back, because one that was left out would pass for an empty one (SPEC S5).
+ * Gives checkers the shards of a replica with their records. A cold shard is read back from the
+ * disk, because skipping it would make it look empty (SPEC S5).
  */
 import { Shard } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { ColdShard } from '../../storage/residency/residency.js'
 import { digest64 } from '../../engine/base/hash.js'
-import { NO_FLOOR, encodeFloor, marksOf } from '../../engine/garbage/floor.js'
-import { BURIAL_FORM } from '../../engine/log/premise.js'
-import type { FoldedShard } from '../../engine/blocks/fold.js'
+import { NO_HORIZON, encodeHorizon, horizonBoundsOf } from '../../engine/garbage/floor.js'
+import { PURGE_FORM } from '../../engine/log/premise.js'
+import type { CompactedShard } from '../../engine/blocks/fold.js'
 import type { Limits } from '../../engine/limits.js'
 import type { SimDisk, WrittenShard } from '../world/disk.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
-import { decodeSnapshot, floorWithBlocks, isPage } from '../../engine/blocks/snapshot.js'
+import { decodeSnapshot, horizonWithBlocks, isPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 
 interface WatchedDisk {
   readonly disk: SimDisk
-  /** The shards that were made of it last. */
-  readonly made: Map<number, { readonly found: Shard, readonly floorDigest: string }>
-  /** The last fold of each shard: that of a cold one may not be on the disk yet. */
-  readonly folded: Map<number, FoldedShard>
+  /** The shards that were last rebuilt from this disk. */
+  readonly made: Map<number, { readonly found: Shard, readonly horizonDigest: string }>
+  /** The last compaction of each shard. That of a cold shard may not be on the disk yet. */
+  readonly folded: Map<number, CompactedShard>
 }
 
 const disks = new WeakMap<ShardSet, WatchedDisk>()
 
 export function noteDisk (shards: ShardSet, disk: SimDisk): void {
   if (disks.has(shards)) return
-  const folded = new Map<number, FoldedShard>()
+  const folded = new Map<number, CompactedShard>()
   disks.set(shards, { disk, made: new Map(), folded })
   if (!(shards instanceof SpillingShardSet)) return
   const { persister } = shards.cold.context
@@ -44,26 +44,29 @@ export function noteDisk (shards: ShardSet, disk: SimDisk): void {
   }
 }
 
-/** For a shard whose contents may have changed behind its state vector. */
+/**
+ * Drops the cached copy of a shard whose contents may have changed although its state vector has
+ * not.
+ */
 export function forgetContents (shards: ShardSet, shard: number): void {
   disks.get(shards)?.made.delete(shard)
 }
 
-/** Apart from the node: a look of a checker hydrates nothing. */
-function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: ColdShard): Shard {
+/** Rebuilds a cold shard outside the node, because a checker must not hydrate anything. */
+function fromDisk (shards: SpillingShardSet, { shard, horizon, stateVector }: ColdShard): Shard {
   const { limits, clock, persister } = shards.cold.context
   const { disk, made, folded } = disks.get(shards) ?? {}
   if (disk === undefined) throw new Error('the disk of a node is not known')
   const last = made?.get(shard)
-  const floorDigest = digest64(encodeFloor({ ...NO_FLOOR, ...marksOf(floor) }))
-  if (last?.floorDigest === floorDigest && sameVector(last.found.stateVector, stateVector)) {
+  const horizonDigest = digest64(encodeHorizon({ ...NO_HORIZON, ...horizonBoundsOf(horizon) }))
+  if (last?.horizonDigest === horizonDigest && sameVector(last.found.stateVector, stateVector)) {
     return last.found
   }
   const unstored = persister.isReplacing(shard) ? folded?.get(shard) : undefined
   const blobs = unstored === undefined ? disk.written(shard) : { ...unstored, shard, deltas: [] }
   const deltas = [...blobs.deltas, ...persister.unstoredDeltas(shard)]
   const found = shardOfBlobs({ ...blobs, deltas }, limits, () => clock.now()).shard
-  made?.set(shard, { found, floorDigest })
+  made?.set(shard, { found, horizonDigest })
   return found
 }
 
@@ -90,9 +93,9 @@ export function shardOfBlobs (
   blocks.forEach((block, index) => {
     if (head !== null && !isPage(head, index)) merge(decodeBlock(block).update)
   })
-  shard.restoreFloor(head ? floorWithBlocks(head, blocks) : NO_FLOOR)
+  shard.restoreHorizon(head ? horizonWithBlocks(head, blocks) : NO_HORIZON)
   for (const delta of deltas) {
-    if (delta[0] === BURIAL_FORM) shard.repeatBurial(delta)
+    if (delta[0] === PURGE_FORM) shard.repeatPurge(delta)
     else merge(delta)
   }
   return { shard, isWhole }
@@ -113,7 +116,10 @@ export function heldShardOf (shards: ShardSet, key: string): Shard | undefined {
   return shards.lineage.sourcesOf(place).length > 0 ? undefined : heldShard(shards, place)
 }
 
-/** One shard, or the first source of an unborn one; undefined when nothing was written here. */
+/**
+ * Returns a shard or, if it is not materialized yet, its first source. Returns undefined if nothing
+ * was written here.
+ */
 export function heldShard (shards: ShardSet, asked: number): Shard | undefined {
   const shard = shards.lineage.sourcesOf(asked)[0]?.[0] ?? asked
   const residency = shards.at(shard)

@@ -1,7 +1,7 @@
 /**
- * Finds the records of which a disk has the only stored copy, at the moment when it is destroyed.
- * Only writes to these may be lost with it (SPEC K13). The disks themselves are read, so the
- * verdict does not rest on what any node believes about its replicas.
+ * Finds the records of which a disk has the only stored copy at the moment when it is destroyed.
+ * Only writes to these records may be lost with it (SPEC K13). The disks themselves are read, so
+ * the result does not depend on what any node believes about its replicas.
  */
 import type { Limits } from '../../engine/limits.js'
 import { entriesOf } from '../../engine/record/record.js'
@@ -9,9 +9,9 @@ import type { SimDisk } from '../world/disk.js'
 import { shardOfBlobs } from './shard-contents.js'
 
 /**
- * @param others the disks that stay
- * @returns the keys with an entry that none of the others has seen. Undefined if the disk cannot be
- *   read to its end, as in the middle of a split: any record may be lost then
+ * @param others the disks that survive
+ * @returns the keys with an entry that no other disk has seen. Undefined if the disk cannot be read
+ *   completely, as in the middle of a split, in which case any record may be lost
  */
 export function soleKeys (
   disk: SimDisk,

@@ -1,13 +1,14 @@
 /**
- * A store's share of a shard follows the live records, not the writes there were (SPEC S3): a
- * snapshot, deltas of at most its size or 8 KiB, and the last flush; and the snapshot is worth its
- * bytes. To be asked when a cluster is at rest, with nothing on its way to the disk.
+ * The stored size of a shard follows its live records, not the number of writes (SPEC S3). A shard
+ * has a snapshot, a delta log that is bounded by the size of that snapshot or by a minimum, and the
+ * last flush. The snapshot must not be bloated either. No commit may be in flight during this
+ * check.
  */
 import type { Limits } from '../../engine/limits.js'
 import { Shard } from '../../engine/shard.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
-import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
-import { decodeSnapshot, firstLateBlock, floorWithBlocks,
+import { compactWhole, type CompactedShard } from '../../engine/blocks/fold.js'
+import { decodeSnapshot, firstLateBlock, horizonWithBlocks,
   isPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
@@ -15,14 +16,14 @@ import type { NodeMachine } from '../world/node-machine.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { Violation } from '../violation.js'
 
-/** A fold sends no message, so a cluster that is quiet may still be at it. */
+/** A compaction sends no messages, so a quiet cluster may still be compacting. */
 export function isStoring ({ inside }: NodeMachine): boolean {
   return [...inside?.replicas.values() ?? []].some(({ replicator, unstoredBytes }) =>
-    replicator.shards.isFolding || unstoredBytes > 0
+    replicator.shards.isCompacting || unstoredBytes > 0
   )
 }
 
-/** That of a broken transfer puts a fold off for intervals.brokenTransferMs (SPEC R31). */
+/** The journal of a broken transfer delays compaction for intervals.brokenTransferMs (SPEC R31). */
 export function hasOpenJournal ({ inside }: NodeMachine): boolean {
   return [...inside?.replicas.values() ?? []].some(({ replicator: { shards } }) =>
     [...shards.topology.allGroups()].flatMap(group => shards.topology.shardsOf(group))
@@ -74,27 +75,29 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
   }
 }
 
-function sizeOf ({ snapshot, blocks }: FoldedShard): number {
+function sizeOf ({ snapshot, blocks }: CompactedShard): number {
   return blocks.reduce((sum, { length }) => sum + length, snapshot.length)
 }
 
 /**
- * A new shard with all that the blocks have; null unless they are what their snapshot says.
- * @param mayBeCold whether it may be of a cold fold, whose late blocks count as new (SPEC S24)
+ * Builds a new shard from the blocks of a compaction. Returns null if they do not match their
+ * snapshot.
+ * @param mayBeCold whether the shard may have been compacted while cold, in which case the entries
+ *   of late blocks are counted as new (SPEC S24)
  */
-export function unfolded (
-  folded: FoldedShard,
+export function shardOfCompaction (
+  folded: CompactedShard,
   limits: Limits,
   now = 0,
   mayBeCold = false
 ): Shard | null {
-  const unheard = { onDelta: () => {}, onEvent: () => {} }
+  const noListeners = { onDelta: () => {}, onEvent: () => {} }
   const shard = new Shard({
     limits,
     shard: 0,
     incarnation: 2 ** 32 - 1,
     now: () => now,
-    ...unheard
+    ...noListeners
   })
   const snapshot = decodeSnapshot(folded.snapshot, limits)
   if (snapshot === null) return null
@@ -102,7 +105,7 @@ export function unfolded (
     if (isPage(snapshot, index)) continue
     if (shard.merge(decodeBlock(block).update, true).outcome === 'refused') return null
   }
-  shard.restoreFloor(floorWithBlocks(snapshot, folded.blocks))
+  shard.restoreHorizon(horizonWithBlocks(snapshot, folded.blocks))
   const { facts, checksums } = snapshot
   const areBounds = mayBeCold && !facts.isExact && checksums.length > firstLateBlock(snapshot)
   const surpluses = [facts.liveEntries - shard.liveEntries, facts.keys - shard.index.size]
@@ -111,21 +114,21 @@ export function unfolded (
   return isSame ? shard : null
 }
 
-/** A snapshot that is read into an empty shard and written again holds live entries only. */
+/** Compares the size of a snapshot with that of a rewritten copy, which has only live entries. */
 function checkSnapshot (
   where: string,
-  folded: FoldedShard,
+  folded: CompactedShard,
   limits: Limits,
   mayBeCold: boolean
 ): void {
-  const shard = unfolded(folded, limits, 0, mayBeCold)
+  const shard = shardOfCompaction(folded, limits, 0, mayBeCold)
   if (shard === null) {
     throw new Violation(
       'a store follows the live records',
       `${where} has a snapshot that cannot be read, or blocks that do not add up to it`
     )
   }
-  const slim = sizeOf(foldWhole(shard, limits))
+  const slim = sizeOf(compactWhole(shard, limits))
   if (sizeOf(folded) > slim * 2 + limits.minStoredDeltaBytes) {
     throw new Violation(
       'a store follows the live records',

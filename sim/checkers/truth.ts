@@ -3,14 +3,14 @@
  * wins, deleted records stay deleted, and nothing crosses from one cache or cluster into another.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { graveOf } from '../../engine/garbage/floor.js'
+import { purgedVersionOf } from '../../engine/garbage/floor.js'
 import { Entry } from '../../engine/record/entry.js'
 import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
 import type { Shard } from '../../engine/shard.js'
 import { RecordTable } from '../../engine/table/record-table.js'
 import { describe, type Model, type Op } from '../model.js'
-import { all } from '../mutants/mutant.js'
+import { undoAll } from '../mutants/mutant.js'
 import { patch, type Undo } from '../patch.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
@@ -19,7 +19,8 @@ import { shiftedId } from '../../engine/split/shifting.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
 /**
- * Judges every record that a node holds of a cache. `final` also asks whether records are missing.
+ * Checks the final records of a cache against the model, including those that are missing, and
+ * returns them.
  */
 export function finalRecords (
   model: Model,
@@ -49,33 +50,34 @@ export function finalRecords (
 }
 
 /**
- * At any time, every record that a node holds is made of writes to it.
- * @param right the states that need no further look, to which it adds
+ * Checks that every record on a node consists of writes to that record. This holds at any time.
+ * @param passed the shard states that have passed already; this call adds to it
  */
 export function checkOrigins (
   model: Model,
   place: string,
   machine: NodeMachine,
   cache: string,
-  right: Set<string>
+  passed: Set<string>
 ): void {
   for (const shard of heldShards(machine.inside?.replicas.get(cache)?.replicator.shards)) {
-    // The digest knows nothing of what is pending.
+    // The digest does not cover pending entries.
     const state = shard.pendingEntries > 0 ? null : `${place} ${shard.shard} ${shard.digest}`
-    if (state !== null && right.has(state)) continue
+    if (state !== null && passed.has(state)) continue
     for (const [key, head] of shard.index) {
       const problem = model.judge(place, key, fieldsOf(head), false)
       if (problem !== null) {
         throw new Violation('what is held was written there', `${machine.name}: ${problem}`)
       }
     }
-    if (state !== null) right.add(state)
+    if (state !== null) passed.add(state)
   }
 }
 
 /**
- * SPEC R8, K6: a write that is reported done is held by as many replicas as its write concern says,
- * and by their disks if it asks for them, or they had it and crashed since.
+ * Checks an acknowledged write (SPEC R8, K6). As many replicas as its write concern requires must
+ * have it, on disk if it asks for that. A machine that has lost its data since the write was
+ * submitted counts as well.
  */
 export function checkAcknowledged (
   model: Model,
@@ -88,9 +90,10 @@ export function checkAcknowledged (
     machines.filter(machine => holds(model, op, machine, shows)).map(({ name }) => name)
   )
   for (const machine of goneSince(op.submittedMs)) holding.add(machine)
-  // Only now: asking for a state vector flushes the shard, and the run would end here otherwise.
+  // This comes last, because reading a state vector flushes the shard. It is only reached if the
+  // run would otherwise fail.
   for (const machine of machines) {
-    if (holding.size < op.needed && holds(model, op, machine, hasBeaten)) holding.add(machine.name)
+    if (holding.size < op.needed && holds(model, op, machine, hasSuperseded)) holding.add(machine.name)
   }
   if (holding.size < op.needed) {
     throw new Violation(
@@ -102,7 +105,7 @@ export function checkAcknowledged (
   }
 }
 
-/** A field of a write as its holder logged it. */
+/** A field of a write as its replica logged it. */
 interface Logged extends Pick<Entry, 'incarnation' | 'clock' | 'version' | 'stamp'> {
   readonly field: string
 }
@@ -110,8 +113,8 @@ interface Logged extends Pick<Entry, 'incarnation' | 'clock' | 'version' | 'stam
 const LOGGED = new WeakMap<Op, Logged[]>()
 
 /**
- * Notes the dots of the fields that stand at their holder when they are logged, until it is undone.
- * An entry that has lost everywhere leaves no other trace than its dot in the state vectors.
+ * Records the dots of all fields that are live at their replica when they are logged, until it is
+ * undone. An entry that has lost everywhere leaves no trace except its dot in the state vectors.
  */
 export function watchLogging (model: Model): Undo {
   const note = ({ key, incarnation, clock, version, stamp, fields }: Entry): void => {
@@ -121,7 +124,7 @@ export function watchLogging (model: Model): Undo {
       LOGGED.set(op, [...LOGGED.get(op) ?? [], { field, incarnation, clock, version, stamp }])
     }
   }
-  return all(
+  return undoAll(
     patch(
       Entry.prototype,
       'setDot',
@@ -151,9 +154,9 @@ function holds (model: Model, op: Op, machine: NodeMachine, has: typeof shows): 
   const at = replicator.topology.shardOf(op.key)
   const shard = heldShardOf(replicator.shards, op.key)
   if (shard === undefined) return false
-  // A tombstone was dropped, so all replicas had it.
-  if ((op.fields ?? [undefined]).every(name => graveOf(shard.floor, op.key, name) >= 0)) return true
-  // In memory a node has nothing more durable.
+  // The tombstone was purged, so all replicas had it.
+  if ((op.fields ?? [undefined]).every(name => purgedVersionOf(shard.horizon, op.key, name) >= 0)) return true
+  // A node that runs in memory has no disk to check.
   const asksDisk = op.concern !== 'buffered' && !machine.isInMemory
   const isOnDisk = asksDisk && [at, ...replicator.topology.ancestorsOf(at)]
     .some(number => machine.disk(cache).names(number, op.key))
@@ -163,7 +166,7 @@ function holds (model: Model, op: Op, machine: NodeMachine, has: typeof shows): 
 /** Whether the shard shows the write, or a later one. */
 function shows (model: Model, op: Op, shard: Shard, _: Topology): boolean {
   for (const entry of entriesOf(shard.index.get(op.key))) {
-    // A delete does not tell which write it was; the final check finds out.
+    // A tombstone does not identify its write. The final check covers this case.
     if (entry.clears) return true
     for (const [field, value] of Object.entries(entry.fields)) {
       if (op.fields?.includes(field) === false) continue
@@ -174,17 +177,18 @@ function shows (model: Model, op: Op, shard: Shard, _: Topology): boolean {
 }
 
 /**
- * Whether the shard has merged the write, or a later one that may have travelled for it (SPEC K12),
- * and that lost there to an entry which is dated no earlier. The holder of the write had lacked
- * that entry (SPEC T2, R27). The final check finds out whether the write was allowed to lose.
+ * Whether the shard has merged the write, and it lost there to an entry with an equal or later
+ * timestamp. A later write that may have been sent in its place counts too (SPEC K12). This happens
+ * if the replica that took the write lacked that entry (SPEC T2, R27). The final check decides
+ * whether the write was allowed to lose.
  */
-function hasBeaten (
+function hasSuperseded (
   model: Model,
   op: Op,
   shard: Shard,
   { history, generations }: Topology
 ): boolean {
-  // The dot was noted before the merges that came after it.
+  // Shard merges shift incarnation ids, and the dot may have been recorded before any of them.
   const shifts = [0, ...history.split('').map((_, age) => {
     const since = (from: number) =>
       generations.shiftOf(generations.shardAfter(from, op.key), op.key)
@@ -196,13 +200,13 @@ function hasBeaten (
     .flatMap(it => shifts.map(shift => ({ ...it, incarnation: shiftedId(it.incarnation, shift) })))
     .some(logged =>
       op.fields?.includes(logged.field) === true &&
-      entries.some(entry => beats(entry, logged)) &&
+      entries.some(entry => winsOver(entry, logged)) &&
       (shard.known.get(logged.incarnation) ?? 0) > logged.clock
     )
 }
 
-/** The dates are compared here: the comparisons of an entry may have a planted bug. */
-function beats (entry: Entry, { field, incarnation, clock, version, stamp }: Logged): boolean {
+/** Compares the timestamps itself, because the comparisons of Entry may have a planted bug. */
+function winsOver (entry: Entry, { field, incarnation, clock, version, stamp }: Logged): boolean {
   if (entry.incarnation === incarnation && entry.clock === clock) return false
   return entry.shape.has(field) && (entry.version - version || entry.stamp - stamp) >= 0
 }

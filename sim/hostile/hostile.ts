@@ -4,7 +4,7 @@
  * refused; one with a valid checksum must do no harm.
  */
 import { decodeCbor } from '../../engine/bytes/cbor.js'
-import { decodeBeat } from '../../replication/membership/beats/compact-beat.js'
+import { decodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
 import { decodePart } from '../../replication/messages/envelope.js'
 import type { Coverage } from '../run/coverage.js'
 import { forge, kindOfSubject } from './forgeries.js'
@@ -13,40 +13,39 @@ import type { SimRandom } from '../random.js'
 
 const MAX_RECORDED = 400
 
-/** A message that was overheard. */
-type Overheard = Pick<SentMessage, 'subject' | 'bytes'> & Partial<Pick<SentMessage, 'replyTo'>>
-/** The network that is spoken to. */
-type Victim = Pick<SimNetwork, 'inject' | 'limits' | 'maxMessageBytes'>
+type RecordedMessage = Pick<SentMessage, 'subject' | 'bytes'> & Partial<Pick<SentMessage, 'replyTo'>>
+/** The network into which messages are injected. */
+type TargetNetwork = Pick<SimNetwork, 'inject' | 'limits' | 'maxMessageBytes'>
 
 export class HostileMessages {
   readonly #random: SimRandom
-  readonly #recorded: Overheard[] = []
+  readonly #recorded: RecordedMessage[] = []
   readonly #coverage: Pick<Coverage, 'hit'>
   /** Incarnations of real processes. */
-  readonly #lives: number[] = []
+  readonly #incarnations: number[] = []
   #count = 0
 
-  /** @param isDown whether the node of a cluster that has this name does not run */
+  /** @param isDown whether the named node of a cluster is not running */
   constructor (
     random: SimRandom,
     coverage: Pick<Coverage, 'hit'>,
-    readonly network: () => Victim,
+    readonly network: () => TargetNetwork,
     readonly isDown: (cluster: string, node: string) => boolean = () => false
   ) {
     this.#random = random
     this.#coverage = coverage
   }
 
-  /** A process with this id was heard of. */
+  /** Records the incarnation of a real process. */
   met (incarnation: number): void {
-    this.#lives.push(incarnation)
+    this.#incarnations.push(incarnation)
   }
 
   /**
-   * Remembers some of the messages that pass by. Replies are left out: their subjects are known
-   * only to the process that waits.
+   * Samples the messages on the network. Replies are skipped, because only the waiting process
+   * knows their subjects.
    */
-  record (message: Overheard): void {
+  record (message: RecordedMessage): void {
     if (message.subject.startsWith('_INBOX')) return
     if (this.#recorded.length < MAX_RECORDED) this.#recorded.push(message)
     else if (this.#random.chance(0.2)) this.#recorded[this.#count++ % MAX_RECORDED] = message
@@ -98,18 +97,19 @@ export class HostileMessages {
     const kind = random.pick(['d', 'd', 'hb', 'ack', 'ae', 'q', 'n'])
     const samples = this.#recorded.filter(({ subject }) => kindOfSubject(subject) === kind)
     if (samples.length === 0) return
-    // Few heartbeats are whole, and their forgeries are the ones that are believed.
+    // Prefer full heartbeats: they are rare, and only their forgeries are accepted.
     const { limits } = this.network()
     const whole = kind === 'hb' && random.chance(0.7)
       ? samples.filter(({ subject, bytes }) => {
         const { parts, content } = decodePart(bytes, subject, limits)
-        return parts === 1 && decodeBeat(decodeCbor(content), limits)?.since === 0
+        return parts === 1 && decodeHeartbeat(decodeCbor(content), limits)?.since === 0
       })
       : []
     const sample = random.pick(whole.length > 0 ? whole : samples)
-    const forgery = forge(random, sample, this.#lives, this.network())
+    const forgery = forge(random, sample, this.#incarnations, this.network())
     const [, cluster = '', , sender = ''] = sample.subject.split('.')
-    // A forged heartbeat says that a real store holds nothing. Only its node can put that right.
+    // A forged heartbeat says that a real store holds nothing. Only its node can correct that, so
+    // the node must be running.
     if (forgery === undefined || (kind === 'hb' && this.isDown(cluster, sender))) return
     this.#coverage.hit(`forged ${kind}`)
     const replyTo = '_INBOX_nobody.1'

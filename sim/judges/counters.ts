@@ -1,45 +1,44 @@
 /**
- * Judges counters (SPEC E15, R11): a counter reads as the sum of the increments certain to survive
- * and of any subset of those that may have counted. Where nothing is uncertain that leaves one
- * number.
+ * The oracle for counters (SPEC E15, R11). A counter equals the sum of all guaranteed increments
+ * plus any subset of the uncertain ones. If none is uncertain, only one value is right.
  */
-import { describe, strangers, type FieldOp, type Judge } from './field-op.js'
+import { describe, unknownFieldIn, type FieldOp, type FieldOracle } from './field-op.js'
 
-const FIELDS = ['n', 'm']
+const COUNTER_FIELDS = ['n', 'm']
 
-export const judgeCounters: Judge<'counter'> = (fields, { ops, sure }) => {
-  for (const field of FIELDS) {
+export const checkCounters: FieldOracle<'counter'> = (fields, { ops, sure }) => {
+  for (const field of COUNTER_FIELDS) {
     const increments = ops.filter(({ body }) => body.field === field)
-    const problem = outOfReach(
+    const problem = checkCounterRange(
       fields[field] ?? 0,
       increments.map(op => ({ op, by: op.body.by, sure: sure.has(op) }))
     )
     if (problem !== null) return `counter ${field} ${problem}`
   }
-  return strangers(fields, FIELDS)
+  return unknownFieldIn(fields, COUNTER_FIELDS)
 }
 
 /**
- * Judges a counter of one writer, which awaits each increment and deletes the counter now and then:
- * increments the delete had seen are gone, later ones count (SPEC E18). A holder on another node
- * may take an increment without having seen the delete.
+ * Checks a counter with a single writer, which awaits each increment and occasionally deletes the
+ * counter. Increments that the delete had seen are gone, and later ones count (SPEC E18). A replica
+ * on another node may accept an increment without having seen the delete.
  */
-export const judgeOwnCounter: Judge<'own'> = (fields, { ops, sure }) => {
+export const checkOwnCounter: FieldOracle<'own'> = (fields, { ops, sure }) => {
   const exact = ops.every(op => op.body.seen && (sure.has(op) || op.outcome === 'unchanged'))
   const counted = exact
     ? ops.slice(
       ops.findLastIndex(({ body, outcome }) => body.resets && outcome !== 'unchanged') + 1
     )
     : ops
-  const problem = outOfReach(
+  const problem = checkCounterRange(
     fields['n'] ?? 0,
     counted.map(op => ({ op, by: op.body.by, sure: exact && sure.has(op) }))
   )
-  return problem === null ? strangers(fields, ['n']) : `counter n ${problem}`
+  return problem === null ? unknownFieldIn(fields, ['n']) : `counter n ${problem}`
 }
 
-/** The mistake in a counter, by what each increment may have added, or null. */
-export function outOfReach (
+/** Describes how a counter is outside the range that its increments allow, or returns null. */
+export function checkCounterRange (
   value: unknown,
   increments: ReadonlyArray<{ readonly op: FieldOp, readonly by: number, readonly sure: boolean }>
 ): string | null {

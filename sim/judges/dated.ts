@@ -1,24 +1,24 @@
 /**
- * Judges records of registers with event times, where puts, replacements, unsets and deletes meet
- * and some puts expire (SPEC E3, E23). Each field shows a possible write, and no write that is
- * certain to survive comes after that one. At the end, fields that had to expire are gone.
+ * The oracle for registers with event times, under puts, replacements, unsets, deletes and expiry
+ * (SPEC E3, E23). Each field shows a possible write, and no guaranteed write is later than that
+ * one. At the end, fields that had to expire are gone.
  */
 import type { Value } from '../../engine/base/values.js'
-import { describe, strangers, type Dated, type Evidence, type FieldOp,
-  type Judge } from './field-op.js'
+import { describe, unknownFieldIn, type TimedWrite, type Evidence, type FieldOp,
+  type FieldOracle } from './field-op.js'
 
-export const judgeDated: Judge<'dated'> = (fields, evidence) => {
+export const checkTimedWrites: FieldOracle<'dated'> = (fields, evidence) => {
   const { ops } = evidence
   const names = [...new Set(ops.flatMap(({ body }) => Object.keys(body.sets)))]
   const possible = ops.filter(({ outcome }) => outcome !== 'unchanged')
   for (const field of names) {
-    const problem = judgeField(field, fields[field], possible, evidence)
+    const problem = checkTimedField(field, fields[field], possible, evidence)
     if (problem !== null) return `${field} ${problem}`
   }
-  return strangers(fields, names)
+  return unknownFieldIn(fields, names)
 }
 
-function judgeField (
+function checkTimedField (
   field: string,
   shown: Value | undefined,
   possible: ReadonlyArray<FieldOp<'dated'>>,
@@ -46,7 +46,7 @@ function judgeField (
   return `shows an older write than ${describe(missed)}: that of ${describe(source)}`
 }
 
-function leavesNothing (body: Dated, field: string, endsEarly: boolean): boolean {
+function leavesNothing (body: TimedWrite, field: string, endsEarly: boolean): boolean {
   return !Object.hasOwn(body.sets, field) || body.ends === 'soon' ||
     (endsEarly && body.ends === 'late')
 }

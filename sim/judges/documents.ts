@@ -1,14 +1,15 @@
 /**
- * Judges documents (SPEC E34). Each edit enters its id in a map, and puts a word into a text.
+ * The oracle for documents (SPEC E34). Each edit adds its id to a map, and inserts a word into a
+ * text.
  *
- * - An edit that is certain to survive shows, unless it built on one that was lost.
- * - A word shows exactly if its edit does, and no edit that shows has deleted it.
- * - Nothing of a deleted generation shows.
+ * - A guaranteed edit is visible, unless it built on one that was lost.
+ * - A word is visible exactly if its edit is, and no visible edit has deleted it.
+ * - Nothing of a deleted generation is visible.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { describe, strangers, type Judge } from './field-op.js'
+import { describe, unknownFieldIn, type FieldOracle } from './field-op.js'
 
-export const FIELD = 'page'
+export const DOCUMENT_FIELD = 'page'
 export const WORDS = /\((\d+)_*\)/g
 
 export function wordOf (id: number, padding: number): string {
@@ -17,19 +18,19 @@ export function wordOf (id: number, padding: number): string {
 
 /** The ids of the edits that a record shows, and its text. */
 export function contentOf (fields: Fields): { edits: Set<number>, text: string } {
-  const { log = {}, text = '' } = (fields[FIELD] ?? {}) as { log?: object, text?: string }
+  const { log = {}, text = '' } = (fields[DOCUMENT_FIELD] ?? {}) as { log?: object, text?: string }
   return { edits: new Set(Object.keys(log).map(Number)), text }
 }
 
-export const judgeDocuments: Judge<'document'> = (fields, { ops, sure, final }) => {
+export const checkDocuments: FieldOracle<'document'> = (fields, { ops, sure, final }) => {
   const { edits, text } = contentOf(fields)
   const possible = new Set(ops.filter(op => op.outcome !== 'unchanged').map(({ id }) => id))
   const words = [...text.matchAll(WORDS)].map(([, id]) => Number(id))
-  const stranger = [...edits, ...words].find(id => !possible.has(id))
-  if (stranger !== undefined) return `shows edit ${stranger}, which was refused or never made`
+  const unknown = [...edits, ...words].find(id => !possible.has(id))
+  if (unknown !== undefined) return `shows edit ${unknown}, which was refused or never made`
   if (text.replace(WORDS, '') !== '') return 'has a broken word'
   if (new Set(words).size < words.length) return 'has a word twice'
-  if (!final) return strangers(fields, [FIELD])
+  if (!final) return unknownFieldIn(fields, [DOCUMENT_FIELD])
 
   const deletion = ops.find(({ id, body }) => body.action === 'delete' && possible.has(id))
   if (deletion !== undefined && !sure.has(deletion)) return null
@@ -45,5 +46,5 @@ export const judgeDocuments: Judge<'document'> = (fields, { ops, sure, final }) 
     const mayBeDeleted = removals.some(({ id }) => possible.has(id))
     if (!edits.has(op.id) || (!isShown && !mayBeDeleted)) return `lacks ${describe(op)}`
   }
-  return strangers(fields, [FIELD])
+  return unknownFieldIn(fields, [DOCUMENT_FIELD])
 }

@@ -1,19 +1,20 @@
 /**
- * Compares replicas by their canonical encodings (SPEC E2). Each replica drops tombstones and
- * retires lives in its own time, so after a long run few have the same bytes. There are two ways:
+ * Compares replicas by their canonical encodings (SPEC E2). Each replica purges tombstones and
+ * retires incarnations on its own schedule, so after a long run few have the same bytes. There are
+ * therefore two comparisons:
  *
- *   as they are   where floors and state vectors are equal
- *   collected     where they have seen the same: copies that have dropped all that can be dropped
+ *   asItIs      the shards themselves, if their GC horizons and state vectors are equal
+ *   collected   fully garbage-collected copies, if the replicas have seen the same entries
  */
 import { digest64 } from '../../engine/base/hash.js'
 import { digestOf } from '../../engine/base/state-vector.js'
-import { encodeFloor, marksOf, NO_FLOOR } from '../../engine/garbage/floor.js'
+import { encodeHorizon, horizonBoundsOf, NO_HORIZON } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { Shard } from '../../engine/shard.js'
 
-/** Digests. Two replicas of the same `premise` have the same `bytes`. */
+/** Two digests. Replicas with equal `dependency` must also have equal `bytes`. */
 interface EncodingDigest {
-  readonly premise: string
+  readonly dependency: string
   readonly bytes: string
 }
 
@@ -23,7 +24,7 @@ export interface ShardEncodings {
   readonly collected: EncodingDigest
 }
 
-/** Numbers of pairs of replicas. */
+/** How many pairs of replicas there are, and how many were compared in each way. */
 export interface ComparedPairs {
   all: number
   asItIs: number
@@ -33,14 +34,14 @@ export interface ComparedPairs {
 const END_OF_TIME = Number.MAX_SAFE_INTEGER
 
 export function encodingsOf (original: Shard): ShardEncodings {
-  const { shard, floor, stateVector, known } = original
+  const { shard, horizon, stateVector, known } = original
   const update = original.encode()
-  const premise = `${digest64(encodeFloor({ ...NO_FLOOR, ...marksOf(floor) }))} ${
+  const dependency = `${digest64(encodeHorizon({ ...NO_HORIZON, ...horizonBoundsOf(horizon) }))} ${
     digestOf(stateVector)
   }`
-  const asItIs = { premise, bytes: digest64(update) }
+  const asItIs = { dependency, bytes: digest64(update) }
   let incarnation = 1
-  while (known.has(incarnation)) incarnation++ // a shard refuses entries of its own life
+  while (known.has(incarnation)) incarnation++ // a shard rejects entries of its own incarnation
   let now = 0
   const ignore = (): void => {}
   const copy = new Shard({
@@ -58,10 +59,10 @@ export function encodingsOf (original: Shard): ShardEncodings {
   now = END_OF_TIME
   copy.collect({ stable: known, before: END_OF_TIME, forcedBefore: 0 })
   copy.retire(known, new Set())
-  return { shard, asItIs, collected: { premise: digestOf(known), bytes: digest64(copy.encode()) } }
+  return { shard, asItIs, collected: { dependency: digestOf(known), bytes: digest64(copy.encode()) } }
 }
 
-/** @returns the replicas that differ, in words, and how many could have */
+/** @returns descriptions of the replicas that differ, and the numbers of compared pairs */
 export function compareEncodings (byNode: ReadonlyMap<string, readonly ShardEncodings[]>) {
   const shards = [...byNode.values()].flat().map(({ shard }) => shard)
   const pairs: ComparedPairs = {
@@ -73,9 +74,9 @@ export function compareEncodings (byNode: ReadonlyMap<string, readonly ShardEnco
   for (const way of ['asItIs', 'collected'] as const) {
     const firsts = new Map<string, { readonly node: string, readonly bytes: string }>()
     for (const [node, encodings] of byNode) {
-      for (const { shard, [way]: { premise, bytes } } of encodings) {
-        const first = firsts.get(`${shard} ${premise}`)
-        if (first === undefined) firsts.set(`${shard} ${premise}`, { node, bytes })
+      for (const { shard, [way]: { dependency, bytes } } of encodings) {
+        const first = firsts.get(`${shard} ${dependency}`)
+        if (first === undefined) firsts.set(`${shard} ${dependency}`, { node, bytes })
         else {
           pairs[way]++
           if (first.bytes !== bytes) {

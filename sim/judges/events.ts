@@ -1,14 +1,14 @@
 /**
- * Judges records that are fed from a log of events (SPEC E9, E15 to E18). Only the times of the
- * events decide: a delete ends what is dated before it, and each event counts once, however often
- * and in whichever order it was sent. Where every event is certain, that leaves one record.
+ * The oracle for records that are fed from an event log (SPEC E9, E15 to E18). Only event times
+ * decide. A delete cancels all events with an earlier time, and each event counts once, however
+ * often and in whichever order it was sent. If every event is guaranteed, only one record is right.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { strangers, type Judge, type LoggedEvent } from './field-op.js'
+import { unknownFieldIn, type FieldOracle, type LoggedEvent } from './field-op.js'
 
 const ELEMENTS = [0, 1, 2]
 
-interface Outcome extends LoggedEvent {
+interface EventOutcome extends LoggedEvent {
   readonly isSure: boolean
 }
 
@@ -16,7 +16,7 @@ export function elementOf ({ value }: LoggedEvent): number {
   return value % ELEMENTS.length
 }
 
-export const judgeEvents: Judge<'events'> = (fields, { ops, sure }) => {
+export const checkEvents: FieldOracle<'events'> = (fields, { ops, sure }) => {
   const possible = ops.filter(({ outcome }) => outcome !== 'unchanged')
   const log = [...Map.groupBy(possible, ({ body }) => body.offset).values()].flatMap(sent =>
     sent.slice(0, 1).map(({ body }) => ({ ...body, isSure: sent.some(op => sure.has(op)) }))
@@ -26,14 +26,14 @@ export const judgeEvents: Judge<'events'> = (fields, { ops, sure }) => {
   const problems = [least, ...deletes.map(({ atMs }) => atMs).filter(atMs => atMs > least)]
     .map(deletedAt => problemOf(fields, log.filter(({ atMs }) => atMs >= deletedAt)))
   return problems.includes(null)
-    ? strangers(fields, ['n', 'max', 'tags'])
+    ? unknownFieldIn(fields, ['n', 'max', 'tags'])
     : `${problems[0]}, after the delete at ${least}`
 }
 
-/** @param log the events that no delete has ended */
-function problemOf ({ n = 0, max = 0, tags = [] }: Fields, log: readonly Outcome[]): string | null {
+/** @param log the events that no delete has cancelled */
+function problemOf ({ n = 0, max = 0, tags = [] }: Fields, log: readonly EventOutcome[]): string | null {
   const of = (wanted: LoggedEvent['action']) => log.filter(({ action }) => action === wanted)
-  const sumOf = (some: Outcome[]): number => some.reduce((sum, { value }) => sum + value, 0)
+  const sumOf = (some: EventOutcome[]): number => some.reduce((sum, { value }) => sum + value, 0)
   const [least, most] = [sumOf(of('increment').filter(it => it.isSure)), sumOf(of('increment'))]
   if (!(Number(n) >= least && Number(n) <= most)) return `n must be from ${least} to ${most}`
   const raises = of('raise')

@@ -1,13 +1,13 @@
 /**
- * Judges a maximum and a minimum (SPEC E17): each reads as a value that was submitted, at least as
- * good as the best that is certain to survive.
+ * The oracle for maxima and minima (SPEC E17). Each reads as a submitted value that is at least as
+ * extreme as every guaranteed one.
  */
-import { describe, strangers, type Judge } from './field-op.js'
+import { describe, unknownFieldIn, type FieldOracle } from './field-op.js'
 
-const FIELDS = ['max', 'min'] as const
+const EXTREME_FIELDS = ['max', 'min'] as const
 
-export const judgeExtremes: Judge<'bound'> = (fields, { ops, sure }) => {
-  for (const field of FIELDS) {
+export const checkExtremes: FieldOracle<'bound'> = (fields, { ops, sure }) => {
+  for (const field of EXTREME_FIELDS) {
     const better = (a: number, b: number): boolean => field === 'max' ? a > b : a < b
     const shown = fields[field]
     const submitted = ops.filter(({ body, outcome }) =>
@@ -21,5 +21,5 @@ export const judgeExtremes: Judge<'bound'> = (fields, { ops, sure }) => {
     )
     if (missed !== undefined) return `${field} lacks ${describe(missed)}`
   }
-  return strangers(fields, FIELDS)
+  return unknownFieldIn(fields, EXTREME_FIELDS)
 }

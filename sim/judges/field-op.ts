@@ -1,19 +1,15 @@
-/**
- * One operation on a field that is more than a register of the usual workloads, and the answer its
- * writer got. Each kind of key has operations of its own, and a judge that knows how its records
- * may read. The kind is part of the key, so that any record that shows up anywhere finds its judge.
- */
+/** An operation on a typed field, with the outcome that its writer saw. */
 import type { Element } from '../../engine/fields/set.js'
 import type { Fields, Value } from '../../engine/base/values.js'
-import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { describeConcern, type WriteConcern } from '../../replication/deltas/write-concern.js'
 
 export interface Increment {
   readonly field: string
   readonly by: number
 }
 /**
- * `resets` deletes the record. `seen`: taken by the replica of the writer's own node, which had
- * seen all that went before.
+ * `resets` means that the operation deletes the counter. `seen` means that the replica on the
+ * writer's own node took it, which had seen all earlier operations.
  */
 export interface OwnIncrement {
   readonly by: number
@@ -21,8 +17,8 @@ export interface OwnIncrement {
   readonly seen: boolean
 }
 /**
- * `seen`: the replica of the node that sent it took it, and no other; of a removal also that it had
- * seen the add.
+ * `seen` means that only the replica on the sending node took the operation. For a removal it also
+ * means that this replica had seen the add.
  */
 export interface ElementChange {
   readonly add: boolean
@@ -38,20 +34,23 @@ export interface Sequenced {
   readonly sequence: number
   readonly value: Value | undefined
 }
-/** Registers with event times: `order` follows from these. */
-export interface Dated {
+/** A write to registers with an event time, from which `order` is derived. */
+export interface TimedWrite {
   readonly order: number
   readonly sets: Fields
   readonly unsets: readonly string[]
   /** The write replaces or deletes the whole record. */
   readonly clears: boolean
-  /** 'soon': the fields read as absent by the end of the run; 'late': they do not. */
+  /** 'soon' if the fields expire before the run ends, 'late' if they expire after it. */
   readonly ends?: 'soon' | 'late'
   readonly expiresMs?: number
 }
 
-/** One of: adds to counter `n`, deletes the record, adds an element to `tags` or removes it. */
-export interface Ended {
+/**
+ * Does one of these: adds to the counter `n`, deletes the record, or adds or removes an element of
+ * `tags`.
+ */
+export interface AfterDeleteOp {
   readonly by?: number
   readonly ends?: boolean
   readonly adds?: string
@@ -66,7 +65,7 @@ export interface LoggedEvent {
   readonly value: number
 }
 
-/** An edit notes the ids of the edits that it found, and of those whose words it deletes. */
+/** An edit lists the ids of the edits that it saw, and of those whose words it deletes. */
 export interface DocumentChange {
   readonly action: 'edit' | 'delete' | 'outdated'
   saw: readonly number[]
@@ -79,8 +78,8 @@ export interface Bodies {
   set: ElementChange
   bound: Bound
   sequenced: Sequenced
-  dated: Dated
-  ended: Ended
+  dated: TimedWrite
+  ended: AfterDeleteOp
   events: LoggedEvent
   document: DocumentChange
 }
@@ -96,7 +95,7 @@ export interface FieldOp<K extends FieldKey = FieldKey> {
   /** Replicas that must hold it before it is acknowledged. */
   needed: number
   readonly submittedMs: number
-  /** When the writer was told that the operation took effect. */
+  /** When the operation was acknowledged to the writer. */
   ackedMs: number | undefined
   /** When the writer got any answer. */
   endedMs: number | undefined
@@ -104,21 +103,21 @@ export interface FieldOp<K extends FieldKey = FieldKey> {
   error?: string
 }
 
-/** The facts a judge goes by. */
+/** The input of an oracle. */
 export interface Evidence<K extends FieldKey> {
   readonly ops: ReadonlyArray<FieldOp<K>>
-  /** Certain to survive. */
+  /** The guaranteed operations, which are certain to survive. */
   readonly sure: ReadonlySet<FieldOp<K>>
-  /** Whether an operation was certain to survive all that happened until then. */
+  /** Whether an operation was guaranteed, counting only the losses up to that time. */
   readonly wasSure: (op: FieldOp<K>, untilMs: number) => boolean
-  /** Nothing is on its way any more. */
+  /** Whether no message is in flight any more. */
   readonly final: boolean
-  /** Also fields that do not end within the run may have ended. */
+  /** Whether even fields with a TTL beyond the end of the run may have expired. */
   readonly endsEarly: boolean
 }
 
-/** @returns the mistake in the record as it is seen now, or null */
-export type Judge<K extends FieldKey> = (fields: Fields, evidence: Evidence<K>) => string | null
+/** @returns a description of what is wrong with the record, or null */
+export type FieldOracle<K extends FieldKey> = (fields: Fields, evidence: Evidence<K>) => string | null
 
 export function keyOf (cluster: string, cache: string, kind: FieldKey, name: string): string {
   return `${cluster}.${cache}.t.${kind}.${name}`
@@ -129,16 +128,16 @@ export function kindOfKey (key: string): FieldKey | undefined {
 }
 
 export function describe (op: FieldOp): string {
-  const told = op.ackedMs === undefined ? op.outcome : `acked at ${op.ackedMs.toFixed(1)}`
+  const outcome = op.ackedMs === undefined ? op.outcome : `acked at ${op.ackedMs.toFixed(1)}`
   return `operation ${op.id} ${JSON.stringify(op.body)} (concern ${
-    textOf(op.concern)
-  }, submitted at ${op.submittedMs.toFixed(1)}, ${told}${
+    describeConcern(op.concern)
+  }, submitted at ${op.submittedMs.toFixed(1)}, ${outcome}${
     op.error === undefined ? '' : `: ${op.error}`
   })`
 }
 
-/** The mistake of a record that shows a field which was never written, or null. */
-export function strangers (fields: Fields, known: readonly string[]): string | null {
-  const stranger = Object.keys(fields).find(field => !known.includes(field))
-  return stranger === undefined ? null : `field ${stranger} was never written`
+/** Describes a field of the record that was never written, or returns null. */
+export function unknownFieldIn (fields: Fields, known: readonly string[]): string | null {
+  const unknown = Object.keys(fields).find(field => !known.includes(field))
+  return unknown === undefined ? null : `field ${unknown} was never written`
 }

@@ -1,20 +1,20 @@
 /**
- * Whether a reader was shown an older state of a record than before (SPEC C2). Versions tell it of
- * registers, and not of claims: of two maxima the greater one stands even if it was written
- * earlier, and the record then shows its older version. Maxima, minima and sequence numbers tell by
- * themselves; of counters and sets nothing can be told.
+ * Detects that a reader received an older state of a record than before (SPEC C2). Versions show
+ * this for registers, but not for typed fields: the greater of two maxima wins even if it was
+ * written earlier, and the record then has the older version. Maxima, minima and sequence numbers
+ * are compared by value. Counters and sets cannot be checked.
  */
 import type { Fields } from '../../engine/base/values.js'
 import { contentOf } from './documents.js'
 import { kindOfKey } from './field-op.js'
 
-export interface Shown {
+export interface DeliveredState {
   readonly version: number
   readonly fields: Fields
 }
 
-/** @returns the value that went back, in words, or null */
-export function goneBack (key: string, before: Shown, now: Shown): string | null {
+/** @returns a description of the value that went back, or null */
+export function regressionOf (key: string, before: DeliveredState, now: DeliveredState): string | null {
   switch (kindOfKey(key)) {
     case 'counter':
     case 'events':
@@ -41,7 +41,10 @@ export function goneBack (key: string, before: Shown, now: Shown): string | null
   }
 }
 
-/** Undefined where the field was unset: the number of the patch that unset it cannot be seen. */
+/**
+ * Returns undefined if the field was unset, because the sequence number of that patch is not
+ * visible.
+ */
 function sequenceOf ({ price }: Fields): number | undefined {
   return typeof price === 'string' ? Number(price.split(' ')[1]) : undefined
 }

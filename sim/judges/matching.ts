@@ -1,12 +1,12 @@
-/**
- * Checks the few conditions that the simulation asks for by hand, since the engine's own check is
- * under test.
- */
 import type { Where } from '../../engine/query/query.js'
 import type { Fields } from '../../engine/base/values.js'
 
-/** The first condition a record does not meet, or null. */
-export function strangersTo (fields: Fields, where: Where): string | null {
+/**
+ * Describes the first query condition that a record does not meet, or returns null. It evaluates
+ * the few conditions that the workloads use by itself, because the engine's evaluation is under
+ * test.
+ */
+export function unmetCondition (fields: Fields, where: Where): string | null {
   for (const [field, condition] of Object.entries(where)) {
     const value = fields[field]
     if (typeof condition !== 'object' || condition === null) {

@@ -4,56 +4,59 @@
  * passes on all keys of these kinds.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { judgeCounters, judgeOwnCounter } from './counters.js'
-import { judgeDated } from './dated.js'
-import { judgeDocuments } from './documents.js'
-import { judgeEnded } from './ended.js'
-import { judgeEvents } from './events.js'
-import { judgeExtremes } from './extremes.js'
-import { kindOfKey, type Bodies, type FieldKey, type FieldOp, type Judge } from './field-op.js'
-import { judgeSequenced } from './sequenced.js'
-import { judgeSets } from './sets.js'
+import { checkCounters, checkOwnCounter } from './counters.js'
+import { checkTimedWrites } from './dated.js'
+import { checkDocuments } from './documents.js'
+import { checkAfterDelete } from './ended.js'
+import { checkEvents } from './events.js'
+import { checkExtremes } from './extremes.js'
+import { kindOfKey, type Bodies, type FieldKey, type FieldOp, type FieldOracle } from './field-op.js'
+import { checkSequenced } from './sequenced.js'
+import { checkSets } from './sets.js'
 
-const JUDGES: { readonly [K in FieldKey]: Judge<K> } = {
-  counter: judgeCounters,
-  own: judgeOwnCounter,
-  set: judgeSets,
-  bound: judgeExtremes,
-  sequenced: judgeSequenced,
-  dated: judgeDated,
-  ended: judgeEnded,
-  events: judgeEvents,
-  document: judgeDocuments
+const ORACLES: { readonly [K in FieldKey]: FieldOracle<K> } = {
+  counter: checkCounters,
+  own: checkOwnCounter,
+  set: checkSets,
+  bound: checkExtremes,
+  sequenced: checkSequenced,
+  dated: checkTimedWrites,
+  ended: checkAfterDelete,
+  events: checkEvents,
+  document: checkDocuments
 }
 
 /**
- * Says of an operation whether it was acknowledged and is certain to survive. With `untilMs`, later
- * losses do not count.
+ * Whether an operation was acknowledged and is certain to survive. Losses after `untilMs` do not
+ * count.
  */
-export type Certain = (
+export type IsGuaranteed = (
   op: Pick<FieldOp, 'place' | 'key' | 'concern' | 'needed' | 'submittedMs' | 'ackedMs' | 'outcome'>,
   untilMs?: number
 ) => boolean
 
 export class FieldsModel {
   readonly ops: FieldOp[] = []
-  /** Where a node was alone while its clock was far ahead: what lasts may have ended there. */
+  /**
+   * The caches in which a node ran alone with its clock far ahead, so that long TTLs may have
+   * expired.
+   */
   readonly endsEarly = new Set<string>()
   readonly #byKey = new Map<string, Map<string, FieldOp[]>>()
   readonly #ended = new Map<string, readonly string[]>()
   /**
-   * Records whose end a new cluster did not know of. When it meets the old one, they lack their
-   * increments until these are taken again (SPEC E18); without elements they read as deleted.
+   * Records whose delete was unknown to a newly started cluster. When that cluster meets the old
+   * one, they lack its increments until these are reapplied (SPEC E18). If they have no elements,
+   * they read as deleted meanwhile.
    */
-  readonly unknownEnds = new Set<string>()
-  readonly #isGuaranteed: Certain
+  readonly unknownDeletes = new Set<string>()
+  readonly #isGuaranteed: IsGuaranteed
   /**
-   * Per place and key the record that was judged last, and found right: most records have not
-   * changed since.
+   * The last record that passed, by place and key. Most records do not change between two checks.
    */
-  readonly #judged = new Map<string, string>()
+  readonly #lastPassed = new Map<string, string>()
 
-  constructor (isGuaranteed: Certain) {
+  constructor (isGuaranteed: IsGuaranteed) {
     this.#isGuaranteed = isGuaranteed
   }
 
@@ -73,7 +76,7 @@ export class FieldsModel {
     return full
   }
 
-  /** Takes an operation as it was, with its outcome. */
+  /** Adds a complete operation, including its outcome. */
   add (op: FieldOp): void {
     this.ops.push(op)
     let keys = this.#byKey.get(op.place)
@@ -91,14 +94,19 @@ export class FieldsModel {
     return (this.#byKey.get(place)?.get(key) ?? []) as Array<FieldOp<K>>
   }
 
-  /** Notes that every holder knows of the end of this record: operations go on with it. */
+  /**
+   * Notes that every replica knows of the delete of this record, so operations on it can resume.
+   */
   end (place: string, key: string): void {
     this.#ended.set(place, [...this.ended(place), key])
   }
-  /** A node begins a new cluster: it takes operations without knowing of the ends so far. */
-  beginsAnew (cluster: string): void {
+  /**
+   * Notes that a node starts a new cluster, which accepts operations without knowing of the deletes
+   * so far.
+   */
+  noteNewCluster (cluster: string): void {
     for (const [place, keys] of this.#ended) {
-      if (place.startsWith(`${cluster}/`)) { for (const key of keys) this.unknownEnds.add(key) }
+      if (place.startsWith(`${cluster}/`)) { for (const key of keys) this.unknownDeletes.add(key) }
     }
   }
   ended (place: string): readonly string[] {
@@ -109,26 +117,27 @@ export class FieldsModel {
     return this.ops.filter(op => this.#isGuaranteed(op)).length
   }
 
-  /** The records that no reader can have taken for ended. */
+  /** Returns the records that no reader can have seen as expired too early. */
   lasting (place: string, records: ReadonlyMap<string, Fields>): ReadonlyMap<string, Fields> {
     if (!this.endsEarly.has(place)) return records
     return new Map([...records].filter(([key]) => kindOfKey(key) !== 'dated'))
   }
 
   /**
-   * The mistake in a record as it is seen now, or null. `final`: no message is under way any more.
+   * Describes what is wrong with a record, or returns null.
+   * @param final whether no message is in flight any more
    */
   judge (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
     const ops = this.of(place, key)
-    const judge = JUDGES[kindOfKey(key) as FieldKey] as Judge<FieldKey> | undefined
-    if (ops.length === 0 || judge === undefined) {
+    const oracle = ORACLES[kindOfKey(key) as FieldKey] as FieldOracle<FieldKey> | undefined
+    if (ops.length === 0 || oracle === undefined) {
       return `${place} has a key ${key} that was never written there`
     }
     const id = `${place} ${key}`
     const seen = JSON.stringify(fields ?? null)
-    if (!final && this.#judged.get(id) === seen) return null
+    if (!final && this.#lastPassed.get(id) === seen) return null
     const sure = new Set(final ? ops.filter(op => this.#isGuaranteed(op)) : [])
-    const problem = judge(fields ?? {}, {
+    const problem = oracle(fields ?? {}, {
       ops,
       sure,
       wasSure: this.#isGuaranteed,
@@ -136,7 +145,7 @@ export class FieldsModel {
       endsEarly: this.endsEarly.has(place)
     })
     if (problem !== null) return `${key}: ${problem}; it reads as ${seen.slice(0, 200)}`
-    this.#judged.set(id, seen)
+    this.#lastPassed.set(id, seen)
     return null
   }
 }

@@ -1,44 +1,47 @@
 /**
- * Judges sets (SPEC E16). A removal takes the adds that its holder had seen. Little can be promised
- * of a removal that any holder may have taken, or several holders. These two things are:
+ * The oracle for sets (SPEC E16). A removal cancels the adds that its replica had seen. Little can
+ * be promised if any replica, or several, may have taken the removal. Two things do hold:
  *
- *   an add certain to survive is there, unless a removal was tried that may have seen it
- *   an element whose only add was seen by a removal certain to survive is gone, however many
- *   holders took the add
+ * - A guaranteed add is present, unless a removal was attempted that may have seen it.
+ * - An element is gone if a guaranteed removal saw its only add, however many replicas took that
+ *   add.
  *
- * A removal that ended before the add began, and that only one replica was ever asked for, cannot
- * have seen it.
+ * A removal cannot have seen an add if it finished before the add began and was sent to only one
+ * replica.
  */
 import type { Element } from '../../engine/fields/set.js'
-import { describe, strangers, type FieldOp, type Judge } from './field-op.js'
+import { describe, unknownFieldIn, type FieldOp, type FieldOracle } from './field-op.js'
 
-const FIELD = 'tags'
+const SET_FIELD = 'tags'
 
-export const judgeSets: Judge<'set'> = (fields, { ops, sure, final }) => {
-  const held = fields[FIELD] ?? []
-  if (!Array.isArray(held) || held.length === 0 && FIELD in fields) return 'is no set'
+export const checkSets: FieldOracle<'set'> = (fields, { ops, sure, final }) => {
+  const held = fields[SET_FIELD] ?? []
+  if (!Array.isArray(held) || held.length === 0 && SET_FIELD in fields) return 'is no set'
   if (new Set(held).size !== held.length) return 'holds an element twice'
   const byElement = operationsByElement(ops)
-  const stranger = (held as Element[]).find(element =>
+  const unknown = (held as Element[]).find(element =>
     byElement.get(element)?.some(op => op.body.add && mayCount(op)) !== true
   )
-  if (stranger !== undefined) return `holds ${String(stranger)}, which was never added`
+  if (unknown !== undefined) return `holds ${String(unknown)}, which was never added`
   if (final) {
     for (const [element, changes] of byElement) {
-      const problem = judgeElement(held.includes(element), changes.filter(mayCount), sure)
+      const problem = checkElement(held.includes(element), changes.filter(mayCount), sure)
       if (problem !== null) return `element ${String(element)} ${problem}`
     }
   }
-  return strangers(fields, [FIELD])
+  return unknownFieldIn(fields, [SET_FIELD])
 }
 
 interface ElementIndex {
   readonly byElement: Map<Element, Array<FieldOp<'set'>>>
-  /** How many of the operations are in it. */
+  /** How many operations have been indexed. */
   count: number
 }
 
-/** By the operations of a record, which only grow: a set is judged each time that it is seen. */
+/**
+ * Keyed by the operation list of a record, which only grows. The index is kept because a set is
+ * checked each time it is seen.
+ */
 const INDEXES = new WeakMap<object, ElementIndex>()
 
 function operationsByElement (ops: ReadonlyArray<FieldOp<'set'>>): ElementIndex['byElement'] {
@@ -58,7 +61,7 @@ function mayCount ({ outcome }: FieldOp<'set'>): boolean {
   return outcome !== 'unchanged'
 }
 
-function judgeElement (
+function checkElement (
   isHeld: boolean,
   changes: ReadonlyArray<FieldOp<'set'>>,
   sure: ReadonlySet<FieldOp<'set'>>

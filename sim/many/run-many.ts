@@ -1,13 +1,13 @@
 /**
- * Runs many seeds, as many at a time as there are processors, shrinks what fails, and asks at the
- * end whether every path of repair was really taken.
+ * Runs many seeds in parallel, shrinks a failure, and finally checks that every repair path was
+ * taken.
  */
 import { planOf } from '../plan/swarm.js'
 import { Coverage } from '../run/coverage.js'
 import { report } from '../run/report.js'
 import { runPlan } from '../run/run-seed.js'
 import { shrink } from '../run/shrink.js'
-import { inLanes, SeedPool } from './seed-pool.js'
+import { forEachConcurrently, SeedPool } from './seed-pool.js'
 
 export interface ManyOptions {
   readonly seeds: number
@@ -15,20 +15,20 @@ export interface ManyOptions {
   readonly safetyMs: number
   /** Go on after a failure, without shrinking. */
   readonly keepGoing: boolean
-  /** Whether faults of a failing run are left out as long as it still fails. */
+  /** Whether to remove faults from a failing run for as long as it still fails. */
   readonly shrinks: boolean
   readonly coverage: boolean
   /** How many seeds run at a time. */
   readonly jobs: number
 }
 
-/** One seed of so many runs twice. */
+/** Every seed that is a multiple of this runs twice, to check determinism. */
 const REPEAT_EVERY = 50
-/** From so many seeds on, a path of repair that was never taken is a failure. */
+/** With at least this many seeds, a repair path that was never taken is a failure. */
 const SEEDS_FOR_COVERAGE = 200
 const PROGRESS_EVERY_MS = 10_000
 
-/** @returns whether everything held */
+/** @returns whether all seeds passed */
 export async function runMany (
   { seeds, from, safetyMs, keepGoing, shrinks, coverage: showCoverage, jobs }: ManyOptions
 ): Promise<boolean> {
@@ -75,7 +75,7 @@ export async function runMany (
     }
   }
   try {
-    await inLanes(pool.size, wanted(), one)
+    await forEachConcurrently(pool.size, wanted(), one)
   } finally {
     pool.close()
   }
@@ -90,7 +90,9 @@ export async function runMany (
   return failures.length === 0
 }
 
-/** Runs a failed seed again, here, and reports as few of its faults as are enough to fail. */
+/**
+ * Reruns a failed seed in this process, and reports a small set of faults that still makes it fail.
+ */
 async function explain (seed: number, safetyMs: number, shrinks: boolean): Promise<void> {
   const all = planOf(seed, safetyMs)
   const result = await runPlan(all)

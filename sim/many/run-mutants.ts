@@ -1,10 +1,7 @@
-/**
- * Runs every mutant over seeds until the simulation finds it, and names the mutants it did not
- * find.
- */
+/** Runs seeds with each mutant until one of them fails, and lists the mutants that survive. */
 import type { Mutant } from '../mutants/mutant.js'
 import { MUTANTS } from '../mutants/mutants.js'
-import { inLanes, SeedPool } from './seed-pool.js'
+import { forEachConcurrently, SeedPool } from './seed-pool.js'
 
 export interface MutantsOptions {
   /** The seed to begin with. Default: that of each mutant. */
@@ -16,7 +13,10 @@ export interface MutantsOptions {
   readonly jobs: number
 }
 
-/** @returns whether each was found within its number of seeds, by seeds that pass without it */
+/**
+ * @returns whether each mutant was found within its number of seeds, by a seed that passes without
+ *   it
+ */
 export async function runMutants (
   { from: first, safetyMs, names, jobs }: MutantsOptions
 ): Promise<boolean> {
@@ -56,7 +56,7 @@ export async function runMutants (
     console.log(`SURVIVED ${name.padEnd(28)} ${seeds} seeds (${took()}): ${breaks}`)
   }
   try {
-    await inLanes(pool.size, chosen, find)
+    await forEachConcurrently(pool.size, chosen, find)
   } finally {
     pool.close()
   }

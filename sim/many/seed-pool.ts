@@ -7,8 +7,8 @@ import { fileURLToPath } from 'node:url'
 import type { SeedOutcome, SeedTask } from './seed-task.js'
 
 /**
- * Each process has one processor, which the helper threads of a collector would only take from the
- * others. A seed makes much garbage that dies young, and runs code that rested for several seeds.
+ * Each process has one processor, so GC helper threads would only slow down the other processes. A
+ * seed creates much short-lived garbage, and runs code that was unused for several seeds.
  */
 const V8_FLAGS = ['--single-threaded-gc', '--min-semi-space-size=128', '--max-semi-space-size=128',
   '--no-flush-bytecode', '--always-sparkplug']
@@ -19,14 +19,17 @@ export class SeedPool {
   #waiting: Array<(worker: ChildProcess) => void> = []
 
   constructor (readonly size: number) {
-    // Source or compiled, as this file is.
+    // Works both for the TypeScript source and for the compiled file.
     const file = fileURLToPath(import.meta.url.replace('seed-pool', 'seed-process'))
     const execArgv = [...process.execArgv, ...V8_FLAGS]
     this.#all = Array.from({ length: size }, () => fork(file, { execArgv }))
     this.#idle = [...this.#all]
   }
 
-  /** Waits for a process that is free. @throws Error when it ends without an answer */
+  /**
+   * Runs a task in the next free process.
+   * @throws Error if the process exits without an answer
+   */
   async run (task: SeedTask): Promise<SeedOutcome> {
     const worker = this.#idle.pop() ??
       await new Promise<ChildProcess>(resolve => this.#waiting.push(resolve))
@@ -37,7 +40,7 @@ export class SeedPool {
     return outcome
   }
 
-  /** Ends the processes, whatever they do. */
+  /** Kills all processes, even busy ones. */
   close (): void {
     for (const worker of this.#all) worker.kill()
   }
@@ -57,8 +60,8 @@ function answerTo (worker: ChildProcess, task: SeedTask): Promise<SeedOutcome> {
   })
 }
 
-/** Does the same with each item in their order, `size` of them at a time. */
-export async function inLanes<T> (
+/** Calls `one` for each item in order, with at most `size` calls in flight. */
+export async function forEachConcurrently<T> (
   size: number,
   items: Iterable<T>,
   one: (item: T) => Promise<void>

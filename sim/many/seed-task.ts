@@ -1,4 +1,4 @@
-/** One seed as it is given to another process, with a mutant or not, and what became of it. */
+/** The messages between the pool and its processes, and the work that a process does for each. */
 import { mutantNamed } from '../mutants/mutants.js'
 import { planOf } from '../plan/swarm.js'
 import { runPlan } from '../run/run-seed.js'
@@ -15,12 +15,12 @@ export interface SeedOutcome {
   readonly virtualMs: number
   readonly writes: number
   readonly hash: string
-  /** How often each path was taken (run/coverage.ts). */
+  /** How often each path was taken (see Coverage). */
   readonly paths: ReadonlyArray<readonly [path: string, count: number]>
   readonly violation: { readonly invariant: string, readonly detail: string } | null
 }
 
-/** A mutant is in the classes of the whole process until the run has ended. */
+/** A mutant patches classes for the whole process until the run has ended. */
 export async function runTask ({ seed, safetyMs, mutant }: SeedTask): Promise<SeedOutcome> {
   const undo = mutant === undefined ? undefined : mutantNamed(mutant).plant()
   try {

@@ -1,15 +1,15 @@
-/** Planted bugs of cold shards. Only the worlds from FIRST_COLD_SEED on have any. */
+/** Planted bugs in cold shards. Only seeds from FIRST_COLD_SEED on have cold shards. */
 import { patch } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 import { FIRST_COLD_SEED } from '../plan/cold-worlds.js'
-import { Refold } from '../../engine/cold/refold.js'
+import { ColdCompactionSource } from '../../engine/cold/refold.js'
 import { ShardTable } from '../../storage/residency/shard-table.js'
 import { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { StoredShardReads } from '../../storage/spilling/stored-shards.js'
 import { finish } from '../../engine/steps.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
-import { rowOfShard } from '../../engine/cold/shard-row.js'
+import { metadataOfShard } from '../../engine/cold/shard-row.js'
 
 const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
   {
@@ -39,13 +39,13 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
         'write',
         original =>
           function (this: SpillingShardSet, shard, write, keepLoser) {
-            const { account, context: { limits, folds, persister } } = this.cold
+            const { account, context: { limits, compactions, persister } } = this.cold
             const found = onlyIfResident(this.at(shard))
-            const mayLeave = found !== undefined && account.guests.has(shard) &&
+            const mayLeave = found !== undefined && account.temporaryShards.has(shard) &&
               persister.unstoredBytes === 0 &&
-              !folds.concerns(shard) && persister.tails.isPlain(shard) &&
-              !this.cold.visits.isPinned(shard)
-            const row = mayLeave ? finish(rowOfShard(found, limits)) : undefined
+              !compactions.isPending(shard) && persister.tails.isPlain(shard) &&
+              !this.cold.coldReads.isPinned(shard)
+            const row = mayLeave ? finish(metadataOfShard(found, limits)) : undefined
             original.call(this, shard, write, keepLoser)
             if (row === undefined || found?.pendingEntries !== 1) return
             this.spill(shard, row)
@@ -58,7 +58,7 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
     breaks: 'the digest of a cold shard stays as it was at the spill',
     plant: () => {
       const digests = new WeakMap<ShardTable, Map<number, string>>()
-      return all(
+      return undoAll(
         patch(ShardTable.prototype, 'spill', original =>
           function (this: ShardTable, shard, row) {
             digests.set(
@@ -83,8 +83,8 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
         SnapshotReader.prototype,
         'makeExcerpt',
         original =>
-          function (this: SnapshotReader, empty, selection, floor) {
-            // Under another key the tail has nothing that would mask them.
+          function (this: SnapshotReader, empty, selection, horizon) {
+            // Under another key, no entry of the delta log masks the stored entries.
             const records = new Map(
               [...selection.records].map((
                 [key, stored]
@@ -94,7 +94,7 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
               this,
               empty,
               selection.until === undefined ? selection : { ...selection, records },
-              floor
+              horizon
             )
           }
       )
@@ -103,8 +103,8 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
     name: 'cold-fold-drops-late',
     breaks: 'a cold fold leaves out the entries of the deltas that come during it',
     plant: () =>
-      patch(Refold.prototype, 'append', original =>
-        function (this: Refold, fresh) {
+      patch(ColdCompactionSource.prototype, 'append', original =>
+        function (this: ColdCompactionSource, fresh) {
           original.call(this, fresh.map(run => ({ ...run, entries: null })))
         })
   }

@@ -1,5 +1,5 @@
 /**
- * Planted bugs of consumers and their cursors: changes are skipped, repeated in an older version,
+ * Planted bugs in consumers and their cursors: changes are skipped, repeated in an older version,
  * or never noticed.
  */
 import { decodeCursor, encodeCursor, type Cursor } from '../../engine/cursor.js'
@@ -7,14 +7,14 @@ import { join } from '../../engine/base/state-vector.js'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
 import { LostHints } from '../../pubsub/hints/lost-hints.js'
-import { requestWithin, type PollPage } from '../../pubsub/requests/request-protocol.js'
+import { requestSchema, type PollPage } from '../../pubsub/requests/request-protocol.js'
 import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import { Wake } from '../../pubsub/consumer/wake.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
 import { patch, type Undo } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 
-const Request = requestWithin(limits)
+const Request = requestSchema(limits)
 
 export const CONSUMER_MUTANTS: readonly Mutant[] = [
   {
@@ -51,7 +51,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
             if (!parsed.success || parsed.output.op !== 'poll') return original.call(this, value)
             const shards = parsed.output.shards.map(([shard, cursor]) => [shard, cursor === null
               ? null
-              : encodeCursor({ ...decodeCursor(cursor, shard, limits), witness: new Map() })]
+              : encodeCursor({ ...decodeCursor(cursor, shard, limits), readDependency: new Map() })]
             )
             return original.call(this, { ...parsed.output, shards })
           }
@@ -86,7 +86,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
           : {
             ...cursor,
             seen: join(before.seen, cursor.seen),
-            witness: join(before.witness, cursor.witness)
+            readDependency: join(before.readDependency, cursor.readDependency)
           }
       })
   },
@@ -110,12 +110,12 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
   }
 ]
 
-/** Moves the cursor of a page that has more past the next entry of each incarnation. */
+/** If more pages follow, moves the cursor past the next entry of each incarnation. */
 function skipOne (page: PollPage): PollPage {
   if (!page.more || page.cursor === null) return page
   const cursor = decodeCursor(page.cursor, page.shard, limits)
   const seen = new Map(
-    [...cursor.witness].map((
+    [...cursor.readDependency].map((
       [incarnation, end]
     ) => [incarnation, Math.min(end, (cursor.seen.get(incarnation) ?? 0) + 1)])
   )
@@ -126,7 +126,7 @@ function skipOne (page: PollPage): PollPage {
 function beforeEachJoin (
   change: (committed: CommittedCursors, consumerGroup: string, cursor: Cursor) => Cursor
 ): Undo {
-  return all(
+  return undoAll(
     patch(
       CommittedCursors.prototype,
       'commit',

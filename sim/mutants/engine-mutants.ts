@@ -1,4 +1,3 @@
-/** Planted bugs of the engine: which write wins, which entries stay, and what an update claims. */
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
 import { ShardLog } from '../../engine/log/log.js'
@@ -10,7 +9,7 @@ import type { Write } from '../../engine/write/write.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import { decodeUpdate, encodeUpdate } from '../../engine/log/update.js'
 import { patch } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 import { NO_ROW } from '../../engine/row/row.js'
 import type { Shape } from '../../engine/row/shape.js'
 import { ShapeTable } from '../../engine/row/shape-table.js'
@@ -55,7 +54,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
       const lost = new WeakMap<ShardLog, Set<string>>()
       const isLost = (log: ShardLog, incarnation: number, clock: number): boolean =>
         lost.get(log)?.has(`${incarnation}:${clock}`) === true
-      return all(
+      return undoAll(
         patch(
           ShardLog.prototype,
           'bury',
@@ -110,7 +109,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
       'first stays',
     seeds: 20,
     plant: () =>
-      all(
+      undoAll(
         patch(
           Shard.prototype,
           'write',

@@ -1,4 +1,4 @@
-/** Planted bugs of fields that are more than registers, of expiry and of indexes. */
+/** Planted bugs in typed fields, expiry and indexes. */
 import { SecondaryIndexes } from '../../engine/query/secondary-index.js'
 import { Shard } from '../../engine/shard.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -140,14 +140,14 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     seeds: 20,
     from: 10,
     plant: () => {
-      const heard = new WeakMap<SecondaryIndexes, Set<string>>()
+      const indexed = new WeakMap<SecondaryIndexes, Set<string>>()
       return patch(
         SecondaryIndexes.prototype,
         'update',
         original =>
           function (this: SecondaryIndexes, key: string, fields: Fields): void {
-            const known = heard.get(this) ?? new Set<string>()
-            heard.set(this, known)
+            const known = indexed.get(this) ?? new Set<string>()
+            indexed.set(this, known)
             if (!known.has(key)) original.call(this, key, fields)
             known.add(key)
           }

@@ -1,6 +1,6 @@
-/** Planted bugs of the form: an update or a block has more, less or other than its shard. */
+/** Planted bugs in encoding: an update or a block differs from the contents of its shard. */
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { ShardFold, type FoldStep } from '../../engine/blocks/fold.js'
+import { ShardCompaction, type CompactionStep } from '../../engine/blocks/fold.js'
 import { IncomingDiff } from '../../engine/blocks/transfer.js'
 import { ShardLog } from '../../engine/log/log.js'
 import type { Run } from '../../engine/log/run.js'
@@ -8,21 +8,21 @@ import { Entry } from '../../engine/record/entry.js'
 import { ShapeTable } from '../../engine/row/shape-table.js'
 import type { Shape } from '../../engine/row/shape.js'
 import { patch, type Undo } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 
-export const FORM_MUTANTS: readonly Mutant[] = [
+export const ENCODING_MUTANTS: readonly Mutant[] = [
   {
     name: 'lost-fields-exported',
     breaks: 'an entry leaves its shard with the fields that it has lost there',
     seeds: 40,
-    plant: () => exporting((live, appended) => live.map(each => appended.get(each.clock) ?? each))
+    plant: () => patchExports((live, appended) => live.map(each => appended.get(each.clock) ?? each))
   },
   {
     name: 'dead-run-taken-for-live',
     breaks: 'the superseded entry before a live one leaves its shard as a live one',
     seeds: 40,
     plant: () =>
-      exporting((live, appended) =>
+      patchExports((live, appended) =>
         live.flatMap((entry, i) => {
           const isBehindDead = (live[i - 1]?.clock ?? Infinity) < entry.clock - 1
           const dead = isBehindDead ? appended.get(entry.clock - 1) : undefined
@@ -71,11 +71,11 @@ export const FORM_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     from: 8,
     plant: () => {
-      const began = new WeakMap<ShardFold, StateVector>()
-      const stepping: ShardFold[] = []
-      return all(
-        patch(ShardFold.prototype, 'step', original =>
-          function (this: ShardFold): FoldStep {
+      const began = new WeakMap<ShardCompaction, StateVector>()
+      const stepping: ShardCompaction[] = []
+      return undoAll(
+        patch(ShardCompaction.prototype, 'step', original =>
+          function (this: ShardCompaction): CompactionStep {
             stepping.push(this)
             try {
               return original.call(this)
@@ -99,22 +99,26 @@ export const FORM_MUTANTS: readonly Mutant[] = [
   }
 ]
 
-/** @param choose is given the live entries of an incarnation, and by clock all as they came */
-function exporting (
+/**
+ * Changes which entries a log exports.
+ * @param choose gets the live entries of an incarnation, and all its entries as they were appended,
+ *   by clock
+ */
+function patchExports (
   choose: (live: readonly Entry[], appended: ReadonlyMap<number, Entry>) => Entry[]
 ): Undo {
   const logs = new WeakMap<ShardLog, Map<number, Map<number, Entry>>>()
   const appendedTo = (log: ShardLog, incarnation: number): Map<number, Entry> => {
-    const lives = logs.get(log) ?? new Map<number, Map<number, Entry>>()
-    const appended = lives.get(incarnation) ?? new Map<number, Entry>()
-    logs.set(log, lives.set(incarnation, appended))
+    const incarnations = logs.get(log) ?? new Map<number, Map<number, Entry>>()
+    const appended = incarnations.get(incarnation) ?? new Map<number, Entry>()
+    logs.set(log, incarnations.set(incarnation, appended))
     return appended
   }
-  return all(
+  return undoAll(
     patch(ShardLog.prototype, 'append', original =>
       function (this: ShardLog, runs): void {
         for (const { incarnation, clock, entries } of runs) {
-          entries?.forEach(({ key, version, stamp, row, clears, extra, hasClaims }, i) => {
+          entries?.forEach(({ key, version, stamp, row, clears, extra, hasFieldStates: hasClaims }, i) => {
             const copy = new Entry(key, version, stamp, row, clears, incarnation, clock + i, extra)
             if (!hasClaims) appendedTo(this, incarnation).set(clock + i, copy)
           })

@@ -1,29 +1,29 @@
 /**
- * A mutant: a bug that the product could have, planted for the duration of a run. A simulation that
- * does not find the planted bug would not find the real one either.
+ * A mutant is a bug that the product could have, planted for the duration of a run. A simulation
+ * that misses the planted bug would miss the real one too.
  *
- * Mutants replace public methods of product classes, or the answers of ports; the product itself
- * has no switch for them.
+ * Mutants replace public methods of product classes, or the answers of ports. The product has no
+ * switches for them.
  */
 
 import type { Undo } from '../patch.js'
 
 export interface Mutant {
   readonly name: string
-  /** The mistake of the product with this mutant, in a few words. */
+  /** What the product does wrong with this mutant, in a few words. */
   readonly breaks: string
-  /** Within so many seeds the simulation must find the mutant. */
+  /** The simulation must find the mutant within this many seeds. */
   readonly seeds: number
   /**
-   * The seed to begin with: the one that found the mutant when all were run last. A change of the
-   * order of messages moves which seeds find it, so the next ones are tried as well. Default: 1.
+   * The first seed to try, which is the one that last found the mutant. A change in the order of
+   * messages changes which seeds find it, so the following seeds are tried as well. Default: 1.
    */
   readonly from?: number
-  /** Plants the bug; a mutant with a memory begins with an empty one. */
+  /** Plants the bug. A mutant that keeps state starts with empty state each time. */
   readonly plant: () => Undo
 }
 
-export function all (...undos: readonly Undo[]): Undo {
+export function undoAll (...undos: readonly Undo[]): Undo {
   return () => {
     for (const undo of undos) undo()
   }

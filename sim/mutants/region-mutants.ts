@@ -1,7 +1,9 @@
-/** Planted bugs between regions. Only the worlds from FIRST_REGION_SEED on have regions. */
-import { Arrivals } from '../../replication/regions/arrivals.js'
+/**
+ * Planted bugs in replication between regions. Only seeds from FIRST_REGION_SEED on have regions.
+ */
+import { RegionDiffApplier } from '../../replication/regions/arrivals.js'
 import { RegionBacklog } from '../../replication/regions/backlog.js'
-import { Election } from '../../replication/regions/election.js'
+import { ForwarderElection } from '../../replication/regions/election.js'
 import { patch } from '../patch.js'
 import { FIRST_REGION_SEED } from '../plan/region-worlds.js'
 import type { Mutant } from './mutant.js'
@@ -13,8 +15,8 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     seeds: 3,
     from: FIRST_REGION_SEED,
     plant: () =>
-      patch(Election.prototype, 'forwards', () =>
-        function (this: Election, group) {
+      patch(ForwarderElection.prototype, 'forwards', () =>
+        function (this: ForwarderElection, group) {
           return this.parts.held.phase(group) === 'ready'
         })
   },
@@ -31,10 +33,10 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     seeds: 20,
     from: FIRST_REGION_SEED,
     plant: () =>
-      patch(Arrivals.prototype, 'take', take =>
-        function (this: Arrivals, arrival) {
+      patch(RegionDiffApplier.prototype, 'take', take =>
+        function (this: RegionDiffApplier, arrival) {
           const { diff } = arrival
-          take.call(this, { ...arrival, diff: diff && { ...diff, floor: null } })
+          take.call(this, { ...arrival, diff: diff && { ...diff, horizon: null } })
         })
   }
 ]

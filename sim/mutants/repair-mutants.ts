@@ -1,7 +1,7 @@
-/** Planted bugs of the rounds of anti-entropy: a shard that differs passes for the same. */
+/** Planted bugs in anti-entropy: a shard that differs is taken to be equal. */
 import { GroupSketch } from '../../engine/sketch/group-sketch.js'
 import { SUMS_PER_SYMBOL, type Symbols } from '../../engine/sketch/symbols.js'
-import { SketchTrips } from '../../replication/rounds/sketch-trips.js'
+import { SketchRoundTrips } from '../../replication/rounds/sketch-trips.js'
 import { patch } from '../patch.js'
 import type { Mutant } from './mutant.js'
 
@@ -33,10 +33,10 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     plant: () =>
       patch(
-        SketchTrips.prototype,
+        SketchRoundTrips.prototype,
         'diffs',
         original =>
-          async function (this: SketchTrips, peer, asked) {
+          async function (this: SketchRoundTrips, peer, asked) {
             const half = asked.slice(0, Math.ceil(asked.length / 2))
             return { ...await original.call(this, peer, half), rest: [] }
           }

@@ -21,7 +21,7 @@ import type { Write } from '../../engine/write/write.js'
 import * as v from '../../engine/checks/schema.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { patch, type Undo } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 
 const EMPTY_DIGEST = digestOf(new Map())
 /** One second, in units of versions. */
@@ -33,7 +33,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     breaks: 'a missing batch is passed over, and digests are not compared',
     seeds: 20,
     plant: () =>
-      all(
+      undoAll(
         passOverGaps(),
         patch(
           Inbox.prototype,
@@ -163,9 +163,9 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           ): ReturnType<WriteServer['take']> {
             const changed = withWrites(value, write => {
               if (write.version !== write.stamp) return write
-              const dated = Math.max(write.version, (last.get(this) ?? 0) + 1)
-              last.set(this, dated)
-              return { ...write, version: dated, stamp: dated }
+              const restamped = Math.max(write.version, (last.get(this) ?? 0) + 1)
+              last.set(this, restamped)
+              return { ...write, version: restamped, stamp: restamped }
             })
             return original.call(this, changed)
           }
@@ -194,7 +194,7 @@ function passOverGaps (): Undo {
   )
 }
 
-/** A batch with each of its writes changed; any other value as it is. */
+/** Changes each write of a write batch. Any other value is returned unchanged. */
 function withWrites (value: unknown, change: (write: Write) => Write): unknown {
   const parsed = v.safeParse(WriteBatch, value)
   if (!parsed.success) return value

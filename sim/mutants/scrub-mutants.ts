@@ -1,4 +1,4 @@
-/** Planted bugs of the scrub. Only the worlds from FIRST_SCRUB_SEED on run it. */
+/** Planted bugs in the scrub. Only seeds from FIRST_SCRUB_SEED on run it. */
 import { Vote } from '../../replication/scrub/vote.js'
 import { patch } from '../patch.js'
 import { FIRST_SCRUB_SEED } from '../plan/scrub-worlds.js'

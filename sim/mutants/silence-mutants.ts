@@ -1,14 +1,14 @@
 /**
- * Planted bugs of proof and of names: silence counts as absence, whoever is asked answers, and of
- * two processes of one name the wrong one stays. And those of restarts in turn: nothing is handed
- * over, or ready says nothing.
+ * Planted bugs in readiness and node names: a silent peer counts as absent, a replica answers
+ * without being in sync, or the wrong one of two processes keeps their name. Also bugs in rolling
+ * restarts: nothing is handed over, or a node reports ready too early.
  */
 import { InSyncPeers } from '../../replication/deltas/in-sync-peers.js'
 import { StoredConfirmations } from '../../replication/deltas/stored-confirmations.js'
-import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
+import { HeartbeatReader } from '../../replication/membership/beats/beat-reader.js'
 import type { NodeStart } from '../../replication/membership/heartbeat.js'
-import { OwnName } from '../../replication/membership/own-name.js'
-import { Strangers } from '../../replication/membership/strangers.js'
+import { NameGuard } from '../../replication/membership/own-name.js'
+import { UndiscoveredPeers } from '../../replication/membership/strangers.js'
 import { HeldGroups } from '../../replication/groups/held-groups.js'
 import type { Phase } from '../../replication/membership/phase-names.js'
 import { CatchUp } from '../../replication/repair/catch-up.js'
@@ -16,17 +16,17 @@ import { Replicator } from '../../replication/replicator.js'
 import { LocalWrites } from '../../replication/writes/local-writes.js'
 import { Readiness } from '../../node/life/readiness.js'
 import { patch } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 
-export const SILENCE_MUTANTS: readonly Mutant[] = [
+export const READINESS_MUTANTS: readonly Mutant[] = [
   {
     name: 'ready-by-silence',
     breaks: 'a node that hears no proven holder takes it that nobody else is there, or was',
     seeds: 60,
     from: 5,
     plant: () =>
-      all(
-        patch(Strangers.prototype, 'find', () => () => Promise.resolve('nobody')),
+      undoAll(
+        patch(UndiscoveredPeers.prototype, 'find', () => () => Promise.resolve('nobody')),
         patch(HeldGroups.prototype, 'waits', () => () => false)
       )
   },
@@ -36,9 +36,9 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     seeds: 60,
     from: 14,
     plant: () =>
-      all(
-        patch(BeatReader.prototype, 'fits', () => () => true),
-        patch(BeatReader.prototype, 'forget', () => () => {})
+      undoAll(
+        patch(HeartbeatReader.prototype, 'fits', () => () => true),
+        patch(HeartbeatReader.prototype, 'forget', () => () => {})
       )
   },
   {
@@ -62,7 +62,7 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     from: 20,
     plant: () => {
       let taking = false
-      return all(
+      return undoAll(
         patch(
           HeldGroups.prototype,
           'phase',
@@ -79,7 +79,7 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
             function (this: LocalWrites, ...write: Parameters<typeof original>): Promise<void> {
               taking = true
               try {
-                return original.apply(this, write) // looks at the phase before it first waits
+                return original.apply(this, write) // reads the phase before its first await
               } finally {
                 taking = false
               }
@@ -95,10 +95,10 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     from: 6,
     plant: () =>
       patch(
-        OwnName.prototype,
+        NameGuard.prototype,
         'heardBeat',
         original =>
-          function (this: OwnName, other: NodeStart): void {
+          function (this: NameGuard, other: NodeStart): void {
             original.call(this, { ...other, beganMs: -Infinity })
           }
       )
@@ -109,20 +109,20 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     seeds: 60,
     from: 32,
     plant: () =>
-      all(
+      undoAll(
         patch(
-          OwnName.prototype,
+          NameGuard.prototype,
           'begins',
           original =>
-            function (this: OwnName, beganMs: number): void {
+            function (this: NameGuard, beganMs: number): void {
               original.call(this, -beganMs)
             }
         ),
         patch(
-          OwnName.prototype,
+          NameGuard.prototype,
           'heardBeat',
           original =>
-            function (this: OwnName, other: NodeStart): void {
+            function (this: NameGuard, other: NodeStart): void {
               original.call(this, { ...other, beganMs: -(other.beganMs ?? 0) })
             }
         )

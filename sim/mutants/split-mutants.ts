@@ -2,13 +2,13 @@
 import { Positions } from '../../pubsub/consumer-state/positions.js'
 import { ShardLineage } from '../../storage/residency/lineage.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
-import { Births } from '../../storage/splitting/births.js'
+import { Materializer } from '../../storage/splitting/births.js'
 import { patch, type Undo } from '../patch.js'
 import { FIRST_MERGE_SEED, FIRST_SPLIT_SEED } from '../plan/split-worlds.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 import { Generations, type Route } from '../../engine/topology/generations.js'
 
-function within<T> (undo: Undo, work: () => T): T {
+function runThenUndo<T> (undo: Undo, work: () => T): T {
   try {
     return work()
   } finally {
@@ -22,7 +22,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
     breaks: 'the delta of a parent is confirmed and dropped where that parent is split already',
     seeds: 40,
     from: FIRST_SPLIT_SEED,
-    plant: () => patch(Births.prototype, 'mergeLate', () => () => ({ outcome: 'known' }))
+    plant: () => patch(Materializer.prototype, 'mergeLate', () => () => ({ outcome: 'known' }))
   },
   {
     name: 'parent-cursor-for-one-child',
@@ -43,7 +43,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
                   return childrenOf.call(this, shard).slice(0, 1)
                 }
             )
-            return within(undo, () => original.call(this, parent))
+            return runThenUndo(undo, () => original.call(this, parent))
           }
       )
   },
@@ -59,7 +59,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
         original =>
           function (this: Positions, shard: number): void {
             const [parent] = this.topology.ancestorsOf(shard)
-            if (parent === undefined || this.topology.heirsOf(parent)[0] === shard) {
+            if (parent === undefined || this.topology.childrenOf(parent)[0] === shard) {
               original.call(this, shard)
             }
           }
@@ -82,7 +82,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
         function (this: Generations, shard: number): Route[] {
           return original.call(this, shard).map(([it]) => [it, 0])
         }
-      return all(
+      return undoAll(
         patch(Generations.prototype, 'childrenOf', unshifted),
         patch(Generations.prototype, 'parentsOf', unshifted),
         patch(Generations.prototype, 'shiftOf', () => () => 0)

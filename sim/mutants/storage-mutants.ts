@@ -11,7 +11,7 @@ import type { Loss } from '../model.js'
 import { NodeMachine } from '../world/node-machine.js'
 import { SimRandom } from '../random.js'
 import { patch } from '../patch.js'
-import { all, type Mutant } from './mutant.js'
+import { undoAll, type Mutant } from './mutant.js'
 
 export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
@@ -33,7 +33,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     plant: () => {
       const folded = new WeakMap<Persister, Set<number>>()
-      return all(
+      return undoAll(
         patch(
           Persister.prototype,
           'snapshot',
@@ -60,7 +60,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     plant: () => {
       let merging = false
-      return all(
+      return undoAll(
         patch(
           ShardSet.prototype,
           'merge',
@@ -98,8 +98,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     plant: () => {
       const lost = new Set<string>()
-      const lives = new Map<string, string>()
-      return all(
+      const incarnations = new Map<string, string>()
+      return undoAll(
         patch(
           NodeMachine.prototype,
           'lose',
@@ -108,12 +108,12 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
               const losses = original.apply(this, loss)
               if (!loss[1]) return losses
               lost.add(this.name)
-              // Rows of its last life would give the reused id away.
+              // Stored data of its previous incarnation would reveal the reused id.
               for (const disk of this.disks.values()) disk.wipe()
               return losses
             }
         ),
-        // A process draws its id from chance of its own: the same chance, the same id.
+        // A process draws its id from its own random stream, so the same stream gives the same id.
         patch(
           SimRandom.prototype,
           'fork',
@@ -121,9 +121,9 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
             function (this: SimRandom, name: string): SimRandom {
               const [kind, machine = ''] = name.split(' ')
               if (kind !== 'process') return original.call(this, name)
-              const before = lives.get(machine)
+              const before = incarnations.get(machine)
               if (before !== undefined && lost.delete(machine)) return original.call(this, before)
-              lives.set(machine, name)
+              incarnations.set(machine, name)
               return original.call(this, name)
             }
         )

@@ -1,5 +1,5 @@
 /**
- * The connection of one process to the simulated network, and how it learns of its own state.
+ * The connection of one process to the simulated network. It notices a break only after a delay.
  *
  *   up --break--> broken (publishes vanish) --silentMs--> down (it knows) --downMs--> up
  *    \---------------------- close, or the end of its process ----------------------> closed
@@ -134,7 +134,8 @@ export class SimConnection implements Transport {
   }
 
   /**
-   * Ends the connection as when its process dies: no caller is left to hear that a flush failed.
+   * Ends the connection as if its process had died. Pending flushes are not rejected, because no
+   * caller is left.
    */
   abandon (): void {
     this.state = 'closed'
@@ -166,7 +167,7 @@ export class SimConnection implements Transport {
     )
   }
 
-  /** Ends a break at once; the process always hears that the connection was lost. */
+  /** Ends a break at once. The process is always notified that the connection was lost. */
   repair (): void {
     if (this.state !== 'broken' && this.state !== 'down') return
     this.#next?.cancel()
@@ -187,14 +188,14 @@ export class SimConnection implements Transport {
     this.#flushes.clear()
   }
 
-  /** A message arrives for some of its subscriptions. */
+  /** Delivers a message to some of the subscriptions of this connection. */
   deliver (
     subscriptions: readonly SimSubscription[],
     { subject, bytes, replyTo }: { subject: string, bytes: Uint8Array, replyTo: string | undefined }
   ): void {
     const { losses } = this
     this.#process.enter(() => {
-      // The message came while the process stood still, and the connection was lost since.
+      // The message arrived while the process was paused, and the connection has been lost since.
       if (this.losses !== losses && !this.#keepsArrived) return
       for (const subscription of subscriptions) {
         this.receive(subscription, {

@@ -1,16 +1,15 @@
 /**
- * The links of a simulated network, one per ordered pair of machines, as if each message crossed a
- * server: how they lose, double, delay and reorder messages, and which are cut or clogged.
- *
- * Without faults a link keeps its order and takes about a millisecond.
+ * The links of the network, one for each ordered pair of machines, as if each message crossed a
+ * server. They lose, duplicate, delay and reorder messages, and can be cut or clogged. Without
+ * faults, a link keeps the order of its messages and takes about a millisecond.
  */
 import type { SimRandom } from '../random.js'
 
-/** How links treat messages, all of them alike. Probabilities lie in [0, 1]. */
+/** The faults that apply to all links. Probabilities lie in [0, 1]. */
 export interface LinkFaults {
   readonly loss: number
   readonly duplicate: number
-  /** Probability that a message overtakes and is overtaken. */
+  /** Probability that a message is held back briefly, outside the order of its link. */
   readonly reorder: number
   /** Probability that a message takes up to `lateMs`; those behind it overtake it. */
   readonly late: number
@@ -48,7 +47,7 @@ export class Links {
     return this.#cuts.size > 0 && this.#cuts.has(`${from}>${to}`)
   }
 
-  /** Holds everything on a link back until then. */
+  /** Holds back all messages on a link until the given time. */
   clog (from: string, to: string, untilMs: number): void {
     this.#clogs.set(`${from}>${to}`, untilMs)
   }
@@ -60,17 +59,17 @@ export class Links {
     this.#clogs.clear()
   }
 
-  /** How many copies of one message set out. */
+  /** Draws how many copies of a message are sent. */
   copies (): number {
     return this.#random.chance(this.faults.duplicate) ? 2 : 1
   }
 
-  /** Whether one copy gets lost on its way. */
+  /** Draws whether a copy is lost. */
   loses (): boolean {
     return this.#random.chance(this.faults.loss)
   }
 
-  /** When a copy that sets out now arrives. */
+  /** Draws the arrival time of a copy that is sent now. */
   arrivalMs (from: string, to: string, nowMs: number): number {
     const random = this.#random
     const { late, lateMs, reorder } = this.faults

@@ -24,7 +24,7 @@ export interface NetworkOptions {
   readonly scheduler: Scheduler
   readonly random: SimRandom
   readonly maxMessageBytes: number
-  /** Is called with every message as it is sent. */
+  /** Called with every message as it is sent. */
   readonly onSend?: (message: SentMessage) => void
 }
 
@@ -69,7 +69,7 @@ export class SimNetwork implements Wire {
   } {
     return {
       connect: (name, { onProblem }) => {
-        // Its program still runs to the end of the turn in which the process died.
+        // The program of a dead process still runs to the end of the current event.
         if (!process.alive) return new Promise<Transport>(() => {})
         const connection = new SimConnection({
           machine,
@@ -86,7 +86,8 @@ export class SimNetwork implements Wire {
   }
 
   /**
-   * Breaks the connections of a machine: unnoticed for so long, then noticed and down for so long.
+   * Breaks the connections of a machine. The break goes unnoticed for `silentMs`, and is then known
+   * for `downMs`.
    */
   breakConnections (machine: string, silentMs: number, downMs: number, keepsArrived = false): void {
     for (const connection of this.#connections) {
@@ -100,7 +101,7 @@ export class SimNetwork implements Wire {
     for (const connection of this.#connections) connection.repair()
   }
 
-  /** A message from no connection, such as a broken program elsewhere might publish. */
+  /** Publishes a message that comes from no connection, as a broken program elsewhere might. */
   inject (subject: string, bytes: Uint8Array, replyTo?: string): void {
     this.#route('elsewhere', subject, bytes, replyTo)
   }
@@ -115,7 +116,10 @@ export class SimNetwork implements Wire {
     this.#connections.delete(connection)
   }
 
-  /** Takes a message from a connection. @returns false when the connection knows that it is down */
+  /**
+   * Takes a message from a connection.
+   * @returns false if the connection knows that it is down
+   */
   send (
     from: SimConnection,
     subject: string,
@@ -143,7 +147,7 @@ export class SimNetwork implements Wire {
     return true
   }
 
-  /** @returns to how many connections the message was sent, lost or not */
+  /** @returns the number of connections that the message was sent to, whether or not it arrives */
   #route (from: string, subject: string, bytes: Uint8Array, replyTo: string | undefined): number {
     const byConnection = new Map<SimConnection, SimSubscription[]>()
     for (const subscription of this.#index.match(subject)) {

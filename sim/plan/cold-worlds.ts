@@ -1,6 +1,6 @@
 /**
- * Worlds in which nodes have memory for a few shards, or for none. They have seeds of their own:
- * the others are known for the bugs that they find, and have to stay as they are.
+ * Worlds in which nodes have memory for only a few shards, or for none. They have their own range
+ * of seeds, because the other seeds are known to find certain bugs and must not change.
  */
 import type { ClusterPlan, Plan } from './plan.js'
 import { SimRandom } from '../random.js'
@@ -9,7 +9,7 @@ import { FIRST_ZONED_SEED } from './zoned-worlds.js'
 export const FIRST_COLD_SEED = 100_001
 
 const KIB = 1024
-const DISK_FAULTS = ['slow-disk', 'full-disk', 'unreadable-disk', 'rotting-disk'] as const
+const COLD_DISK_FAULTS = ['slow-disk', 'full-disk', 'unreadable-disk', 'rotting-disk'] as const
 
 /** @param isCalm whether the checks of the plan rely on a world with few faults */
 export function withSpilling (plan: Plan, isCalm: boolean): Plan {
@@ -22,7 +22,7 @@ export function withSpilling (plan: Plan, isCalm: boolean): Plan {
   }
   const { nodes, inMemory = [] } = plan.clusters[0] as ClusterPlan
   const faults = Array.from({ length: isCalm ? 0 : random.int(0, 3) }, () => ({
-    kind: random.pick(DISK_FAULTS),
+    kind: random.pick(COLD_DISK_FAULTS),
     machine: random.pick(nodes),
     atMs: random.int(0, Math.floor(plan.safetyMs * 0.8)),
     forMs: random.int(100, 3000)

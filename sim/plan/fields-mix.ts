@@ -1,16 +1,13 @@
-/**
- * Workloads on fields that are more than registers, for some of the seeds. They are drawn from
- * chance of their own, so that the rest of such a seed stays as it would be without them.
- */
+/** Adds workloads on typed fields to some seeds. */
 import type { ClusterPlan } from './plan.js'
 import { SimRandom } from '../random.js'
 import { INDEXES } from '../workloads/fields/dated.js'
 import type { WritesPlan } from '../workloads/writes.js'
 
-const KINDS: ReadonlyArray<WritesPlan['kind']> = ['counters', 'ownCounter', 'sets', 'bounds',
+const FIELD_WORKLOADS: ReadonlyArray<WritesPlan['kind']> = ['counters', 'ownCounter', 'sets', 'bounds',
   'sequenced', 'expiring', 'indexed']
 
-/** In each range of 25,000 seeds, 5,000 have documents, from this one on. */
+/** In each range of 25,000 seeds, the 5,000 from this offset on have documents. */
 export const FIRST_DOCUMENT_SEED = 5001
 
 export interface FieldsMix {
@@ -26,9 +23,9 @@ export function withFields (seed: number, clusters: readonly ClusterPlan[]): Fie
   const writes = clusters.flatMap(({ name: cluster, nodes, clients, caches }) => {
     const cache = random.pick(Object.keys(caches))
     const hosts = [...nodes, ...nodes, ...clients]
-    const chosen = random.some(KINDS, 0.5)
-    // Few keys, so that writers meet; each kind on two hosts or three.
-    const loops = (chosen.length === 0 ? [random.pick(KINDS)] : chosen).flatMap(kind => {
+    const chosen = random.some(FIELD_WORKLOADS, 0.5)
+    // Few keys make writers conflict. Each kind of workload runs two or three times.
+    const loops = (chosen.length === 0 ? [random.pick(FIELD_WORKLOADS)] : chosen).flatMap(kind => {
       const keys = random.pick([1, 3, 8])
       return Array.from(
         { length: random.int(2, 3) },

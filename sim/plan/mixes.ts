@@ -12,13 +12,13 @@ import { relay } from './mixes/relay.js'
 import { replaced } from './mixes/replaced.js'
 import { rift } from './mixes/rift.js'
 import { rolling } from './mixes/rolling.js'
-import { sentAgain } from './mixes/sent-again.js'
+import { retriedAdds } from './mixes/sent-again.js'
 import { silence } from './mixes/silence.js'
 import { twoStores } from './mixes/two-stores.js'
-import { unheardHolders } from './mixes/unheard-holders.js'
+import { interruptedJoins } from './mixes/unheard-holders.js'
 import { wrongClock } from './mixes/wrong-clock.js'
 
-/** Their names are what chance is drawn by: another name gives the seeds other worlds. */
+/** The names seed the random streams, so renaming a mix changes the worlds of all seeds. */
 const MIXES = {
   rift,
   'crashes at ack': crashesAtAck,
@@ -26,11 +26,11 @@ const MIXES = {
   'wrong clock': wrongClock,
   'two stores': twoStores,
   replaced,
-  'sent again': sentAgain,
+  'sent again': retriedAdds,
   'rolling restarts': rolling,
   'busy joins': busyJoins,
   'one back first': oneBackFirst,
-  'unheard holders': unheardHolders,
+  'unheard holders': interruptedJoins,
   'taking turns': relay
 } as const satisfies Record<
   string,

@@ -1,8 +1,8 @@
 /**
- * Worlds in which one node is out of touch for longer than the failure timeout, and all other nodes
- * die around the moment of its return. It has missed records that two stores have, and must not say
- * "not found" of them (SPEC R19). These are no mix: beside a cut, which most seeds draw, a side may
- * say just that.
+ * Worlds in which one node is unreachable for longer than the failure timeout, and all other nodes
+ * die around the time of its return. It has missed records that two stores have, and must not
+ * answer "not found" for them (SPEC R19). This cannot be a mix: most seeds have a partition, and
+ * one side of a partition may give exactly that answer.
  */
 import { SimRandom } from '../random.js'
 import type { Fault, Plan } from './plan.js'
@@ -13,7 +13,8 @@ export function outagePlanOf (seed: number): Plan {
   const others = ['n2', 'n3', 'n4'].slice(0, random.int(2, 3))
   const atMs = random.between(1500, 2000)
   const forMs = random.between(900, 1800)
-  // Before it is back, between their first heartbeat and the exchange, or during the exchange.
+  // The others die before the node is back, between their first heartbeat and the exchange, or
+  // during the exchange.
   const deathsMs = atMs + forMs +
     random.pick([random.between(-300, 0), random.between(0, 30), random.between(0, 200)])
   const spreadMs = random.pick([0, 20, 200])
@@ -38,17 +39,18 @@ export function outagePlanOf (seed: number): Plan {
 export function newcomersPlanOf (seed: number): Plan {
   const random = new SimRandom(seed).fork('newcomers')
   const away = ['n1', 'n2'].slice(0, random.int(1, 2))
-  // A process that stands still for less than 2 s keeps its connection (world/faults.ts).
+  // A process that pauses for less than 2 s keeps its connection (world/faults.ts).
   const isShort = random.chance(0.6)
   const backMs = isShort ? 3450 : 4800
-  // Where no old node is connected, newcomers begin a cluster of their own.
+  // If no old node is connected, the new nodes start a cluster of their own.
   const staying = isShort && random.chance(0.3) ? [] : ['n3']
   const spares = ['s1', 's2']
   const outages = away.flatMap((machine): Fault[] => {
     const atMs = random.between(1500, 1700)
     const forMs = backMs - atMs + (isShort ? 0 : random.pick([0, random.between(0, 800)]))
     if (!isShort) return outageOf(random, machine, atMs, forMs)
-    // Heartbeats wait for their turn where work takes time, and batches of unknown nodes do not.
+    // On a busy machine, heartbeats wait for their time slice, but batches from unknown nodes do
+    // not.
     const busy: Fault = { kind: 'busy', atMs: backMs - 10, forMs: 300, machine, lookMs: 1 }
     return [{ kind: 'pause', atMs, forMs, machine }, busy]
   })
@@ -72,7 +74,10 @@ export function newcomersPlanOf (seed: number): Plan {
   })
 }
 
-/** The connection breaks, or the process stands still, or both: then it wakes to old heartbeats. */
+/**
+ * Breaks the connection, pauses the process, or both. With both, the process wakes up to old
+ * heartbeats.
+ */
 function outageOf (random: SimRandom, machine: string, atMs: number, forMs: number): Fault[] {
   const pause: Fault = { kind: 'pause', atMs, forMs, machine, isSuspension: random.chance(0.3) }
   const silentMs = random.pick([0, random.between(0, forMs - 20)])
@@ -91,7 +96,7 @@ function outageOf (random: SimRandom, machine: string, atMs: number, forMs: numb
   ])
 }
 
-/** It is killed, perhaps not for the first time, or it is closed. */
+/** Kills a node once or twice, or closes it gracefully. */
 function deathOf (random: SimRandom, machine: string, atMs: number): Fault[] {
   const forMs = random.between(100, 3000)
   const crash: Fault = { kind: 'crash', atMs, forMs, machine, disk: 'kept' }

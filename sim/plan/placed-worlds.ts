@@ -1,6 +1,6 @@
 /**
- * Worlds with zones in which an operator changes the places of running nodes, and drains them,
- * beside all other faults (SPEC R44, R45). Half of the changes are taken back.
+ * Worlds with zones in which an operator changes the zone, host or weight of running nodes, and
+ * drains them, in addition to all other faults (SPEC R44, R45). Half of the changes are reverted.
  */
 import { SimRandom } from '../random.js'
 import type { ClusterPlan, Fault, Plan } from './plan.js'

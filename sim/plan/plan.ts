@@ -9,7 +9,7 @@ import type { IndexDeclaration } from '../../engine/query/query.js'
 import type { Pace, Timing } from '../../engine/timing.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { PlaceChange } from '../../pubsub/requests/place-protocol.js'
-import type { Whereabouts } from '../../replication/places/nearness.js'
+import type { Locality } from '../../replication/places/nearness.js'
 
 export interface ClusterPlan {
   readonly name: string
@@ -17,7 +17,7 @@ export interface ClusterPlan {
   /** Machines that join for a while. */
   readonly spares: readonly string[]
   readonly clients: readonly string[]
-  /** Nodes without a disk: they run as `openNode` without a data directory. */
+  /** Nodes without a disk, which run like `openNode` without a data directory. */
   readonly inMemory?: readonly string[]
   /** The clusters that it shares its caches with. Default: none. */
   readonly regions?: readonly string[]
@@ -41,11 +41,15 @@ const NEVER_COLLECTS = {
 } as const
 
 /**
- * The timing of a world. `fast`: the defaults, divided by one factor, so that a run of seconds sees
- * many heartbeats. `slow`: for worlds without faults in which thousands of consumers wait, each
- * with timers of its own. `collecting`: fast, and tombstones are dropped after seconds.
- * `forgetting`: tombstones are dropped even if some replica or consumer group has not seen them.
- * Worlds of the other paces end before any tombstone is old enough.
+ * The timing profiles of a world.
+ *
+ * - `fast` scales the defaults down, so that a run of seconds sees many heartbeats.
+ * - `slow` is for worlds without faults in which thousands of consumers wait, each with its own
+ *   timers.
+ * - `collecting` is like `fast`, but purges tombstones after seconds.
+ * - `forgetting` purges tombstones even if a replica or a consumer group has not seen them.
+ *
+ * With `fast` and `slow`, a run ends before any tombstone is old enough to be purged.
  */
 export const PACES = {
   fast: {
@@ -110,12 +114,12 @@ export const PACES = {
   }
 } as const
 
-/** The timing of a slow machine in a world that is on its way to another pace. */
-const SLOW_BEATS = { heartbeatMs: 2000, failureTimeoutMs: 6000 } as const
+/** The timing of a slow node during a rolling change of the heartbeat interval. */
+const SLOW_HEARTBEATS = { heartbeatMs: 2000, failureTimeoutMs: 6000 } as const
 
 /**
- * The timing of one machine. In a world with slow beats every node finds out about them only by
- * listening, and a client adopts what it hears.
+ * Returns the timing of one machine. If some nodes have slow heartbeats, the other nodes learn that
+ * only from the heartbeats, and a client adopts the timing that it observes.
  */
 export function timingOf (
   { pace, slowBeats }: Pick<Plan, 'pace' | 'slowBeats'>,
@@ -123,33 +127,36 @@ export function timingOf (
   isClient: boolean
 ): Partial<Timing> {
   if (slowBeats.length === 0) return PACES[pace]
-  if (slowBeats.includes(machine)) return { ...PACES[pace], ...SLOW_BEATS }
+  if (slowBeats.includes(machine)) return { ...PACES[pace], ...SLOW_HEARTBEATS }
   const { heartbeatMs: _, failureTimeoutMs: __, ...rest } = PACES[pace]
   return isClient ? rest : PACES[pace]
 }
 
 /** The pace of the node with the longest time between two heartbeats. */
 export function slowestPace ({ pace, slowBeats }: Pick<Plan, 'pace' | 'slowBeats'>): Pace {
-  return slowBeats.length === 0 ? PACES[pace] : SLOW_BEATS
+  return slowBeats.length === 0 ? PACES[pace] : SLOW_HEARTBEATS
 }
 
 export interface Plan {
   readonly seed: number
   readonly pace: keyof typeof PACES
-  /** How long the world is unkind. */
+  /** How long faults are injected. Only safety invariants are checked during this time. */
   readonly safetyMs: number
   /** How long it may take afterwards until all replicas and consumers agree. */
   readonly settleMs: number
   readonly limits: 'usual' | 'small'
-  /** Whether takeovers, eras and diffs that are put off come early. Default: no. */
+  /**
+   * Whether small thresholds trigger writer compactions, writer summaries and deferred diffs early.
+   * Default: false.
+   */
   readonly hasShortVectors?: boolean
-  /** Of every node. Default: no limit. */
+  /** The repair rate limits of every node. Default: no limit. */
   readonly repair?: { readonly peerBytesPerSecond?: number, readonly zoneBytesPerSecond?: number }
-  /** Of nodes with a disk. Default: no shard is ever cold. */
+  /** The spill settings of nodes with a disk. Default: no shard is ever cold. */
   readonly spilling?: { readonly budgetBytes: number, readonly idleMs: number }
-  /** By node or client. Default: none has a zone or host. */
-  readonly places?: Readonly<Record<string, Whereabouts>>
-  /** Of nodes. Default: no round begins within the run. */
+  /** The zone and host of each node or client. Default: none has any. */
+  readonly places?: Readonly<Record<string, Locality>>
+  /** The scrub period of all nodes. Default: no round begins within the run. */
   readonly scrubPeriodMs?: number
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]
@@ -157,7 +164,7 @@ export interface Plan {
   readonly concerns: readonly WriteConcern[]
   readonly consumers: readonly ConsumerPlan[]
   readonly faults: readonly Fault[]
-  /** Machines that stand still for moments whenever they start. */
+  /** Machines that pause briefly several times whenever they start. */
   readonly slowStarts: readonly string[]
   /** Nodes whose heartbeats are far apart. */
   readonly slowBeats: readonly string[]
@@ -177,7 +184,7 @@ export type Fault =
       readonly oneWay: boolean
     }
     | { readonly kind: 'clog', readonly from: string, readonly to: string }
-    /** A socket may keep what had arrived for a process that stands still. */
+    /** With `keepsArrived`, the socket keeps the messages that had arrived for a paused process. */
     | {
       readonly kind: 'break',
       readonly machine: string,
@@ -188,19 +195,18 @@ export type Fault =
       readonly kind: 'crash',
       readonly machine: string,
       readonly disk: 'kept' | 'bit-flip' | 'old-copy' | 'wiped',
-      /** The crash of a client waits until the client is open. */
+      /** Whether the crash of a client waits until the client is open. */
       readonly onceUp?: boolean
     }
     | { readonly kind: 'crash-all', readonly cluster: string }
     /**
-     * All nodes at once, as soon as a writer is told that its write is durable. One may lose its
-     * disk.
+     * Crashes all nodes as soon as a write is acknowledged as durable. One node may lose its disk.
      */
     | { readonly kind: 'crash-at-ack', readonly cluster: string, readonly wiped?: string }
-    /** In a suspension the monotonic clock and the timers of the machine stand still as well. */
+    /** A suspension also stops the monotonic clock and the timers of the machine. */
     | { readonly kind: 'pause', readonly machine: string, readonly isSuspension?: boolean }
     | { readonly kind: 'stall', readonly machine: string }
-    /** Work takes time: each look at the clock finds it so much later. */
+    /** Makes work take time: each read of the clock advances it by `lookMs`. */
     | { readonly kind: 'busy', readonly machine: string, readonly lookMs: number }
     | { readonly kind: 'flap', readonly machine: string }
     | { readonly kind: 'slow-disk', readonly machine: string }
@@ -217,7 +223,7 @@ export type Fault =
       readonly change: PlaceChange,
       readonly isTakenBack: boolean
     }
-    /** Each cache gets one replica more than its settings say, where the nodes suffice. */
+    /** Each cache gets one replica more than configured, if there are enough nodes. */
     | {
       readonly kind: 'replicas',
       readonly machine: string,
@@ -225,20 +231,20 @@ export type Fault =
       readonly isTakenBack: boolean
     }
     /**
-     * The node doubles the shards of each cache, where it is up. With `history`, it makes the last
-     * change of that instead, where it has made those before.
+     * If the node is up, it doubles the shards of each cache. With `history`, it instead makes the
+     * last split or merge of that history, provided that it has made the earlier ones.
      */
     | { readonly kind: 'split', readonly machine: string, readonly history?: string }
     /** Another process runs under the name of a node for a while. */
     | { readonly kind: 'twin', readonly machine: string }
-    /** The same, for good: the first process stands still or is cut off, and then goes on. */
+    /** Like `twin`, but permanent. The first process is paused or cut off, and then resumes. */
     | {
       readonly kind: 'replace',
       readonly machine: string,
       readonly isCut: boolean,
       readonly clockByMs: number
     }
-    /** Each node is closed in order, and the next one when its successor is ready. */
+    /** A rolling restart: each node is closed gracefully once the one before is ready again. */
     | { readonly kind: 'roll', readonly machines: readonly string[], readonly downMs: number }
     | { readonly kind: 'hostile', readonly messages: number }
   )

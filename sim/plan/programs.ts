@@ -1,4 +1,4 @@
-/** The plan of a world for programs of others: one cluster, and faults that lose no disk. */
+/** The plan of a world for users' programs: one cluster, and only faults that lose no disk. */
 import { SimRandom } from '../random.js'
 import type { Fault, Plan } from './plan.js'
 import { faultsOf } from './swarm.js'
@@ -28,18 +28,19 @@ export const CLUSTER = 'simulated'
 export const CACHE = 'cache'
 /** The names of the machines that run no program. */
 export const NODE_NAMES = /^(?:node\d+|spare)$/
-/** Calls that were on their way have ended by then. */
-export const LEAST_SETTLE_MS = 20_000
+/** Calls that were in flight have ended within this time. */
+export const MIN_SETTLE_MS = 20_000
 /**
- * The kinds of faults through which the library keeps its promises by itself. A broken disk or a
- * wrong clock takes more (docs/failures.md).
+ * The faults under which the library keeps its guarantees without help. A broken disk or a wrong
+ * clock needs more (docs/failures.md).
  */
-const KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
+const PROGRAM_FAULT_KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
   'flap', 'slow-disk', 'leave', 'join'] as const satisfies ReadonlyArray<Fault['kind']>
 
 /**
- * The shares of the time of faults between which each program is killed. Chance alone hardly ever
- * picks a program. The first crash comes as the program begins, since its work may be short.
+ * The windows in which each program is killed, as fractions of the fault phase. Random faults alone
+ * would hardly ever hit a program. The first crash comes as the program starts, because its work
+ * may be short.
  */
 const CRASHES = [[0, 0], [0.2, 0.5], [0.6, 0.9]] as const
 
@@ -68,7 +69,7 @@ export function programsPlan (
     caches: { [CACHE]: { shards: 8, groups: 4, replicas } }
   }
   const random = new SimRandom(seed).fork('faults')
-  const drawn = faultsOf(random, cluster, faultsMs, KINDS).map((fault): Fault =>
+  const drawn = faultsOf(random, cluster, faultsMs, PROGRAM_FAULT_KINDS).map((fault): Fault =>
     fault.kind === 'crash' ? { ...fault, disk: 'kept' } : fault
   )
   const crashes = clients.flatMap(name => crashesOf(random.fork(`crash ${name}`), name, faultsMs))

@@ -1,7 +1,7 @@
 /**
  * Worlds of two or three regions (SPEC R50 to R54). Each region has the faults of a cluster, and
- * links between regions are cut for longer than tombstones stay. They have seeds of their own, and
- * programs and judges of their own (sim/regions/).
+ * the links between regions are cut for longer than tombstones are kept. They have their own seeds,
+ * workloads and checks (sim/regions/region-run.ts).
  */
 import { SimRandom } from '../random.js'
 import type { ClusterPlan, Fault, Plan } from './plan.js'
@@ -12,15 +12,15 @@ export const FIRST_REGION_SPLIT_SEED = 450_001
 const REGION_SEEDS = 100_000
 export const REGION_CACHE = 'offers'
 
-/** Those that lose no acknowledged write, so that sums have to be exact. */
-const KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
+/** Only faults that lose no acknowledged write, so that sums must be exact. */
+const REGION_FAULT_KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
   'flap', 'slow-disk', 'leave'] as const satisfies ReadonlyArray<Fault['kind']>
 
 const LAYOUTS: ReadonlyArray<Readonly<Record<string, readonly string[]>>> = [
   { eu: ['us'], us: ['eu'] },
   { ap: ['eu', 'us'], eu: ['ap', 'us'], us: ['ap', 'eu'] },
   { ap: ['eu'], eu: ['ap', 'us'], us: ['eu'] },
-  // Both spokes sort before the hub, so each closes eras of its own.
+  // Both spokes sort before the hub, so each closes writer summaries of its own.
   { ap: ['us'], eu: ['us'], us: ['ap', 'eu'] }
 ]
 
@@ -28,14 +28,14 @@ type DrawFaults = (
   random: SimRandom,
   cluster: ClusterPlan,
   safetyMs: number,
-  kinds: typeof KINDS
+  kinds: typeof REGION_FAULT_KINDS
 ) => Fault[]
 
 export function isRegionSeed (seed: number): boolean {
   return seed >= FIRST_REGION_SEED && seed < FIRST_REGION_SEED + REGION_SEEDS
 }
 
-export function regionPlan (seed: number, safetyMs: number, faultsOf: DrawFaults): Plan {
+export function regionPlan (seed: number, safetyMs: number, drawFaults: DrawFaults): Plan {
   const random = new SimRandom(seed).fork('regions')
   const shape = random.pick([{ shards: 2, groups: 2 }, { shards: 8, groups: 4 }])
   const clusters = Object.entries(random.pick(LAYOUTS)).map(([name, regions]): ClusterPlan => {
@@ -44,7 +44,7 @@ export function regionPlan (seed: number, safetyMs: number, faultsOf: DrawFaults
     return { name, nodes, spares: [], clients: [`${name}-writer`], regions, caches }
   })
   const within = clusters.flatMap(cluster =>
-    faultsOf(random.fork(cluster.name), { ...cluster, clients: [] }, safetyMs, KINDS)
+    drawFaults(random.fork(cluster.name), { ...cluster, clients: [] }, safetyMs, REGION_FAULT_KINDS)
   ).map((fault): Fault => fault.kind === 'crash' ? { ...fault, disk: 'kept' } : fault)
   const cuts = Array.from({ length: random.int(1, 3) }, (): Fault => {
     const { nodes: from } = random.pick(clusters)

@@ -1,7 +1,3 @@
-/**
- * A world made by hand, for one story. Everything the scenario does not name is small, free of
- * faults and the same every time.
- */
 import type { ClusterPlan, Fault, Plan } from './plan.js'
 import type { ConsumerPlan } from '../workloads/consumer.js'
 import type { WritesPlan } from '../workloads/writes.js'

@@ -1,7 +1,7 @@
 /**
- * Worlds in which the shards are doubled, once or twice, beside all other faults (SPEC R60 to R67).
- * Some splits are asked of a node that is cut off, or that dies soon after. In the later seeds they
- * are also halved again, and a node may miss several changes.
+ * Worlds in which the shards are doubled once or twice, in addition to all other faults (SPEC R60
+ * to R67). Some splits are requested from a node that is cut off, or that dies soon after. In the
+ * later seeds the shards are also halved again, and a node may miss several changes.
  */
 import { SimRandom } from '../random.js'
 import type { ClusterPlan, Fault, Plan } from './plan.js'
@@ -12,7 +12,7 @@ export const FIRST_MERGE_SEED = 375_001
 const LAST_SPLIT_SEED = 399_999
 const HISTORIES = ['sm', 'sms', 'ssm', 'smsm', 'ssmm']
 
-/** All that the cache of a consumer may go through. */
+/** Returns all splits and merges that the cache of a consumer may go through. */
 export function generationsOf (
   { clusters, faults }: Plan,
   { cluster, cache }: { readonly cluster: string, readonly cache: string }
@@ -22,7 +22,7 @@ export function generationsOf (
   return new Generations(first, histories.sort().at(-1) ?? '')
 }
 
-/** Each change is asked for several times, because a merge is refused while a node is away. */
+/** Requests each change several times, because a merge is refused while a node is away. */
 function changesOf (random: SimRandom, nodes: readonly string[], safetyMs: number): Fault[] {
   const all = random.pick(HISTORIES)
   return all.split('').flatMap((_, at) =>
@@ -55,8 +55,9 @@ export function withSplits (plan: Plan, isCalm: boolean): Plan {
     const [from, to] = [nodes.filter(name => name !== other), [other]]
     return [split, { kind, from, to, oneWay: random.chance(0.5), atMs: atMs - 20, forMs }]
   }).flat().concat(isMerged ? changesOf(random, nodes, plan.safetyMs) : [])
-  // A scrub takes most of the time of a run, so only every third of these worlds has one.
-  // Its steps must not keep time with the looks of the checkers, which would always meet one.
+  // A scrub takes most of the time of a run, so only every third of these worlds has one. Its
+  // period must not align with the periodic checks, which would then always coincide with a scrub
+  // step.
   const { scrubPeriodMs = 0, ...unscrubbed } = plan
   return {
     ...unscrubbed,

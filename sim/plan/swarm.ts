@@ -3,12 +3,12 @@
  * faults out is as important as putting them in, because a fault that is always there hides bugs
  * that show without it (swarm testing, Groce et al. 2012).
  */
-import { behindPatienceMs } from '../../engine/timing.js'
+import { behindTimeoutMs } from '../../engine/timing.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { withFields } from './fields-mix.js'
 import { mixesOf } from './mixes.js'
 import type { Mix } from './mixes/mix.js'
-import { spared } from './mixes/rolling.js'
+import { withoutMemoryLoss } from './mixes/rolling.js'
 import { CALM, FAULT_KINDS, slowestPace, type ClusterPlan, type Fault, type Plan } from './plan.js'
 import { REGRESSIONS } from '../run/regressions.js'
 import { SimRandom } from '../random.js'
@@ -24,12 +24,15 @@ import { withSplits } from './split-worlds.js'
 const MAIN = 'alpha'
 const OTHER = 'beta'
 const SETTLE_MS = 20_000
-const PACES: ReadonlyArray<Plan['pace']> = ['fast', 'fast', 'collecting', 'forgetting']
+const PACE_CHOICES: ReadonlyArray<Plan['pace']> = ['fast', 'fast', 'collecting', 'forgetting']
 /** Workloads of which a seed picks some; others belong to a mix (mixes.ts) or a scenario. */
 const WRITE_KINDS: ReadonlyArray<WritesPlan['kind']> = ['inserts', 'registers', 'revive', 'hot',
   'bulk']
 
-/** These keep the worlds in which they showed a bug; 17 finds a planted one that few others do. */
+/**
+ * These seeds keep the worlds in which they found a bug. Seed 17 finds a planted bug that few
+ * others find.
+ */
 const PINNED = new Set([17, ...REGRESSIONS.map(({ seed }) => seed)])
 
 /** The write concerns of a world. Half of all worlds use only the default. */
@@ -47,8 +50,8 @@ export function planOf (seed: number, safetyMs: number): Plan {
   const small = random.chance(0.6)
   const fields = withFields(seed, clusters)
   const timing: Pick<Plan, 'pace' | 'slowBeats'> = {
-    pace: new SimRandom(seed).fork('pace').pick(PACES),
-    slowBeats: slowBeats(new SimRandom(seed).fork('slow beats'), clusters[0] as ClusterPlan)
+    pace: new SimRandom(seed).fork('pace').pick(PACE_CHOICES),
+    slowBeats: slowHeartbeats(new SimRandom(seed).fork('slow beats'), clusters[0] as ClusterPlan)
   }
   const mix = mixesOf(seed, clusters[0] as ClusterPlan, safetyMs, timing.pace)
   const plan: Plan = {
@@ -56,7 +59,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     safetyMs,
     ...timing,
     // A consumer may have to find out first that no replica has what it saw.
-    settleMs: SETTLE_MS + behindPatienceMs(slowestPace(timing)),
+    settleMs: SETTLE_MS + behindTimeoutMs(slowestPace(timing)),
     limits: small ? 'small' : 'usual',
     hasShortVectors: !PINNED.has(seed) && new SimRandom(seed).fork('short vectors').chance(1 / 3),
     ...repairLimits(seed, small),
@@ -66,7 +69,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
       ...fields.writes].map((writes, id) => ({ ...writes, id })),
     concerns: random.pick(CONCERNS),
     consumers: [...clusters.flatMap(cluster => consumersOf(random, cluster)), ...mix.consumers],
-    faults: spared(
+    faults: withoutMemoryLoss(
       withSuspensions(seed, [...faultsOf(random, clusters[0] as ClusterPlan, safetyMs),
         ...mix.faults]),
       mix.inMemory
@@ -78,7 +81,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
   return withSplits(withPlaceChanges(zoned, mix.isCalm), mix.isCalm)
 }
 
-/** In one seed of five repair is limited, to a few of the smallest answers per second. */
+/** In one seed of five, repair is rate-limited to a few of the smallest answers per second. */
 function repairLimits (seed: number, isSmall: boolean): Pick<Plan, 'repair'> {
   const random = new SimRandom(seed).fork('repair limits')
   if (PINNED.has(seed) || !random.chance(0.2)) return {}
@@ -88,13 +91,13 @@ function repairLimits (seed: number, isSmall: boolean): Pick<Plan, 'repair'> {
   }
 }
 
-/** In one seed of three the processes that stand still do so because their machine is suspended. */
+/** In one seed of three, pauses are suspensions of the whole machine. */
 function withSuspensions (seed: number, faults: Fault[]): Fault[] {
   if (!new SimRandom(seed).fork('suspensions').chance(1 / 3)) return faults
   return faults.map(fault => fault.kind === 'pause' ? { ...fault, isSuspension: true } : fault)
 }
 
-/** Where no node has a disk, those that join later have none either. */
+/** If no node has a disk, the nodes that join later have none either. */
 function withMix (cluster: ClusterPlan, { spares: later, inMemory }: Mix): ClusterPlan {
   const spares = [...cluster.spares, ...later]
   return {
@@ -124,8 +127,8 @@ function mainCluster (random: SimRandom): ClusterPlan {
 }
 
 /**
- * A second cluster on the same network, with a cache of the same name and settings: nothing may
- * cross.
+ * A second cluster on the same network, with a cache of the same name and settings. No data may
+ * cross between the two.
  */
 function otherCluster (random: SimRandom, main: ClusterPlan): ClusterPlan {
   return {
@@ -175,27 +178,24 @@ export function faultsOf (
 ): Fault[] {
   const kinds = random.some(from, random.pick([0.15, 0.3, 0.5]))
   const faults: Fault[] = []
-  // In most seeds only one machine loses its disk, or no write would be certain to survive.
-  const doomed = random.pick(cluster.nodes)
+  // In most seeds only one machine loses its disk, because otherwise no write would be guaranteed.
+  const losesDisk = random.pick(cluster.nodes)
   for (const kind of kinds) {
     for (let left = random.int(1, kind === 'copy-disk' ? 2 : 4); left > 0; left--) {
-      const fault = faultOf(random, kind, cluster, doomed, random.between(500, safetyMs * 0.95))
+      const fault = faultOf(random, kind, cluster, losesDisk, random.between(500, safetyMs * 0.95))
       if (fault !== undefined) faults.push(fault)
     }
   }
   return faults.sort((a, b) => a.atMs - b.atMs)
 }
 
-/**
- * In some seeds some machines start slowly: the others have begun, and given up waiting, before
- * these take part.
- */
+/** In some seeds, some machines start so slowly that the others have stopped waiting for them. */
 function slowStarts (random: SimRandom, { nodes, clients }: ClusterPlan): string[] {
   return random.chance(0.2) ? random.some([...nodes, ...clients], 0.4) : []
 }
 
-/** One node, or all but one, as in a rolling change of the timing. */
-function slowBeats (random: SimRandom, { nodes }: ClusterPlan): readonly string[] {
+/** Picks one node, or all but one, as in a rolling change of the timing. */
+function slowHeartbeats (random: SimRandom, { nodes }: ClusterPlan): readonly string[] {
   if (!random.chance(0.15)) return []
   const shuffled = random.shuffle(nodes)
   return random.chance(0.5) ? shuffled.slice(0, 1) : shuffled.slice(1)
@@ -205,7 +205,7 @@ function faultOf (
   random: SimRandom,
   kind: typeof FAULT_KINDS[number],
   cluster: ClusterPlan,
-  doomed: string,
+  losesDisk: string,
   atMs: number
 ): Fault | undefined {
   const { nodes, clients, spares } = cluster
@@ -240,7 +240,7 @@ function faultOf (
       }
     case 'crash': {
       const disk = random.pick(['kept', 'kept', 'kept', 'bit-flip', 'old-copy', 'wiped'] as const)
-      const victim = disk === 'kept' ? random.pick(anyone) : doomed
+      const victim = disk === 'kept' ? random.pick(anyone) : losesDisk
       return { kind, atMs, forMs, machine: victim, disk }
     }
     case 'crash-all':
@@ -267,13 +267,13 @@ function faultOf (
     case 'clock-freeze':
       return { kind, atMs, forMs, machine: random.pick(anyone) }
     case 'copy-disk':
-      return { kind, atMs, forMs: 0, machine: doomed }
+      return { kind, atMs, forMs: 0, machine: losesDisk }
     case 'join':
       return spares[0] === undefined
         ? undefined
         : { kind, atMs, forMs: forMs * 2, machine: spares[0] }
     case 'twin':
-      return { kind, atMs, forMs, machine: doomed }
+      return { kind, atMs, forMs, machine: losesDisk }
     case 'hostile':
       return { kind, atMs, forMs, messages: random.int(5, 60) }
     case 'flap':

@@ -1,12 +1,12 @@
 /**
- * Worlds whose nodes and clients lie in zones and on hosts (SPEC R40, R41). They have seeds of
- * their own: the others are known for the bugs that they find, and have to stay as they are.
+ * Worlds whose nodes and clients have zones and hosts (SPEC R40, R41). They have their own range of
+ * seeds.
  */
-import type { Whereabouts } from '../../replication/places/nearness.js'
+import type { Locality } from '../../replication/places/nearness.js'
 import type { ClusterPlan, Fault, Plan } from './plan.js'
 import { SimRandom } from '../random.js'
 
-/** Their nodes spill in every other seed (cold-worlds.ts). */
+/** From here on, nodes spill only in every second seed. */
 export const FIRST_ZONED_SEED = 200_001
 
 /** @param isCalm whether the checks of the plan rely on a world with few faults */
@@ -16,7 +16,7 @@ export function withZones (plan: Plan, isCalm: boolean): Plan {
   const { nodes, spares, clients, inMemory = [] } = plan.clusters[0] as ClusterPlan
   const zones = ['x', 'y', 'z'].slice(0, random.int(1, 3))
   const machines = [...nodes, ...spares, ...clients]
-  const places = Object.fromEntries(machines.map((name): [string, Whereabouts] => [name, {
+  const places = Object.fromEntries(machines.map((name): [string, Locality] => [name, {
     ...random.chance(0.9) && { zone: random.pick(zones) },
     ...random.chance(0.7) && { host: random.pick(['p', 'q']) }
   }]))

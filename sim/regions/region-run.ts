@@ -8,26 +8,26 @@ import type { Fields } from '../../engine/base/values.js'
 import { entriesIn } from '../../engine/log/run.js'
 import { decodeUpdate } from '../../engine/log/update.js'
 import { fieldsOf } from '../../engine/record/reading.js'
-import { Arrivals } from '../../replication/regions/arrivals.js'
+import { RegionDiffApplier } from '../../replication/regions/arrivals.js'
 import { notConverged } from '../checkers/convergence.js'
 import { heldShards } from '../checkers/shard-contents.js'
-import type { Guests } from '../guests.js'
+import type { CustomPrograms } from '../guests.js'
 import { patch } from '../patch.js'
 import type { Plan } from '../plan/plan.js'
 import { REGION_CACHE } from '../plan/region-worlds.js'
 import { Violation } from '../violation.js'
 import { splitAt } from '../world/faults.js'
 import type { World } from '../world/world.js'
-import { RegionWork } from './region-work.js'
+import { RegionWorkload } from './region-work.js'
 
-const LOOK_MS = 250
-/** Longer than any message is late, and than any node of a region rests. */
+const CHECK_EVERY_MS = 250
+/** Longer than the greatest delay of a message, and than the longest backoff of a node. */
 const CALM_MS = 6000
 const CALM_WRITES = 20
 
 export class RegionRun {
   readonly #plan: Plan
-  #work: RegionWork | undefined
+  #work: RegionWorkload | undefined
 
   constructor (plan: Plan) {
     this.#plan = plan
@@ -37,25 +37,25 @@ export class RegionRun {
     return this.#work?.writes ?? 0
   }
 
-  readonly guestsOf = (world: World): Guests => {
-    const work = this.#work = new RegionWork(world)
+  readonly programsOf = (world: World): CustomPrograms => {
+    const work = this.#work = new RegionWorkload(world)
     const writers = this.#plan.clusters.flatMap(({ clients }) => clients)
     return { wentUp: host => writers.includes(host.name) ? work.begin(host) : undefined }
   }
 
   /** @throws Violation */
-  async judgeHealed (world: World): Promise<void> {
-    await this.#splitAlike(world)
-    await pass(world, CALM_MS)
+  async checkHealed (world: World): Promise<void> {
+    await this.#repeatMissedSplits(world)
+    await runFor(world, CALM_MS)
     await this.#settle(world)
     const arrived = new Set<string>()
-    const undo = patch(Arrivals.prototype, 'take', take =>
-      function (this: Arrivals, arrival) {
+    const undo = patch(RegionDiffApplier.prototype, 'take', take =>
+      function (this: RegionDiffApplier, arrival) {
         const { regions: { cluster = '' } = {}, limits } = this.context
         const { update = [] } = arrival.diff ?? {}
         const runs = Array.isArray(update) ? update : decodeUpdate(update, limits)
         for (const { key, copied, incarnation, clock } of entriesIn(runs)) {
-          if (!key.startsWith('calm') || copied !== null || arrival.diff?.floor) continue
+          if (!key.startsWith('calm') || copied !== null || arrival.diff?.horizon) continue
           const name = `${key} (${incarnation}:${clock})`
           if (arrived.has(`${cluster} ${name}`) || key.startsWith(`calm ${cluster}`)) {
             world.fail('an entry comes to each other region once', `${name} came to ${cluster}`)
@@ -73,8 +73,8 @@ export class RegionRun {
     }
   }
 
-  /** A node may have been down at its split. Its operator repeats that. */
-  async #splitAlike (world: World): Promise<void> {
+  /** Repeats the splits that a node missed because it was down, as an operator would. */
+  async #repeatMissedSplits (world: World): Promise<void> {
     const { faults, clusters, settleMs } = this.#plan
     const histories = new Set(faults.flatMap(it => it.kind === 'split' ? it.history ?? [] : []))
     for (const history of [...histories].sort()) {
@@ -85,7 +85,7 @@ export class RegionRun {
         )
         if (behind.length === 0) break
         for (const { name } of behind) splitAt(world, name, history)
-        await pass(world, LOOK_MS)
+        await runFor(world, CHECK_EVERY_MS)
       }
     }
   }
@@ -99,13 +99,13 @@ export class RegionRun {
             .catch((error: unknown) => world.fail('a calm region takes writes', String(error)))
         })
       }
-      await pass(world, 30)
+      await runFor(world, 30)
     }
   }
 
   async #settle (world: World): Promise<void> {
     for (const untilMs = world.scheduler.nowMs + this.#plan.settleMs;;) {
-      await pass(world, LOOK_MS)
+      await runFor(world, CHECK_EVERY_MS)
       const left = this.#unsettled(world)
       if (left === null) return
       if (world.scheduler.nowMs > untilMs) throw left
@@ -135,7 +135,7 @@ export class RegionRun {
   }
 }
 
-/** Fields that have expired count as there until they are unset. */
+/** Expired fields count as present until they are unset. */
 function stateOf (world: World, region: string) {
   const [records, digests] = [new Map<string, Fields>(), new Map<number, string>()]
   for (const { inside } of world.nodesOf(region)) {
@@ -150,7 +150,7 @@ function stateOf (world: World, region: string) {
   return { records, digests }
 }
 
-function pass ({ scheduler }: World, ms: number): Promise<void> {
+function runFor ({ scheduler }: World, ms: number): Promise<void> {
   const untilMs = scheduler.nowMs + ms
   return scheduler.run(() => scheduler.nowMs >= untilMs)
 }

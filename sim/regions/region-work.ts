@@ -1,7 +1,7 @@
 /**
- * The programs of a world of regions, and the records that they must leave. Each write is repeated
- * until it is durable, so the end is known exactly. A record or an element is removed in any region
- * that has it, and an increment with an id is often made in two.
+ * The workload of a multi-region world, and the records that it must leave. Each write is retried
+ * until it is durable, so the final state is known exactly. A record or an element is removed in
+ * any region that has it, and an increment with an id is often made in two regions.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Fields } from '../../engine/base/values.js'
@@ -10,25 +10,28 @@ import type { Cache } from '../../node/cache/cache.js'
 import { isEverywhere } from '../checkers/replicas.js'
 import { REGION_CACHE } from '../plan/region-worlds.js'
 import type { SimRandom } from '../random.js'
-import type { Host, Surroundings } from '../world/surroundings.js'
+import type { Host, Environment } from '../world/surroundings.js'
 
 const DURABLY = { ack: 'durable', timeoutMs: 1500 } as const
 const LOOPS = 3
 const SHARED_KEYS = 3
 
-export class RegionWork {
+export class RegionWorkload {
   writes = 0
   /** Loops that have yet to end. */
   running = 0
-  readonly #world: Surroundings
+  readonly #world: Environment
   readonly #records = new Map<string, Fields>()
   readonly #elements = new Set<number>()
   readonly #ids: string[] = []
-  /** Of increments without an id: those that were acknowledged, and those that may count. */
+  /**
+   * Counts the increments without an id: those that were acknowledged, and those that may have been
+   * applied.
+   */
   readonly #plain = { least: 0, most: 0 }
   #next = 0
 
-  constructor (world: Surroundings) {
+  constructor (world: Environment) {
     this.#world = world
   }
 
@@ -51,15 +54,15 @@ export class RegionWork {
 
   async #step (host: Host, cache: Cache, random: SimRandom): Promise<void> {
     const n = this.#next++
-    const surely = (write: () => Promise<void>) => this.#surely(host, write)
-    const isHere = (key: string, isSo: (fields: Fields | undefined) => boolean): boolean =>
-      isEverywhere(this.#world.replicasOf(host.cluster, REGION_CACHE, key), it => isSo(it.fields))
+    const untilDurable = (write: () => Promise<void>) => this.#untilDurable(host, write)
+    const isHere = (key: string, predicate: (fields: Fields | undefined) => boolean): boolean =>
+      isEverywhere(this.#world.replicasOf(host.cluster, REGION_CACHE, key), it => predicate(it.fields))
     switch (
       random.pick(['put', 'put', 'delete', 'id', 'id again', 'plain', 'add', 'remove', 'other'])
     ) {
       case 'put': {
         let fields = { attempt: 0, text: 'x'.repeat(random.int(0, 200)) }
-        await surely(() =>
+        await untilDurable(() =>
           cache.put(`r${n}`, fields = { ...fields, attempt: fields.attempt + 1 }, DURABLY)
         )
         this.#records.set(`r${n}`, fields)
@@ -69,20 +72,20 @@ export class RegionWork {
         const [key = '', fields] = this.#records.size === 0 ? [] : random.pick([...this.#records])
         if (fields === undefined || !isHere(key, its => isDeepStrictEqual(its, fields))) return
         this.#records.delete(key)
-        return await surely(() => cache.delete(key, DURABLY))
+        return await untilDurable(() => cache.delete(key, DURABLY))
       }
       case 'id':
         this.#ids.push(`id${n}`)
-        return await surely(() => cache.increment('sums', 'once', 1, { ...DURABLY, id: `id${n}` }))
+        return await untilDurable(() => cache.increment('sums', 'once', 1, { ...DURABLY, id: `id${n}` }))
       case 'id again': {
         const id = this.#ids.at(-random.int(1, 3))
         if (id !== undefined) {
-          await surely(() => cache.increment('sums', 'once', 1, { ...DURABLY, id }))
+          await untilDurable(() => cache.increment('sums', 'once', 1, { ...DURABLY, id }))
         }
         return
       }
       case 'plain':
-        await surely(() => {
+        await untilDurable(() => {
           this.#plain.most++
           return cache.increment('sums', 'plain', 1, DURABLY).catch((error: unknown) => {
             if (error instanceof MillpondError && error.changed === 'no') this.#plain.most--
@@ -92,19 +95,19 @@ export class RegionWork {
         this.#plain.least++
         return
       case 'add':
-        await surely(() => cache.addToSet('set', 'elements', n, { ...DURABLY, id: `add${n}` }))
+        await untilDurable(() => cache.addToSet('set', 'elements', n, { ...DURABLY, id: `add${n}` }))
         this.#elements.add(n)
         return
       case 'remove': {
         const element = this.#elements.size === 0 ? -1 : random.pick([...this.#elements])
         if (!isHere('set', its => [its?.['elements']].flat().includes(element))) return
         this.#elements.delete(element)
-        return await surely(() => cache.removeFromSet('set', 'elements', element, DURABLY))
+        return await untilDurable(() => cache.removeFromSet('set', 'elements', element, DURABLY))
       }
       default: {
         const key = `shared${random.int(1, SHARED_KEYS)}`
-        await surely(() => cache.put(`brief${n}`, { n }, { ...DURABLY, ttlMs: 1500 }))
-        await surely(() =>
+        await untilDurable(() => cache.put(`brief${n}`, { n }, { ...DURABLY, ttlMs: 1500 }))
+        await untilDurable(() =>
           random.chance(0.2)
             ? cache.delete(key, DURABLY)
             : cache.put(key, { [random.pick(['a', 'b'])]: n }, DURABLY)
@@ -113,7 +116,7 @@ export class RegionWork {
     }
   }
 
-  async #surely (host: Host, write: () => Promise<void>): Promise<void> {
+  async #untilDurable (host: Host, write: () => Promise<void>): Promise<void> {
     for (this.writes++;; await host.process?.sleep(50)) {
       try {
         return await write()
@@ -123,7 +126,7 @@ export class RegionWork {
     }
   }
 
-  /** @returns how the records of a region differ from all that was written; null for not at all */
+  /** @returns how the records of a region differ from what was written, or null */
   mistakeIn (records: ReadonlyMap<string, Fields>): string | null {
     for (const key of new Set([...records.keys(), ...this.#records.keys()])) {
       const [found, meant] = [records.get(key), this.#records.get(key)]

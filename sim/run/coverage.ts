@@ -1,6 +1,6 @@
 /**
- * Which paths of repair a run went through. A simulation that never loses a message proves nothing
- * about gap repair, so a path of this list that never fired fails a long run.
+ * Counts the repair paths that a run took. A simulation that never loses a message proves nothing
+ * about gap repair, so a long series of seeds fails if a listed path was never taken.
  */
 import type { MillpondEvent } from '../../node/events.js'
 
@@ -56,7 +56,7 @@ export const REPAIR_PATHS = [
 export class Coverage {
   readonly counts = new Map<string, number>()
 
-  /** How many deltas of takeovers were made so far. */
+  /** How many deltas writer compactions have produced so far. */
   get takeovers (): number {
     return this.counts.get('entries-taken-over') ?? 0
   }

@@ -1,40 +1,41 @@
 /**
- * A member in a view is its node as that described itself under the count of the heartbeat (SPEC
- * R35), whichever heartbeats before it were lost, late or doubled. The description is taken from
- * the replicators as the heartbeat leaves, so no part of the compact form vouches for another.
+ * Each member in a membership view matches the state of its node at the time of that heartbeat
+ * (SPEC R35), even if earlier heartbeats were lost, late or duplicated. The expected state is taken
+ * from the replicators as the heartbeat is sent, so the check does not depend on the compact
+ * encoding.
  */
 import type { Inside } from '../../node/inside.js'
-import { decodeBeat } from '../../replication/membership/beats/compact-beat.js'
+import { decodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
 import { cachesOf, type Member } from '../../replication/membership/heartbeat.js'
 import { patch } from '../patch.js'
-import type { Surroundings } from '../world/surroundings.js'
+import type { Environment } from '../world/surroundings.js'
 
-/** Of each process life. An older heartbeat that is still heard is not judged. */
-const KEPT_BEATS = 256
+/** The number of heartbeats remembered for each incarnation. An older one is not checked. */
+const KEPT_HEARTBEATS = 256
 
-/** Of each world: by process life and count, what the node held. */
-const SAID = new WeakMap<Surroundings, Map<string, string>>()
+/** For each world: what a node held, by incarnation and heartbeat count. */
+const SENT_HOLDINGS = new WeakMap<Environment, Map<string, string>>()
 
-/** Notes the heartbeats that a process sends, and judges those that it hears. */
-export function watchBeats (world: Surroundings, machine: string, inside: Inside): void {
-  const said = SAID.get(world) ?? new Map<string, string>()
-  SAID.set(world, said)
+/** Records the heartbeats that a process sends, and checks those that it receives. */
+export function watchHeartbeats (world: Environment, machine: string, inside: Inside): void {
+  const sent = SENT_HOLDINGS.get(world) ?? new Map<string, string>()
+  SENT_HOLDINGS.set(world, sent)
   patch(inside.messenger, 'send', send => (subject, kind, value) => {
-    const beat = kind === 'heartbeat' ? decodeBeat(value, world.limits) : undefined
-    if (beat !== undefined) {
-      const { incarnation, count, since } = beat
+    const heartbeat = kind === 'heartbeat' ? decodeHeartbeat(value, world.limits) : undefined
+    if (heartbeat !== undefined) {
+      const { incarnation, count, since } = heartbeat
       if (since > 0) world.coverage.hit('partial-heartbeat')
       const caches = Object.fromEntries(
         [...inside.replicas].map(([cache, { replicator }]) => [cache, replicator.describe()])
       )
-      said.set(`${incarnation} ${count}`, holdingsOf({ caches: cachesOf(caches) }))
-      said.delete(`${incarnation} ${count - KEPT_BEATS}`)
+      sent.set(`${incarnation} ${count}`, holdingsOf({ caches: cachesOf(caches) }))
+      sent.delete(`${incarnation} ${count - KEPT_HEARTBEATS}`)
     }
     if (kind === 'hello' && Object.hasOwn(value as object, 'of')) world.coverage.hit('base-missing')
     return send.call(inside.messenger, subject, kind, value)
   })
-  inside.membership.onBeat(member => {
-    const truth = said.get(`${member.incarnation} ${member.count}`)
+  inside.membership.onHeartbeat(member => {
+    const truth = sent.get(`${member.incarnation} ${member.count}`)
     if (truth === undefined || truth === holdingsOf(member)) return
     world.fail(
       'a heartbeat is heard as its node described itself',

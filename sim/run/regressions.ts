@@ -1,7 +1,7 @@
 /**
- * Seeds that once showed a bug of the product, with the bug in words. They run with the tests, as
- * they were found. A change of the swarm gives a seed another world; then the line still names the
- * bug, and a scenario or a unit test has to show it.
+ * Seeds that found a bug in the product, each with a description. They run with the tests. If the
+ * plan generator changes, a seed gets another world. The entry then still documents the bug, but a
+ * scenario or a unit test has to cover it.
  */
 export interface Regression {
   readonly seed: number

@@ -1,9 +1,6 @@
-/**
- * The report on an invariant that does not hold: everything needed to see the failure again, and
- * the last events before it.
- */
+/** Formats a failure: everything needed to reproduce it, and the last events before it. */
 import { execFileSync } from 'node:child_process'
-import { textOf } from '../../replication/deltas/write-concern.js'
+import { describeConcern } from '../../replication/deltas/write-concern.js'
 import { describeFault, type Plan } from '../plan/plan.js'
 import type { RunResult } from './run-seed.js'
 
@@ -11,7 +8,7 @@ const LAST_EVENTS = 25
 
 export interface Failure {
   readonly result: RunResult
-  /** The faults that were enough to fail, by number in the plan of the seed. */
+  /** The faults that suffice to make the run fail, as indexes into the plan of the seed. */
   readonly faults: readonly number[]
   readonly all: Plan
 }
@@ -30,7 +27,7 @@ export function report ({ result, faults, all }: Failure): string {
         }`
       ).join('; ')
     }; ${plan.limits} limits, messages of ${plan.maxMessageBytes} bytes, write concerns ${
-      plan.concerns.map(textOf).join(', ')
+      plan.concerns.map(describeConcern).join(', ')
     }`,
     `  workloads: ${
       plan.writes.map(({ kind, host, cache }) => `${kind} on ${host} (${cache})`).join(', ')

@@ -1,6 +1,6 @@
 /**
- * Looks into messages as they pass by, to count two paths that no event reports: writes that are
- * sent again, and messages in parts.
+ * Inspects sent messages to count two paths that no event reports: retried writes, and multi-part
+ * messages.
  */
 import { decodeCbor } from '../../engine/bytes/cbor.js'
 import type { Limits } from '../../engine/limits.js'
@@ -13,7 +13,7 @@ import type { SentMessage } from '../network/network.js'
 export class Resends {
   readonly #coverage: Coverage
   readonly #limits: Limits
-  /** Per write its first target. */
+  /** The node that each write was last sent to. */
   readonly #targets = new Map<string, string>()
 
   constructor (coverage: Coverage, limits: Limits) {
@@ -22,7 +22,7 @@ export class Resends {
   }
 
   look ({ subject, bytes, from }: SentMessage): void {
-    // Bytes 14 and 15 of an envelope tell the number of parts.
+    // Bytes 14 and 15 of an envelope hold the number of parts.
     if (bytes.length > 16 && (bytes[14] !== 0 || bytes[15] !== 1)) this.#coverage.hit('parts')
     const [, , kind, to = ''] = subject.split('.')
     if (kind !== 'w') return

@@ -12,7 +12,7 @@ export interface OneOptions {
   readonly trace: boolean
 }
 
-/** @returns whether everything held */
+/** @returns whether the seed passed */
 export async function runOne ({ seed, safetyMs, faults, trace }: OneOptions): Promise<boolean> {
   const all = planOf(seed, safetyMs)
   const chosen = faults ?? all.faults.map((_, i) => i)

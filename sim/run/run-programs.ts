@@ -1,6 +1,6 @@
 /**
- * One run of a world with programs of others. It goes on until programs and records are at rest: a
- * promise that holds right after the faults may be broken by work that is still to come.
+ * Runs one world with users' programs until the programs and the records are at rest. An invariant
+ * that holds right after the faults may still be broken by later work.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Fields } from '../../engine/base/values.js'
@@ -8,7 +8,7 @@ import { watchMemberHeartbeats } from '../checkers/member-heartbeats.js'
 import { notConverged } from '../checkers/convergence.js'
 import { heldShards } from '../checkers/shard-contents.js'
 import { finalRecords } from '../checkers/truth.js'
-import type { Guests, GuestWatch } from '../guests.js'
+import type { CustomPrograms, ProgramWatch } from '../guests.js'
 import type { Plan } from '../plan/plan.js'
 import { CACHE, CLUSTER } from '../plan/programs.js'
 import { stackOf, Violation } from '../violation.js'
@@ -16,10 +16,10 @@ import { giveUpDestroyed, OPERATOR_MS } from '../world/operator.js'
 import { World } from '../world/world.js'
 import { Trace } from './trace.js'
 
-/** Programs that do nothing for so long, beside records that stay the same, are at rest. */
+/** The world is at rest if the programs do nothing and the records stay the same for this long. */
 const QUIET_MS = 5000
-/** While records expire, replicas are the same only now and then. */
-const LOOK_MS = 10
+/** While records expire, the replicas are equal only for moments, so they are checked often. */
+const CHECK_EVERY_MS = 10
 
 export type ProgramsEnd =
   | { readonly problem: string }
@@ -33,10 +33,10 @@ export type ProgramsEnd =
 export async function runPrograms (
   plan: Plan,
   leastSettleMs: number,
-  watch: GuestWatch,
-  guestsOf: (world: World) => Guests
+  watch: ProgramWatch,
+  programsOf: (world: World) => CustomPrograms
 ): Promise<ProgramsEnd> {
-  const world = new World(plan, new Trace(0), guestsOf)
+  const world = new World(plan, new Trace(0), programsOf)
   const { scheduler } = world
   const endAfter = async (forMs: number): Promise<ProgramsEnd> => {
     const untilMs = scheduler.nowMs + forMs
@@ -52,21 +52,21 @@ export async function runPrograms (
     world.heal()
     const deadlineMs = scheduler.nowMs + plan.settleMs
     let end = await endAfter(leastSettleMs - QUIET_MS)
-    let doings = watch.take()
+    let activity = watch.take()
     while (scheduler.nowMs < deadlineMs) {
       const before = end
       if (scheduler.nowMs >= plan.safetyMs + OPERATOR_MS) giveUpDestroyed(world.nodesOf(CLUSTER))
       end = await endAfter(QUIET_MS)
-      doings = watch.take()
-      const isIdle = (doings.unrest ?? doings.work) === undefined
+      activity = watch.take()
+      const isIdle = (activity.unrest ?? activity.work) === undefined
       if (isIdle && 'records' in end && isDeepStrictEqual(end, before)) return end
     }
     const late = `${plan.settleMs} ms after the faults (settleMs)`
-    if (doings.unrest !== undefined) return { problem: `${late} ${doings.unrest}` }
+    if (activity.unrest !== undefined) return { problem: `${late} ${activity.unrest}` }
     const lastMs = scheduler.nowMs + QUIET_MS
-    while ('problem' in end && scheduler.nowMs < lastMs) end = await endAfter(LOOK_MS)
+    while ('problem' in end && scheduler.nowMs < lastMs) end = await endAfter(CHECK_EVERY_MS)
     if ('problem' in end) return { problem: `${late}, replicas still differ: ${end.problem}` }
-    return { ...end, unfinished: `${late}, ${doings.work ?? 'records still change'}` }
+    return { ...end, unfinished: `${late}, ${activity.work ?? 'records still change'}` }
   } catch (error) {
     return { problem: error instanceof Violation ? error.message : stackOf(error) }
   } finally {

@@ -4,9 +4,9 @@
  * and no queue may hold anything.
  */
 import { intervals } from '../../engine/timing.js'
-import { watchAsking } from '../checkers/asking.js'
+import { watchPolling } from '../checkers/asking.js'
 import { watchMemberHeartbeats } from '../checkers/member-heartbeats.js'
-import { keptBy, type Kept } from '../checkers/bounds.js'
+import { resourceCountsOf, type ResourceCounts } from '../checkers/bounds.js'
 import { notConverged } from '../checkers/convergence.js'
 import { notYetUnset } from '../checkers/expiry.js'
 import { loseHints } from '../checkers/lost-hints.js'
@@ -34,8 +34,8 @@ export interface RunResult {
   readonly acked: number
   readonly guaranteed: number
   readonly delivered: number
-  /** By node: counts once the world is at rest. */
-  readonly kept: ReadonlyMap<string, Kept>
+  /** The resource counts of each node once the world is at rest. */
+  readonly kept: ReadonlyMap<string, ResourceCounts>
   /** The last events, for the report. */
   readonly last: readonly string[]
 }
@@ -46,28 +46,28 @@ const CHECK_EVERY_MS = 250
  * interval the checks can stay in phase with the scrub, and always find its request in flight.
  */
 const CHECK_DELAYS = 50
-/** By then a healed cluster has sent all the messages it has to send ... */
+/** Within this time, a healed cluster has sent all the messages that it needs to send. */
 const REST_MS = 3000
-/** ... and none of them is under way any more: the slowest takes 5 s. */
+/** This long after the faults, no delayed message is in flight any more. The slowest takes 5 s. */
 const LATEST_MS = 6000
-/** ... and stay quiet for so long. */
+/** How long a cluster at rest must stay quiet. */
 const QUIET_MS = 1000
 /**
- * After so many looks all tombstones of a world have grown old, but for tombstones stamped by a
- * clock that was far ahead, which do not within a run.
+ * After this many rounds, all tombstones of a world are old enough to be purged. The exception is
+ * those written by a clock that was far ahead, which never age within a run.
  */
 const MAX_COLLECTIONS = 20
 
 export async function runPlan (plan: Plan, print?: (line: string) => void): Promise<RunResult> {
   const trace = new Trace(300, print)
   const regions = plan.clusters[0]?.regions && new RegionRun(plan)
-  const world = new World(plan, trace, regions?.guestsOf)
+  const world = new World(plan, trace, regions?.programsOf)
   let violation: Violation | undefined
   let kept: RunResult['kept'] = new Map()
   const rejected = (reason: unknown): void =>
     world.fail('no promise is left to fail', stackOf(reason))
   process.on('unhandledRejection', rejected)
-  const stopWatching = watchAsking(
+  const stopWatching = watchPolling(
     () => world.scheduler.nowMs,
     detail => world.fail('a consumer that is given nothing new pauses before it asks again', detail)
   )
@@ -76,8 +76,8 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
   try {
     await runUntil(world, plan.safetyMs)
     world.heal()
-    if (regions === undefined) kept = await judgeHealed(world, plan)
-    else await regions.judgeHealed(world)
+    if (regions === undefined) kept = await checkHealed(world, plan)
+    else await regions.checkHealed(world)
   } catch (error) {
     violation = error instanceof Violation
       ? error
@@ -105,15 +105,15 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
   }
 }
 
-async function judgeHealed (world: World, plan: Plan): Promise<RunResult['kept']> {
+async function checkHealed (world: World, plan: Plan): Promise<RunResult['kept']> {
   await settle(world, plan)
   if (plan.repair !== undefined) noteRepairWaits(world, plan)
   pauseScrubs(world, plan, true)
-  await rest(world, plan)
+  await checkAtRest(world, plan)
   await readEverywhere(world, plan)
   const kept = new Map(
     plan.clusters.flatMap(({ name }) => world.nodesOf(name)).map(
-      machine => [machine.name, keptBy(machine)]
+      machine => [machine.name, resourceCountsOf(machine)]
     )
   )
   if (plan.scrubPeriodMs !== undefined) {
@@ -139,8 +139,9 @@ function runUntil (world: World, atMs: number): Promise<void> {
 }
 
 /**
- * Runs until nothing is missing any more. A takeover waits for the slowest consumer, and then gives
- * it the records again (SPEC E29). So there is time for a second reading where one comes meanwhile.
+ * Runs until replicas and consumers have converged. A writer compaction waits for the slowest
+ * consumer, and then delivers the records to it again (SPEC E29). So the deadline is doubled if one
+ * happens meanwhile.
  */
 async function settle (world: World, plan: Plan): Promise<void> {
   const [fromMs, copiedBefore] = [world.scheduler.nowMs, world.coverage.takeovers]
@@ -199,8 +200,9 @@ function unsettled (world: World, plan: Plan): Violation | null {
 }
 
 /**
- * A group is given only stored writes. So it can have been shown one that is lost only if a store
- * was destroyed or replaced, or could not keep up, and the write was not certain to survive that.
+ * A consumer group receives only stored writes. So it can have seen a lost write only if a store
+ * was destroyed or replaced, or could not keep up, and the write was not guaranteed to survive
+ * that.
  */
 function mayHaveShownLost ({ model, hasSoundDisks }: World, place: string, key: string): boolean {
   if (hasSoundDisks && !model.losses.some(({ destroyed }) => destroyed)) return false
@@ -208,7 +210,7 @@ function mayHaveShownLost ({ model, hasSoundDisks }: World, place: string, key: 
     [...model.of(place, key), ...model.fields.of(place, key)].some(op => !model.isGuaranteed(op))
 }
 
-/** Tries scans and queries on every machine, where the plan has reads or indexes. */
+/** Checks scans and queries on every machine, if the plan has a read workload. */
 async function readEverywhere (world: World, plan: Plan): Promise<void> {
   for (const { cluster, cache } of plan.writes.filter(({ kind }) => kind === 'reads')) {
     const records = finalRecords(world.model, `${cluster}/${cache}`, world.nodesOf(cluster), cache)
@@ -229,12 +231,12 @@ async function readEverywhere (world: World, plan: Plan): Promise<void> {
 }
 
 /**
- * Checks that a cluster that agrees sends heartbeats and nothing else (SPEC R5), and its stores.
- * Tombstones still grow old meanwhile, those stamped by a clock that was ahead later than others:
- * whenever one is dropped, the wait for rest begins anew.
+ * Checks that a converged cluster sends only heartbeats (SPEC R5), and then checks its stores.
+ * Tombstones keep ageing meanwhile, and those from a clock that was ahead are purged later than
+ * others. Each purge restarts the wait for quiet.
  */
-async function rest (world: World, plan: Plan): Promise<void> {
-  // Until nodes with slow beats were heard again, others take their digests for different ones.
+async function checkAtRest (world: World, plan: Plan): Promise<void> {
+  // Until the next heartbeat of a slow node arrives, other nodes take its digests to differ.
   const heardMs = plan.slowBeats.length === 0 ? 0 : 3 * slowestPace(plan).heartbeatMs
   const restMs = REST_MS + heardMs
   const restEndsMs = Math.max(world.scheduler.nowMs + restMs, plan.safetyMs + LATEST_MS)
@@ -248,7 +250,7 @@ async function rest (world: World, plan: Plan): Promise<void> {
     )
   }
   const nodes = plan.clusters.flatMap(({ name }) => world.nodesOf(name))
-  // The folds that follow the last collection may take longer than the quiet (seed 166).
+  // The compactions after the last purge may outlast the quiet period (seed 166).
   const foldsEndMs = world.scheduler.nowMs + plan.settleMs
   await world.scheduler.run(() => world.scheduler.nowMs >= foldsEndMs || !nodes.some(isStoring))
   const left = unsettled(world, plan)
@@ -270,8 +272,8 @@ async function rest (world: World, plan: Plan): Promise<void> {
 }
 
 /**
- * A consumer that reads records a second time has every final value long before it is through.
- * With batches of one record, that can outlast the rest.
+ * Waits for deliveries to stop. A consumer that rereads records has every final value long before
+ * it is done, and with batches of one record that can outlast the wait for rest.
  */
 async function finishReading (world: World, plan: Plan): Promise<void> {
   const untilMs = world.scheduler.nowMs + plan.settleMs
@@ -291,9 +293,9 @@ function deliveryCount ({ consumers }: World): number {
 }
 
 /**
- * The subjects, beside heartbeats, of messages that were sent while no tombstone was dropped,
- * neither then nor for `seenMs` before: after a drop consumers see that digests have changed, and
- * ask.
+ * Returns the subjects, other than heartbeats, of the messages sent during a quiet period. No
+ * tombstone may be purged in that period or in the `seenMs` before it, because after a purge
+ * consumers see changed digests and poll.
  */
 async function quietSubjects (world: World, plan: Plan, seenMs: number): Promise<string[]> {
   for (let left = MAX_COLLECTIONS; left > 0; left--) {
@@ -314,7 +316,7 @@ async function quietSubjects (world: World, plan: Plan, seenMs: number): Promise
   )
 }
 
-/** How often maintenance has dropped or compacted something, or a shard was reset. */
+/** How often maintenance has purged or compacted something, or a shard had a full resync. */
 function collections ({ coverage: { counts } }: World): number {
   return ['tombstones-collected', 'operations-compacted', 'entries-taken-over',
     'incarnations-retired', 'era-closed', 'shard-reset'].reduce(

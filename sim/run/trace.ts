@@ -1,10 +1,10 @@
 /**
- * The last events of a run, for the report, and a hash over all of them: two runs are the same if
- * their hashes are.
+ * Keeps the last events of a run for the report, and a hash of all events. Two runs with equal
+ * hashes are the same run.
  */
 
 export class Trace {
-  /** Put in words only when they are asked for: nearly all are overwritten before that. */
+  /** Events are formatted only on demand, because nearly all are overwritten before that. */
   readonly #ring: Array<readonly [atMs: number, label: string]> = []
   readonly #size: number
   readonly #print: ((line: string) => void) | undefined

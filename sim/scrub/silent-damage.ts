@@ -1,9 +1,9 @@
 /**
- * The last fault of a world that scrubs: a bit of a value turns at one holder, in memory and
+ * The last fault of a world that scrubs: a bit of a value turns at one replica, in memory and
  * perhaps in its store (SPEC R38). It comes when all is at rest, because no other checker would
  * bear a value that nobody has written.
  *
- *   three holders or more   the damaged one tells of it, and is mended for good: it is killed then
+ *   three replicas or more   the damaged one tells of it, and is repaired for good: it is killed then
  *   two                     both tell of it, and neither changes; the bit is turned back
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -18,9 +18,9 @@ import { flipValue, mayFlip } from './flip-value.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import type { World } from '../world/world.js'
 
-const MENDED = 'silent damage is told, and is mended from the majority alone'
-/** A round takes longer than its period where answers are slow. */
-const MOST_WAIT_MS = 60_000
+const REPAIRED = 'silent damage is told, and is mended from the majority alone'
+/** A round takes longer than its period if answers are slow. */
+const MAX_WAIT_MS = 60_000
 
 interface DamagedValue {
   readonly machine: NodeMachine
@@ -36,34 +36,34 @@ function replicatorsOf (world: World, plan: Plan): Replicator[] {
 }
 
 export function pauseScrubs (world: World, plan: Plan, isPaused: boolean): void {
-  for (const { upkeep } of replicatorsOf(world, plan)) upkeep.scrub.isPaused = isPaused
+  for (const { maintenance } of replicatorsOf(world, plan)) maintenance.scrub.isPaused = isPaused
 }
 
-/** The caller lets the world settle afterwards. */
+/** Injects the damage and checks the scrub. The caller lets the world settle afterwards. */
 export async function damageSilently (world: World, plan: Plan): Promise<void> {
   const all = replicatorsOf(world, plan)
   pauseScrubs(world, plan, false)
   await until(world, 'stores to be given up', () => all.every(it => it.roster.absent.length === 0))
-  // A takeover would publish the value as it is, which no scrub can take back (SPEC R38).
+  // A writer compaction would publish the damaged value, and no scrub can undo that (SPEC R38).
   const undos = all.map(({ shards }) => patch(shards, 'takeOver', () => function* () {}))
-  await rounds(world, all) // copies count as one vote until all holders have agreed
+  await rounds(world, all) // copies count as one vote until all replicas have agreed
   const damaged = pickValue(world, plan)
-  if (damaged !== undefined) await damageAndJudge(world, all, damaged)
+  if (damaged !== undefined) await damageAndCheck(world, all, damaged)
   for (const undo of undos) undo()
 }
 
-async function damageAndJudge (
+async function damageAndCheck (
   world: World,
   all: readonly Replicator[],
   damaged: DamagedValue
 ): Promise<void> {
   const { machine, cache, shard, key } = damaged
-  const holders = world.nodesOf(machine.cluster).flatMap(({ inside }) => {
+  const replicas = world.nodesOf(machine.cluster).flatMap(({ inside }) => {
     const replicator = inside?.replicas.get(cache)?.replicator
     return replicator?.held.has(replicator.topology.groupOf(shard)) === true ? [replicator] : []
   })
   const records = () =>
-    holders.map(({ shards }) => {
+    replicas.map(({ shards }) => {
       forgetContents(shards, shard)
       const head = heldShard(shards, shard)?.index.get(key)
       return head && fieldsOf(head)
@@ -73,26 +73,26 @@ async function damageAndJudge (
   await flip(world, damaged)
   const wrong = records()
   await rounds(world, all)
-  const isMended = holders.length > 2
-  const told = isMended ? 'scrub-repaired' : 'scrub-differs'
-  const expected = isMended ? right : wrong
-  const isTold = world.coverage.counts.has(told)
-  if (!isDeepStrictEqual(records(), expected) || (holders.length > 1 && !isTold)) {
+  const isRepaired = replicas.length > 2
+  const expectedEvent = isRepaired ? 'scrub-repaired' : 'scrub-differs'
+  const expected = isRepaired ? right : wrong
+  const isReported = world.coverage.counts.has(expectedEvent)
+  if (!isDeepStrictEqual(records(), expected) || (replicas.length > 1 && !isReported)) {
     const [now, wanted] = [records(), expected].map(each => JSON.stringify(each))
     throw new Violation(
-      MENDED,
+      REPAIRED,
       `${key} was damaged on ${machine.name}; its holders have ${now}, and should have ${wanted} ` +
-        `and have said ${told}`
+        `and have said ${expectedEvent}`
     )
   }
-  world.coverage.hit(`silent damage ${isMended ? 'mended' : 'kept'}`)
-  if (isMended) {
+  world.coverage.hit(`silent damage ${isRepaired ? 'mended' : 'kept'}`)
+  if (isRepaired) {
     machine.crash()
     machine.start()
   } else {
     await flip(world, damaged)
     await rounds(world, all)
-    for (const { shards } of holders) forgetContents(shards, shard)
+    for (const { shards } of replicas) forgetContents(shards, shard)
   }
   world.hasSilentDamage = false
 }
@@ -120,7 +120,7 @@ async function flip (world: World, damaged: DamagedValue): Promise<void> {
       const found = shards.open(shard)
       const entry = entriesOf(found.objectsOf(key)).find(each => mayFlip(each, found))
       if (entry !== undefined) flipValue(entry)
-      if (isStored) shards.folds.now(found)
+      if (isStored) shards.compactions.now(found)
       await shards.context.persister.synced()
       isDone = true
     })
@@ -128,16 +128,16 @@ async function flip (world: World, damaged: DamagedValue): Promise<void> {
   await until(world, `a bit of ${key} to turn`, () => isDone)
 }
 
-/** Until each node has made one whole round. */
+/** Waits until each node has completed one whole scrub round. */
 function rounds (world: World, all: readonly Replicator[]): Promise<void> {
-  const counts = () => all.map(({ upkeep }) => upkeep.scrub.status.rounds)
+  const counts = () => all.map(({ maintenance }) => maintenance.scrub.status.rounds)
   const before = counts()
   return until(world, 'a round', () => counts().every((now, i) => now >= (before[i] ?? 0) + 2))
 }
 
 async function until (world: World, what: string, holds: () => boolean): Promise<void> {
   const { scheduler } = world
-  const endMs = scheduler.nowMs + MOST_WAIT_MS
+  const endMs = scheduler.nowMs + MAX_WAIT_MS
   await scheduler.run(() => holds() || scheduler.nowMs >= endMs)
-  if (!holds()) throw new Violation(MENDED, `waited ${MOST_WAIT_MS} ms for ${what}`)
+  if (!holds()) throw new Violation(REPAIRED, `waited ${MAX_WAIT_MS} ms for ${what}`)
 }

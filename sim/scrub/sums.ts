@@ -1,12 +1,12 @@
 /**
- * The scrub raises no false alarm (SPEC R37). In every world, also one whose nodes do not scrub,
- * the replicas of each shard are added up as the scrub does it, at the cut that two of them share.
- * They may have seen other writes, and have dropped other tombstones.
+ * The scrub raises no false alarm (SPEC R37). In every world, even if its nodes do not scrub, pairs
+ * of replicas are checksummed as the scrub does it, at the cut that both share. They may have seen
+ * different writes and purged different tombstones.
  */
 import { meet } from '../../engine/base/state-vector.js'
-import { passResident } from '../../engine/scrub/resident-pass.js'
-import { bucketsFor, differingBuckets, ShardTally, type Sums,
-  type TallyTerms } from '../../engine/scrub/tally.js'
+import { scrubResident } from '../../engine/scrub/resident-pass.js'
+import { bucketsFor, differingBuckets, ShardChecksums, type Sums,
+  type ChecksumParams } from '../../engine/scrub/tally.js'
 import type { Shard } from '../../engine/shard.js'
 import { finish } from '../../engine/steps.js'
 import type { NodeMachine } from '../world/node-machine.js'
@@ -15,12 +15,12 @@ import { heldShards } from '../checkers/shard-contents.js'
 
 export const NO_FALSE_ALARM = 'replicas that are not damaged have the same sums'
 
-/** @param right the pairs that need no further look, to which it adds */
+/** @param passed the pairs that have passed already; this call adds to it */
 export function checkSums (
   machines: readonly NodeMachine[],
   place: string,
   cache: string,
-  right: Set<string>
+  passed: Set<string>
 ): void {
   const last = new Map<number, { readonly name: string, readonly found: Shard }>()
   for (const { name, inside, node } of machines) {
@@ -33,13 +33,13 @@ export function checkSums (
       if (other === undefined) continue
       const pair = `sums ${place} ${found.shard} ${other.name} ${name} ${other.found.digest} ` +
         found.digest
-      if (!right.has(pair) && sumsDiffer(other.found, found)) {
+      if (!passed.has(pair) && sumsDiffer(other.found, found)) {
         throw new Violation(
           NO_FALSE_ALARM,
           `shard ${found.shard} of ${cache} on ${other.name} and ${name}`
         )
       }
-      right.add(pair)
+      passed.add(pair)
     }
   }
 }
@@ -51,7 +51,7 @@ export function sumsDiffer (a: Shard, b: Shard): boolean {
   return ofA !== null && ofB !== null && differingBuckets(ofA, ofB).length > 0
 }
 
-function sumsOf (found: Shard, terms: TallyTerms): Sums | null {
-  const tally = new ShardTally(terms, found.limits)
-  return finish(passResident(found, terms.cut, tally.take)) ? tally.sums : null
+function sumsOf (found: Shard, terms: ChecksumParams): Sums | null {
+  const tally = new ShardChecksums(terms, found.limits)
+  return finish(scrubResident(found, terms.cut, tally.take)) ? tally.sums : null
 }

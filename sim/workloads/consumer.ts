@@ -9,7 +9,7 @@ import { Deliveries } from '../checkers/deliveries.js'
 import type { Timer } from '../../engine/ports.js'
 import type { WatchedBatch } from '../../pubsub/views/watch.js'
 import type { SimRandom } from '../random.js'
-import type { Host, Surroundings } from '../world/surroundings.js'
+import type { Host, Environment } from '../world/surroundings.js'
 import type { Generations } from '../../engine/topology/generations.js'
 
 export interface ConsumerPlan {
@@ -18,35 +18,35 @@ export interface ConsumerPlan {
   readonly group: string
   readonly ratePerSecond: number
   readonly batchSize: number
-  /** How long one consumer lives on average. */
+  /** The typical lifetime of one consumer. */
   readonly lifeMs: number
   readonly commitChance: number
   /** Whether its consumers call `watch`, and so have no group in the cache. Default: false. */
   readonly isWatch?: boolean
   /** The machine its consumers run on; default: any of the cluster. */
   readonly host?: string
-  /** Whether no fault of the world can take commits back (checkers/commits.ts). Default: false. */
+  /** Whether no fault of the world can undo commits, which enables CommitWatch. Default: false. */
   readonly keepsCommits?: boolean
 }
 
 const RESTART_MS = 50
-/** Records per second with which a consumer reads everything before the run is over. */
+/** At this many records per second, a consumer reads everything before the run is over. */
 const FAST_RATE = 1000
 
 export class ConsumerGroup {
   readonly deliveries: Deliveries
-  readonly #world: Surroundings
+  readonly #world: Environment
   readonly #plan: ConsumerPlan
   readonly #random: SimRandom
   readonly #hosts: () => readonly Host[]
   readonly #commits = new CommitWatch()
   #running: AbortController | undefined
   #lifeTimer: Timer | undefined
-  #lives = 0
+  #incarnations = 0
 
   constructor (
     options: {
-      world: Surroundings,
+      world: Environment,
       plan: ConsumerPlan,
       generations: Generations,
       hosts: () => readonly Host[]
@@ -79,8 +79,8 @@ export class ConsumerGroup {
     const host = this.#random.pick(hosts)
     const { process } = host
     if (process === undefined) return
-    const life = ++this.#lives
-    if (life > 1) this.#world.coverage.hit('consumer-restarted')
+    const incarnation = ++this.#incarnations
+    if (incarnation > 1) this.#world.coverage.hit('consumer-restarted')
     const stop = new AbortController()
     this.#running = stop
     const next = (): void => {
@@ -143,11 +143,11 @@ export class ConsumerGroup {
   }
 
   /**
-   * Ends the current consumer if it is slow, so that the next one reads as fast as it can. A fast
-   * consumer stays for good: it has to find by itself the changes of which hints were lost, and a
+   * Stops the current consumer if it is slow, so that the next one reads at full speed. A fast
+   * consumer keeps running: it must find the changes whose hints were lost by itself, and a
    * successor would disturb a cluster at rest.
    */
-  hurry (): void {
+  speedUp (): void {
     this.#lifeTimer?.cancel()
     if (this.#plan.ratePerSecond < FAST_RATE) this.#running?.abort()
   }

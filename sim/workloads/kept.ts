@@ -1,7 +1,7 @@
 /**
- * Records that stay: each is written once, and never deleted. Once every holder has one, whoever
- * asks for it must be given it, or an error: "not found" would be a lie. The function given to
- * update must see it as well, or it would write the record anew.
+ * Permanent records, which are written once and never deleted. Once every replica has such a
+ * record, a read must return it or fail, and never answer "not found". The callback of `update`
+ * must see it too, or it would write the record again.
  */
 import { MillpondError } from '../../engine/errors.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -19,18 +19,19 @@ export interface KeptPlan {
 }
 
 export function kept (writer: Writer, plan: KeptPlan): Promise<void> {
-  return keep(writer, plan, 'every holder')
+  return writePermanent(writer, plan, 'every holder')
 }
 
 /**
- * Records stay once two stores have them, though another holder is away. That is for worlds without
- * a cut between nodes: the other side of one may say "not found".
+ * Counts a record as permanent once two stores have it, even if another replica is away. This is
+ * only for worlds without partitions between nodes, because the other side of a partition may
+ * answer "not found".
  */
 export function stored (writer: Writer, plan: KeptPlan): Promise<void> {
-  return keep(writer, plan, 'two stores')
+  return writePermanent(writer, plan, 'two stores')
 }
 
-async function keep (
+async function writePermanent (
   writer: Writer,
   { id, pauseMs }: KeptPlan,
   by: 'every holder' | 'two stores'
@@ -47,22 +48,22 @@ async function keep (
       if (isLacking()) return
       const wasCut = world.hasCuts === true
       await writer.sleep(world.lagMs)
-      // That lag is for a holder that hears the one which took the write (SPEC R27). One that was
-      // fetching may be cut off from it.
+      // That lag only holds for a replica that is connected to the one that took the write (SPEC
+      // R27). A replica that was fetching may be cut off from it.
       if (wasCut && isLacking()) return
       world.model.keep(op)
     })
     if (random.chance(0.3)) await done
     for (let left = READS_PER_WRITE; left > 0 && writer.going; left--) {
       await writer.sleep(random.between(0, pauseMs))
-      void look(writer, world.model.kept(place))
+      void readPermanent(writer, world.model.kept(place))
     }
   }
 }
 
 type Found = ReadonlyArray<readonly [op: Op, isThere: boolean]>
 
-const WAYS: ReadonlyArray<(cache: Cache, ops: readonly Op[]) => Promise<Found>> = [
+const READ_METHODS: ReadonlyArray<(cache: Cache, ops: readonly Op[]) => Promise<Found>> = [
   async (cache, [op]) => op === undefined ? [] : [[op, await cache.get(op.key) !== undefined]],
   async (cache, [op]) => op === undefined ? [] : [[op, await cache.has(op.key)]],
   async (cache, ops) => {
@@ -80,13 +81,13 @@ const WAYS: ReadonlyArray<(cache: Cache, ops: readonly Op[]) => Promise<Found>> 
   }
 ]
 
-async function look (writer: Writer, all: readonly Op[]): Promise<void> {
+async function readPermanent (writer: Writer, all: readonly Op[]): Promise<void> {
   const { world, host, random, options } = writer
   const cache = host.cacheOf?.(options.cache)
   if (cache === undefined || all.length === 0) return
   const ops = Array.from({ length: KEYS_AT_ONCE }, () => random.pick(all))
   const askedMs = world.scheduler.nowMs
-  const read = random.pick(WAYS)
+  const read = random.pick(READ_METHODS)
   try {
     for (const [op, isThere] of await read(cache, ops)) {
       if (isThere || !world.model.isGuaranteed(op)) continue

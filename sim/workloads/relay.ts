@@ -1,8 +1,8 @@
 /**
- * Records that hosts hand on like a baton: each writes once all replicas confirmed the write of
- * the host before. So the last write stands, whatever their clocks show (SPEC T2). A record begins
- * with an event of the future. It ends with the first write that fails, or that a holder lacks:
- * while its placement group moves there are more holders than have to confirm.
+ * Hosts pass records on like a baton: each writes only after all replicas have confirmed the
+ * previous write. So the last write must win, whatever the clocks show (SPEC T2). A record starts
+ * with an event time in the future. It is abandoned at the first write that fails or that a replica
+ * lacks, which can happen because a moving placement group has more replicas than must confirm.
  */
 import { isEverywhere, type HeldRecord } from '../checkers/replicas.js'
 import type { Op } from '../model.js'
@@ -10,12 +10,12 @@ import { START_MS } from '../world/process.js'
 import type { Writer } from './writer.js'
 
 interface Baton {
-  /** Records that had their end under this number. */
+  /** How many records of this baton were abandoned. */
   ended: number
   /** Writes so far. */
   order: number
   isTaken: boolean
-  /** The host of the write before. */
+  /** The host of the previous write. */
   by: string
 }
 
@@ -52,11 +52,12 @@ export async function relay (writer: Writer, { pauseMs, keys }: RelayPlan): Prom
         ? { atMs: Math.round(START_MS + world.scheduler.nowMs + random.between(100, 5000)) }
         : {}
     })
-    const holders = op === undefined ? [] : world.replicasOf(host.cluster, cache, op.key)
-    const isSettled = op?.outcome === 'acked' && isEverywhere(holders, holder => shows(holder, op))
-    // It may lose to that of another process while the placement group moves (docs/guarantees.md).
+    const copies = op === undefined ? [] : world.replicasOf(host.cluster, cache, op.key)
+    const isSettled = op?.outcome === 'acked' && isEverywhere(copies, replica => shows(replica, op))
+    // While the placement group moves, the write may lose to that of another process
+    // (docs/guarantees.md).
     if (
-      op?.outcome === 'acked' && !isSettled && holders.length > replicas && baton.by !== host.name
+      op?.outcome === 'acked' && !isSettled && copies.length > replicas && baton.by !== host.name
     ) op.outcome = 'unknown'
     baton.by = host.name
     if (!isSettled || random.chance(0.1)) {

@@ -3,11 +3,11 @@
  * outcome when the writer does.
  */
 import { MillpondError } from '../../engine/errors.js'
-import { replicasNeeded, textOf,
+import { replicasNeeded, describeConcern,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { Op } from '../model.js'
 import type { SimRandom } from '../random.js'
-import type { WorkHost, Workplace } from '../world/surroundings.js'
+import type { WorkHost, WorkloadEnvironment } from '../world/surroundings.js'
 
 export interface WriteRequest {
   readonly key: string
@@ -32,13 +32,13 @@ export interface WriterOptions {
 
 export class Writer {
   constructor (
-    readonly world: Workplace,
+    readonly world: WorkloadEnvironment,
     readonly host: WorkHost,
     readonly random: SimRandom,
     readonly options: WriterOptions
   ) {}
 
-  /** Whether the process goes on and work is still wanted. */
+  /** Whether the process is still up and the run still wants new work. */
   get going (): boolean {
     return !this.world.winding && this.host.cacheOf !== undefined
   }
@@ -97,7 +97,7 @@ export class Writer {
         op.outcome = error.changed === 'no' ? 'unchanged' : 'unknown'
         op.error = `${error.code} ${error.message}`
         world.coverage.hit(`write ${error.code}`)
-        world.callFailed?.(`${key} write ${op.id} (ack ${textOf(concern)})`, error)
+        world.callFailed?.(`${key} write ${op.id} (ack ${describeConcern(concern)})`, error)
       }
     }
     return op

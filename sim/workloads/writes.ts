@@ -17,10 +17,7 @@ import { relay } from './relay.js'
 import { START_MS } from '../world/process.js'
 import type { Writer } from './writer.js'
 
-/**
- * Virtual milliseconds become microseconds after the date at which simulations begin, with room for
- * a sequence behind them.
- */
+/** The order of an event: microseconds since START_MS, with four low bits for a sequence number. */
 const orderAt = (atMs: number, sequence = 0): number =>
   Math.round((atMs - START_MS) * 1000) * 16 + sequence
 
@@ -55,7 +52,8 @@ const inserts: Loop = async (writer, { id, pauseMs, cache }) => {
 }
 
 /**
- * Sources set a field each in records they share, with event times that come late and out of order.
+ * Each source sets its own field in shared records, with event times that arrive late and out of
+ * order.
  */
 const registers: Loop = async (writer, { id, pauseMs, keys, cache }) => {
   while (writer.going) {
@@ -64,8 +62,8 @@ const registers: Loop = async (writer, { id, pauseMs, keys, cache }) => {
     const atMs = eventTime(writer, key, lateMs)
     const field = `price-${id}`
     const first = writer.write({ key, fields: [field], atMs, order: orderAt(atMs) })
-    // Of two events of one moment the event written later wins, whichever nodes take them. That
-    // holds where one writer owns the field.
+    // Of two events with the same time, the one written later wins, whichever nodes take them. This
+    // holds if one writer owns the field.
     if (writer.random.chance(0.2)) {
       void writer.write({ key, fields: [field], atMs, order: orderAt(atMs, 1) })
     }
@@ -74,7 +72,7 @@ const registers: Loop = async (writer, { id, pauseMs, keys, cache }) => {
   }
 }
 
-/** A few records that come and go: all hosts write them, at event times that are never equal. */
+/** All hosts write and delete a few records, with event times that are never equal. */
 const revive: Loop = async (writer, { pauseMs, keys, cache }) => {
   while (writer.going) {
     const key = `${writer.host.cluster}.${cache}.d.${writer.random.int(0, keys - 1)}`
@@ -90,8 +88,7 @@ const revive: Loop = async (writer, { pauseMs, keys, cache }) => {
 }
 
 /**
- * One record, as fast as it goes. Versions come from the writer's clock, so the writer's order
- * stands.
+ * Writes one record in bursts. Versions come from the writer's clock, so its program order decides.
  */
 const hot: Loop = async (writer, { pauseMs, id, cache }) => {
   for (let i = 0; writer.going;) {
@@ -131,8 +128,8 @@ const bulk: Loop = async (writer, { id, keys, cache }) => {
 }
 
 /**
- * Records to which several hosts each add a field, once. A consumer group that was shown only some
- * of the fields, and is never shown the record again, has missed the others.
+ * Several hosts each add one field to a record, once. If a consumer group receives only some of the
+ * fields and never gets the record again, it has missed the others.
  */
 const pieces: Loop = async (writer, { id, pauseMs, cache }) => {
   while (writer.going) {
@@ -147,7 +144,7 @@ const pieces: Loop = async (writer, { id, pauseMs, cache }) => {
 }
 
 /**
- * One record that is too large in the midst of others: that record alone is refused. Only for
+ * Writes one oversized record among others, and only that one may be rejected. This is only for
  * worlds in which every write can succeed.
  */
 const oversize: Loop = async (writer, { id, pauseMs, cache }) => {
@@ -174,8 +171,8 @@ const oversize: Loop = async (writer, { id, pauseMs, cache }) => {
   }
 }
 
-/** Fields that are more than registers, and reads of them (sim/judges/). */
-const FIELDS = {
+/** The workloads on typed fields. */
+const FIELD_WORKLOADS = {
   counters,
   ownCounter,
   sets,
@@ -200,10 +197,10 @@ export const WRITES = {
   kept,
   stored,
   relay,
-  ...FIELDS
+  ...FIELD_WORKLOADS
 } satisfies Record<string, Loop>
 
-/** An event time some time ago by the true clock, which no other event of the key has. */
+/** Returns an event time `lateMs` ago by the true clock, which no other event of the key has. */
 function eventTime (writer: Writer, key: string, lateMs: number): number {
   const taken = new Set(
     writer.world.model.of(writer.place, key).map(({ order }) => Math.floor(order / 16))

@@ -5,7 +5,7 @@ import type { ClientConfig } from '../../node/config.js'
 import { checkBounds } from '../checkers/bounds.js'
 import { Machine } from './machine.js'
 import type { SimProcess } from './process.js'
-import type { Surroundings } from './surroundings.js'
+import type { Environment } from './surroundings.js'
 
 const RECONNECT_MS = 200
 
@@ -14,7 +14,7 @@ export class ClientMachine extends Machine {
   readonly #caches: readonly string[]
 
   constructor (
-    world: Surroundings,
+    world: Environment,
     cluster: string,
     name: string,
     config: ClientConfig,
@@ -38,7 +38,7 @@ export class ClientMachine extends Machine {
           limits: world.limits,
           ports: process.ports,
           onEvent: event => this.onEvent(event),
-          onInside: inside => this.lookInside(inside)
+          onInside: inside => this.attachInside(inside)
         })
         if (this.#caches.every(cache => client.caches.includes(cache))) {
           this.cacheOf = name => client.cache(name)

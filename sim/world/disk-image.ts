@@ -6,7 +6,7 @@ import type { StoreBatch } from '../../storage/store.js'
 export interface DiskRows {
   snapshot: BlobRow | undefined
   blocks: BlobRow[]
-  /** For the next snapshot. */
+  /** The blocks that wait for the next snapshot. */
   given: BlobRow[]
   deltas: Array<BlobRow & { seq: number }>
   cursors: Map<string, BlobRow>
@@ -71,7 +71,7 @@ export function copyOfBatch (
   }
 }
 
-/** @param instead the bytes to take for some blobs */
+/** @param instead replacement bytes for some blobs */
 export function copyImage (
   image: DiskImage,
   instead?: ReadonlyMap<Uint8Array, Uint8Array>

@@ -18,7 +18,7 @@ import type { SimProcess } from './process.js'
 import type { SimRandom } from '../random.js'
 import { coldReadsBy, type ColdReads } from '../../storage/cold-reads.js'
 import { applyBatch, copyImage, copyOfBatch, type DiskImage } from './disk-image.js'
-import { withFilteredTails } from './filtered-tails.js'
+import { withFilteredDeltaLogs } from './filtered-tails.js'
 import { wholeShardReads, type WholeShards } from '../../storage/stores/cold/whole-shard-reads.js'
 
 interface PendingCommit {
@@ -35,9 +35,9 @@ export class SimDisk {
   /** Whether reads of cold shards fail. */
   isUnreadable = false
   hasRotted = false
-  /** A shard that a running node has taken for damaged although nothing had rotted. */
+  /** A shard that a running node considered damaged although no bit was flipped. */
   suspected: number | undefined
-  /** Each blob with a flipped bit, and its bytes from before. */
+  /** Maps each blob with a flipped bit to its original bytes. */
   readonly #rotten = new Map<Uint8Array, Uint8Array>()
   readonly #beforeRot: WrittenShard[] = []
   readonly #notes: WholeShards['notes'] = {}
@@ -57,7 +57,7 @@ export class SimDisk {
     return this.#image.size === 0
   }
 
-  /** The rows, for checkers of how much a store holds. */
+  /** Returns the rows, for checks of the size of a store. */
   held (): Array<
     {
       readonly shard: number,
@@ -76,7 +76,7 @@ export class SimDisk {
     }))
   }
 
-  /** Whether the key of a record stands in the rows of its shard. */
+  /** Whether a key occurs in the blocks or deltas of a shard. */
   names (shard: number, key: string): boolean {
     const { blocks, deltas } = this.written(shard)
     return [...blocks, ...deltas].some(({ buffer, byteOffset, length }) =>
@@ -112,7 +112,7 @@ export class SimDisk {
   }
 
   #coldReads (process: SimProcess): ColdReads {
-    const inner = withFilteredTails(wholeShardReads(() => ({
+    const inner = withFilteredDeltaLogs(wholeShardReads(() => ({
       numbers: () => [...this.#image.keys()],
       peek: shard => this.#inspect(shard, false)?.stored,
       mend: shard => this.#setAside(shard)?.damaged ?? 0,
@@ -120,7 +120,8 @@ export class SimDisk {
     })))
     let isStarting = true
     return coldReadsBy((method, argument, filter) => {
-      isStarting &&= method !== 'hotSet' // a supervisor would start the node again
+      // reads at startup never fail, because a supervisor would restart the node
+      isStarting &&= method !== 'hotSet'
       this.#mayFail = !isStarting
       const isSuspicion = method === 'mend' && typeof argument === 'number'
       if (isSuspicion && !isStarting && !this.hasRotted) this.suspected = argument
@@ -128,7 +129,9 @@ export class SimDisk {
     })
   }
 
-  /** A read takes a part of the time of a commit. Commits go on before and after its moment. */
+  /**
+   * A read takes a fraction of the latency of a commit. Commits may complete before and after it.
+   */
   async #slowly<T> (process: SimProcess, read: () => Promise<T>, takesTime: boolean): Promise<T> {
     if (!takesTime) return await read()
     const wait = () => process.sleep(this.#random.between(...this.latencyMs) / 8)
@@ -145,7 +148,7 @@ export class SimDisk {
     }
   }
 
-  /** The blobs of a shard as they were written, whatever has rotted since. */
+  /** The blobs of a shard as they were written, without later bit flips. */
   written (shard: number): WrittenShard {
     const { snapshot, blocks = [], deltas = [] } = this.#image.get(shard) ?? {}
     const bytesOf = ({ data }: BlobRow): Uint8Array => this.#rotten.get(data) ?? data
@@ -157,12 +160,17 @@ export class SimDisk {
     }
   }
 
-  /** As `written` for each shard, and for each as it was before rot in it was set aside. */
+  /**
+   * Returns `written` for each shard, and also its contents before each quarantine of flipped bits.
+   */
   everWritten (): WrittenShard[] {
     return [...this.#beforeRot, ...this.#image.keys().map(shard => this.written(shard))]
   }
 
-  /** For a world that has healed: the last checks would find damage that no read has met. */
+  /**
+   * Undoes all bit flips in a healed world. The final checks would otherwise find damage that no
+   * read has hit.
+   */
   undoRot (): void {
     for (const [data, before] of this.#rotten) data.set(before)
     this.#rotten.clear()
@@ -176,7 +184,7 @@ export class SimDisk {
       }
       this.#pending.push(pending)
       process.ports.timers.after(this.#random.between(...this.latencyMs), () => {
-        // In the order of the calls: a commit that is done has every one before it done.
+        // Commits complete in the order of the calls, so all earlier ones complete first.
         while (this.#pending.includes(pending)) {
           const first = this.#pending.shift()
           if (first === undefined) return
@@ -201,7 +209,7 @@ export class SimDisk {
     if (torn !== undefined && this.#random.chance(0.5)) this.#tear(torn.batch)
   }
 
-  /** The last delta of a batch that was not confirmed is there, and not whole. */
+  /** Simulates a torn write: half of the last delta of an unconfirmed batch reaches the disk. */
   #tear ({ deltas }: StoreBatch): void {
     const last = deltas[deltas.length - 1]
     if (last === undefined) return
@@ -254,7 +262,7 @@ export class SimDisk {
     return (this.#image.get(shard)?.blocks ?? []).map((_, index) => this.#blockAt(shard, index))
   }
 
-  /** Undefined for one that is damaged. */
+  /** Returns undefined if the block is damaged. */
   #blockAt (shard: number, index: number): Uint8Array | undefined {
     const { data, checksum } = this.#image.get(shard)?.blocks[index] ?? {}
     return data !== undefined && checksum === blockChecksum(data, shard, index)

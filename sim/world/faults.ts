@@ -1,23 +1,23 @@
 /** How each kind of fault changes the world, and how it ends. */
 import type { Fault } from '../plan/plan.js'
-import { crashAtWork } from './crash-at-work.js'
+import { crashOnceUp } from './crash-at-work.js'
 import { NodeMachine } from './node-machine.js'
 import type { SimRandom } from '../random.js'
 import { roll } from './rolling.js'
-import { later, machineOf, type Stage } from './stage.js'
+import { later, machineOf, type FaultTarget } from './stage.js'
 import { MillpondError } from '../../engine/errors.js'
 import { MERGE } from '../../engine/topology/generations.js'
 
-/** A connection that does not read for so long is cut by its server. */
+/** The server closes a connection that does not read for this long. */
 const SLOW_CONSUMER_MS = 2000
 
 /** Starts a fault. @returns a function that ends it, for faults that do not end by themselves */
 export function applyFault (
-  stage: Stage,
+  world: FaultTarget,
   fault: Fault,
   random: SimRandom
 ): (() => void) | undefined {
-  const { network, scheduler } = stage
+  const { network, scheduler } = world
   switch (fault.kind) {
     case 'links': {
       const before = network.links.faults
@@ -27,7 +27,7 @@ export function applyFault (
       }
     }
     case 'partition':
-      return cut(stage, fault)
+      return cut(world, fault)
     case 'clog':
       network.links.clog(fault.from, fault.to, scheduler.nowMs + fault.forMs)
       return undefined
@@ -35,19 +35,19 @@ export function applyFault (
       network.breakConnections(fault.machine, fault.silentMs, fault.forMs, fault.keepsArrived)
       return undefined
     case 'crash':
-      if (fault.onceUp !== true) return crash(stage, fault)
-      crashAtWork(stage, fault)
+      if (fault.onceUp !== true) return crash(world, fault)
+      crashOnceUp(world, fault)
       return undefined
     case 'crash-all':
-      return crashAll(stage, fault.cluster)
+      return crashAll(world, fault.cluster)
     case 'crash-at-ack': {
       let end: (() => void) | undefined
-      const unarm = stage.onDurable(fault.cluster, () => {
-        stage.coverage.hit('crash-at-ack')
-        end = crashAll(stage, fault.cluster)
-        const unlucky = fault.wiped === undefined ? undefined : machineOf(stage, fault.wiped)
+      const unarm = world.onDurable(fault.cluster, () => {
+        world.coverage.hit('crash-at-ack')
+        end = crashAll(world, fault.cluster)
+        const unlucky = fault.wiped === undefined ? undefined : machineOf(world, fault.wiped)
         if (unlucky instanceof NodeMachine) {
-          stage.coverage.hit('crash-at-ack wiped')
+          world.coverage.hit('crash-at-ack wiped')
           unlucky.lose(0, true)
           for (const disk of unlucky.disks.values()) disk.wipe()
         }
@@ -58,33 +58,33 @@ export function applyFault (
       }
     }
     case 'pause':
-      pause(stage, fault)
+      pause(world, fault)
       return undefined
     case 'stall': {
       for (let atMs = 0; atMs < fault.forMs; atMs += random.between(50, 400)) {
         later(
-          stage,
+          world,
           atMs,
           `stall ${fault.machine}`,
-          () => machineOf(stage, fault.machine).process?.pause(random.between(20, 300))
+          () => machineOf(world, fault.machine).process?.pause(random.between(20, 300))
         )
       }
       return undefined
     }
     case 'busy': {
-      const machine = machineOf(stage, fault.machine)
+      const machine = machineOf(world, fault.machine)
       machine.lookMs = fault.lookMs
       return () => {
         machine.lookMs = 0
       }
     }
     case 'flap':
-      return flap(stage, fault, random)
+      return flap(world, fault, random)
     case 'slow-disk':
     case 'unreadable-disk':
     case 'rotting-disk':
     case 'full-disk': {
-      const machine = machineOf(stage, fault.machine)
+      const machine = machineOf(world, fault.machine)
       const disks = machine instanceof NodeMachine ? [...machine.disks.values()] : []
       for (const disk of disks) {
         if (fault.kind === 'full-disk') disk.full = true
@@ -100,54 +100,54 @@ export function applyFault (
       }
     }
     case 'copy-disk': {
-      const machine = machineOf(stage, fault.machine)
+      const machine = machineOf(world, fault.machine)
       if (machine instanceof NodeMachine) {
         for (const disk of machine.disks.values()) disk.takeCopy(scheduler.nowMs)
       }
       return undefined
     }
     case 'clock-jump':
-      machineOf(stage, fault.machine).clock.jump(fault.byMs)
+      machineOf(world, fault.machine).clock.jump(fault.byMs)
       return undefined
     case 'clock-skew': {
-      const { clock } = machineOf(stage, fault.machine)
+      const { clock } = machineOf(world, fault.machine)
       clock.skew(fault.rate)
       return () => clock.skew(1)
     }
     case 'clock-freeze': {
-      const { clock } = machineOf(stage, fault.machine)
+      const { clock } = machineOf(world, fault.machine)
       clock.freeze()
       return () => clock.thaw()
     }
     case 'leave': {
-      const machine = machineOf(stage, fault.machine)
+      const machine = machineOf(world, fault.machine)
       if (machine instanceof NodeMachine) machine.leave()
       return () => machine.start()
     }
     case 'join': {
-      const machine = machineOf(stage, fault.machine)
+      const machine = machineOf(world, fault.machine)
       machine.start()
       return () => {
         if (machine instanceof NodeMachine) machine.leaveForGood()
       }
     }
     case 'place':
-      return changePlace(stage, fault)
+      return changePlace(world, fault)
     case 'replicas':
-      return changeReplicas(stage, fault)
+      return changeReplicas(world, fault)
     case 'split':
-      splitAt(stage, fault.machine, fault.history)
+      splitAt(world, fault.machine, fault.history)
       return undefined
     case 'roll':
-      roll(stage, fault.machines, fault.downMs)
+      roll(world, fault.machines, fault.downMs)
       return undefined
     case 'twin':
-      return stage.machines.startTwin(fault.machine)
+      return world.machines.startTwin(fault.machine)
     case 'replace':
-      return replace(stage, fault, random)
+      return replace(world, fault, random)
     case 'hostile': {
       for (let left = fault.messages; left > 0; left--) {
-        later(stage, random.between(0, fault.forMs), 'hostile', () => stage.hostile.send())
+        later(world, random.between(0, fault.forMs), 'hostile', () => world.hostile.send())
       }
       return undefined
     }
@@ -156,15 +156,15 @@ export function applyFault (
 
 /** A node that is down or leaving is not changed. */
 function changePlace (
-  stage: Stage,
+  world: FaultTarget,
   { machine: name, change, isTakenBack }: Extract<Fault, { kind: 'place' }>
 ): () => void {
-  const machine = machineOf(stage, name)
+  const machine = machineOf(world, name)
   const ask = (asked: typeof change): void => {
     machine.process?.enter(() => {
       const { self, caches } = machine.inside ?? {}
       if (!machine.up || self?.id !== name || self.weight === 0) return
-      caches?.place(name, asked).catch(() => stage.coverage.hit('place-refused'))
+      caches?.place(name, asked).catch(() => world.coverage.hit('place-refused'))
     })
   }
   const { zone = null, host = null } = machine.inside?.self ?? {}
@@ -172,18 +172,20 @@ function changePlace (
   return () => isTakenBack ? ask({ weight: 1, zone, host, isDrained: false }) : undefined
 }
 
-/** No cache gets fewer than its settings say: the checks of write concerns count on these. */
+/**
+ * Never goes below the configured number of replicas, on which the checks of write concerns rely.
+ */
 function changeReplicas (
-  stage: Stage,
+  world: FaultTarget,
   { machine: name, caches, isTakenBack }: Extract<Fault, { kind: 'replicas' }>
 ): () => void {
-  const machine = machineOf(stage, name)
+  const machine = machineOf(world, name)
   const ask = (more: number): void => {
     machine.process?.enter(() => {
       if (!machine.up || machine.inside?.self?.weight === 0) return
       for (const [cache, { replicas }] of Object.entries(caches)) {
         machine.inside?.caches.setReplicas(cache, replicas + more)
-          .catch(() => stage.coverage.hit('place-refused'))
+          .catch(() => world.coverage.hit('place-refused'))
       }
     })
   }
@@ -192,7 +194,7 @@ function changeReplicas (
 }
 
 function cut (
-  { network }: Stage,
+  { network }: FaultTarget,
   { from: side, to: others, oneWay }: Omit<
     Extract<Fault, { kind: 'partition' }>,
     'kind' | 'atMs' | 'forMs'
@@ -210,44 +212,44 @@ function cut (
 }
 
 function pause (
-  stage: Stage,
+  world: FaultTarget,
   { machine, forMs, isSuspension }: Omit<Extract<Fault, { kind: 'pause' }>, 'kind' | 'atMs'>
 ): void {
-  const { process } = machineOf(stage, machine)
+  const { process } = machineOf(world, machine)
   if (isSuspension === true) {
     process?.suspend(forMs)
-    stage.coverage.hit('suspended')
+    world.coverage.hit('suspended')
   } else process?.pause(forMs)
   if (forMs <= SLOW_CONSUMER_MS) return
   later(
-    stage,
+    world,
     SLOW_CONSUMER_MS,
     `${machine} is cut off`,
-    () => stage.network.breakConnections(machine, forMs - SLOW_CONSUMER_MS, 100)
+    () => world.network.breakConnections(machine, forMs - SLOW_CONSUMER_MS, 100)
   )
 }
 
-/** The other process starts meanwhile, on a machine that the first one does not hear. */
+/** Pauses or isolates a node, and meanwhile starts its replacement on another machine. */
 function replace (
-  stage: Stage,
+  world: FaultTarget,
   { machine: name, forMs, isCut, clockByMs }: Extract<Fault, { kind: 'replace' }>,
   random: SimRandom
 ): (() => void) | undefined {
-  const { machines } = stage
+  const { machines } = world
   const twin = machines.replace(name, clockByMs)
   if (twin === undefined) return undefined
   const others = [...machines.byName.keys()].filter(other => other !== name)
-  const mend = isCut ? cut(stage, { from: [name], to: others, oneWay: false }) : undefined
-  if (!isCut) pause(stage, { machine: name, forMs })
-  later(stage, random.between(0, forMs / 3), `start ${twin.name}`, () => twin.start())
+  const repair = isCut ? cut(world, { from: [name], to: others, oneWay: false }) : undefined
+  if (!isCut) pause(world, { machine: name, forMs })
+  later(world, random.between(0, forMs / 3), `start ${twin.name}`, () => twin.start())
   return () => {
-    mend?.()
+    repair?.()
     twin.start()
   }
 }
 
-function crashAll (stage: Stage, cluster: string): () => void {
-  const victims = [...stage.machines.byName.values()].filter(machine =>
+function crashAll (world: FaultTarget, cluster: string): () => void {
+  const victims = [...world.machines.byName.values()].filter(machine =>
     machine.cluster === cluster && machine instanceof NodeMachine && machine.process?.alive === true
   )
   for (const machine of victims) machine.crash()
@@ -257,19 +259,19 @@ function crashAll (stage: Stage, cluster: string): () => void {
 }
 
 function crash (
-  stage: Stage,
+  world: FaultTarget,
   { machine: name, disk }: Extract<Fault, { kind: 'crash' }>
 ): () => void {
-  const machine = machineOf(stage, name)
+  const machine = machineOf(world, name)
   machine.crash()
   if (machine instanceof NodeMachine && !machine.isInMemory && disk !== 'kept') {
     const [first] = machine.disks.values()
     machine.lose(disk === 'old-copy' ? first?.copiedMs ?? 0 : 0, true)
     for (const ofCache of machine.disks.values()) {
-      if (disk === 'bit-flip' && ofCache.flipBit()) stage.coverage.hit('bit-flip')
+      if (disk === 'bit-flip' && ofCache.flipBit()) world.coverage.hit('bit-flip')
       if (disk === 'old-copy') {
         ofCache.restoreCopy()
-        stage.coverage.hit('old-copy')
+        world.coverage.hit('old-copy')
       }
       if (disk === 'wiped') ofCache.wipe()
     }
@@ -277,20 +279,23 @@ function crash (
   return () => machine.start()
 }
 
-/** Seen and not seen: long enough gone to be given up, long enough back to be taken in. */
+/**
+ * Cuts and restores the links from a machine repeatedly, for long enough that its peers drop it and
+ * add it again.
+ */
 function flap (
-  stage: Stage,
+  world: FaultTarget,
   { machine, forMs }: Extract<Fault, { kind: 'flap' }>,
   random: SimRandom
 ): () => void {
-  const others = [...stage.machines.byName.keys()].filter(name => name !== machine)
-  const { network } = stage
+  const others = [...world.machines.byName.keys()].filter(name => name !== machine)
+  const { network } = world
   for (let atMs = 0; atMs < forMs;) {
     const awayMs = random.between(200, 900)
-    later(stage, atMs, `${machine} is away`, () => {
+    later(world, atMs, `${machine} is away`, () => {
       for (const other of others) network.links.cut(machine, other)
     })
-    later(stage, atMs + awayMs, `${machine} is back`, () => {
+    later(world, atMs + awayMs, `${machine} is back`, () => {
       for (const other of others) network.links.mend(machine, other)
     })
     atMs += awayMs + random.between(50, 600)
@@ -300,9 +305,9 @@ function flap (
   }
 }
 
-/** As the fault `split`. */
-export function splitAt (stage: Stage, node: string, wanted: string | undefined): void {
-  const machine = machineOf(stage, node)
+/** Applies the fault `split`. */
+export function splitAt (world: FaultTarget, node: string, wanted: string | undefined): void {
+  const machine = machineOf(world, node)
   machine.process?.enter(() => {
     const replicas = machine.up ? machine.inside?.replicas.values() : undefined
     for (const { splits, replicator } of replicas ?? []) {
@@ -312,11 +317,11 @@ export function splitAt (stage: Stage, node: string, wanted: string | undefined)
         if (wanted?.endsWith(MERGE) !== true) splits.split(2 * shards)
         else {
           splits.merge(shards / 2)
-          stage.coverage.hit('merge-begun')
+          world.coverage.hit('merge-begun')
         }
       } catch (error) {
         if (!(error instanceof MillpondError)) throw error
-        stage.coverage.hit('split-refused')
+        world.coverage.hit('split-refused')
       }
     }
   })

@@ -1,9 +1,12 @@
-/** Makes a store leave out all that a TailFilter allows, so that a node cannot rely on more. */
+/**
+ * Makes a store omit everything that a DeltaLogFilter allows it to, so that a node cannot rely on
+ * getting more.
+ */
 import { hashOfKey, keyHashesOfDelta } from '../../engine/cold/key-hashes.js'
 import { limits } from '../../engine/limits.js'
 import { blobsIn, packBlobs, type ColdReads } from '../../storage/cold-reads.js'
 
-export function withFilteredTails (inner: ColdReads): ColdReads {
+export function withFilteredDeltaLogs (inner: ColdReads): ColdReads {
   return {
     ...inner,
     async tail (shard, filter) {

@@ -8,7 +8,7 @@ import { checkEqualDigests } from '../checkers/convergence.js'
 import { CursorWatch } from '../checkers/cursors.js'
 import { checkExpired } from '../checkers/expiry.js'
 import { LossWatch } from '../checkers/losses.js'
-import { checkHeard, lackAfterFetch } from '../checkers/ready.js'
+import { checkPublishedBatches, missingAfterFetch } from '../checkers/ready.js'
 import { checkSums, NO_FALSE_ALARM } from '../scrub/sums.js'
 import { checkAcknowledged, checkOrigins } from '../checkers/truth.js'
 import type { HostileMessages } from '../hostile/hostile.js'
@@ -17,11 +17,14 @@ import { PACES, type Plan } from '../plan/plan.js'
 import { stackOf, type Violation } from '../violation.js'
 import type { Machines } from './machines.js'
 import type { NodeMachine } from './node-machine.js'
-import type { Host, Surroundings } from './surroundings.js'
+import type { Host, Environment } from './surroundings.js'
 import { messageOf } from '../../engine/base/thrown.js'
 
-const LOOK_MS = 250
-/** States that were right are looked at again after so long: they may change behind a digest. */
+const CHECK_EVERY_MS = 250
+/**
+ * States that passed are checked again after this time, because contents may change under an equal
+ * digest.
+ */
 const TRUSTED_MS = 2000
 
 /** A machine's memory was lost, its disk was lost, or the machine gave a placement group up. */
@@ -30,10 +33,10 @@ interface Gone {
   readonly atMs: number
 }
 
-export interface Watched extends Surroundings {
+export interface MonitoredWorld extends Environment {
   readonly hostile: HostileMessages
   readonly machines: Machines
-  /** Whether each message arrives, and each process that runs answers soon. */
+  /** Whether every message arrives, and every running process answers promptly. */
   readonly isCalm: boolean
   /** Whether no disk is ever slow or full. */
   readonly hasSoundDisks: boolean
@@ -41,58 +44,58 @@ export interface Watched extends Surroundings {
   readonly lagMs: number
   /** Whether records of this world expire. */
   readonly expires: boolean
-  /** Whether a replica has a value that nobody has written (scrub/silent-damage.ts). */
+  /** Whether a replica has a value that was never written (scrub/silent-damage.ts). */
   readonly hasSilentDamage: boolean
   nodesOf(cluster: string): NodeMachine[]
 }
 
-export class Lookout {
-  readonly #world: Watched
+export class Monitor {
+  readonly #world: MonitoredWorld
   readonly #clusters: Plan['clusters']
   readonly #gone: Gone[] = []
   readonly #cursors = new CursorWatch()
   readonly #losses: LossWatch
   readonly #syncingSinceMs = new Map<string, number>()
   readonly #leaving = new Set<string>()
-  /** Placement groups that became ready in this very step, and lack something. */
+  /** Placement groups that became ready in the current step and lack data. */
   readonly #lacking = new Set<string>()
-  /** By their digests. */
-  readonly #right = new Set<string>()
+  /** The states that have passed, identified by their digests. */
+  readonly #passed = new Set<string>()
   #trustedSinceMs = 0
   /** When a placement group last changed its phase at any node. */
   #movedMs = 0
 
-  constructor (world: Watched, { clusters, pace }: Pick<Plan, 'clusters' | 'pace'>) {
+  constructor (world: MonitoredWorld, { clusters, pace }: Pick<Plan, 'clusters' | 'pace'>) {
     this.#world = world
     this.#clusters = clusters
     this.#losses = new LossWatch(PACES[pace])
   }
 
-  /** Plans the first look; each plans the next one. A violation ends the run. */
-  lookSoon (): void {
-    this.#world.scheduler.after(LOOK_MS, 'look', () => {
+  /** Schedules the periodic checks, which then repeat. A violation ends the run. */
+  scheduleChecks (): void {
+    this.#world.scheduler.after(CHECK_EVERY_MS, 'look', () => {
       const { nowMs } = this.#world.scheduler
       if (nowMs - this.#trustedSinceMs >= TRUSTED_MS) {
         this.#trustedSinceMs = nowMs
-        this.#right.clear()
+        this.#passed.clear()
       }
       for (const { name, caches } of this.#clusters) {
-        this.#losses.look(this.#world.hostsOf(name), LOOK_MS)
-        for (const cache of Object.keys(caches)) this.#look(name, cache)
+        this.#losses.look(this.#world.hostsOf(name), CHECK_EVERY_MS)
+        for (const cache of Object.keys(caches)) this.#checkCache(name, cache)
       }
-      this.lookSoon()
+      this.scheduleChecks()
     })
   }
 
-  #look (cluster: string, cache: string): void {
+  #checkCache (cluster: string, cache: string): void {
     const { model, expires, hasSilentDamage } = this.#world
     if (hasSilentDamage) return
     const nodes = this.#world.nodesOf(cluster)
-    checkEqualDigests(nodes, `${cluster}/${cache}`, cache, this.#right)
-    checkSums(nodes, `${cluster}/${cache}`, cache, this.#right)
+    checkEqualDigests(nodes, `${cluster}/${cache}`, cache, this.#passed)
+    checkSums(nodes, `${cluster}/${cache}`, cache, this.#passed)
     for (const node of nodes) {
       this.#cursors.check(node, cache)
-      checkOrigins(model, `${cluster}/${cache}`, node, cache, this.#right)
+      checkOrigins(model, `${cluster}/${cache}`, node, cache, this.#passed)
       if (expires) checkExpired(model, `${cluster}/${cache}`, node, cache)
     }
   }
@@ -131,7 +134,7 @@ export class Lookout {
     if (event.type === 'group-phase') this.#phase(host, event)
     if (event.type === 'data-lost') {
       for (const group of event.groups) this.#lacking.delete(idOf(host, event.cache, group))
-      const early = this.#losses.tooSoon(this.#world.machines, event.nodes)
+      const early = this.#losses.prematureLoss(this.#world.machines, event.nodes)
       if (early !== undefined) {
         this.#world.fail('no store is declared lost early', `${host.name} gave up ${early}`)
       }
@@ -154,16 +157,19 @@ export class Lookout {
     const wasLeaving = this.#leaving.delete(id)
     if (event.phase === 'leaving') this.#leaving.add(id)
     if (event.phase === 'syncing') this.#syncingSinceMs.set(id, scheduler.nowMs)
-    // Ready in the same moment would mean that there was no holder to fetch from.
+    // If it became ready at once, there was no replica to fetch from.
     if (event.phase === 'ready' && scheduler.nowMs > (this.#syncingSinceMs.get(id) ?? Infinity)) {
       coverage.hit('bootstrap')
-      this.#unlessLossIsTold(id, lackAfterFetch(this.#world, host, event.cache, event.group))
-      if (this.#world.isCalm) checkHeard(this.#world, host, event.cache, event.group, wasLeaving)
+      this.#failUnlessLossReported(id, missingAfterFetch(this.#world, host, event.cache, event.group))
+      if (this.#world.isCalm) checkPublishedBatches(this.#world, host, event.cache, event.group, wasLeaving)
     }
   }
 
-  /** A group that begins without a store says so right after it is ready (SPEC R22). */
-  #unlessLossIsTold (id: string, lack: string | undefined): void {
+  /**
+   * Fails unless a loss is reported. A placement group that starts without one of its stores
+   * reports that right after it becomes ready (SPEC R22).
+   */
+  #failUnlessLossReported (id: string, lack: string | undefined): void {
     if (lack === undefined) return
     this.#lacking.add(id)
     queueMicrotask(() => {
@@ -178,7 +184,7 @@ function idOf ({ name, life }: Host, cache: string, group: number): string {
   return `${name} ${life} ${cache} ${group}`
 }
 
-/** The invariant that an event breaks by being reported at all, or null. */
+/** Returns the invariant that is broken if this event occurs at all, or null. */
 function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail'> | null {
   if ('error' in event && messageOf(event.error).includes('its records were not loaded')) {
     return {

@@ -1,27 +1,24 @@
-/**
- * A machine of the simulated cluster: a clock, disks, and one process at a time that runs a node or
- * a client on it. The process may crash and be started again; clock and disks stay.
- */
+/** The base of node and client machines. */
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { Inside } from '../../node/inside.js'
-import { watchBeats } from '../run/heard-beats.js'
+import { watchHeartbeats } from '../run/heard-beats.js'
 import { MachineClock, SimProcess } from './process.js'
-import type { Host, Surroundings } from './surroundings.js'
+import type { Host, Environment } from './surroundings.js'
 
-/** Between the points of a slow start. */
+/** The interval between the pauses of a slow start. */
 const SLOW_STEP_MS = 20
 
 export abstract class Machine implements Host {
   readonly clock: MachineClock
   process: SimProcess | undefined
-  /** The parts of the node or client that runs, for checkers; set before it has joined. */
+  /** The internals of the running node or client, for checkers. Set before it has joined. */
   inside: Inside | undefined
   /** Set while the node or client is open. */
   cacheOf: ((name: string) => Cache) | undefined
-  #lives = 0
+  #incarnations = 0
 
-  constructor (readonly world: Surroundings, readonly cluster: string, readonly name: string) {
+  constructor (readonly world: Environment, readonly cluster: string, readonly name: string) {
     this.clock = new MachineClock(world.scheduler)
   }
 
@@ -29,10 +26,12 @@ export abstract class Machine implements Host {
     return this.cacheOf !== undefined && this.process?.alive === true
   }
   get life (): number {
-    return this.#lives
+    return this.#incarnations
   }
 
-  /** How much work a look at the clock stands for: above 0 on a busy machine. */
+  /**
+   * The work that each read of the clock represents, in milliseconds. Above 0 on a busy machine.
+   */
   lookMs = 0
 
   /** Set on a machine that is gone for good. */
@@ -40,7 +39,7 @@ export abstract class Machine implements Host {
 
   start (): void {
     if (this.retired || this.process?.alive === true) return
-    const life = ++this.#lives
+    const life = ++this.#incarnations
     const process = new SimProcess({
       machine: this.name,
       life,
@@ -79,9 +78,9 @@ export abstract class Machine implements Host {
   /** Notes which writes are about to be lost. */
   protected beforeCrash (): void {}
 
-  protected lookInside (inside: Inside): void {
+  protected attachInside (inside: Inside): void {
     this.inside = inside
-    watchBeats(this.world, this.name, inside)
+    watchHeartbeats(this.world, this.name, inside)
   }
 
   protected onEvent (event: MillpondEvent): void {

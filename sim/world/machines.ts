@@ -6,21 +6,21 @@ import { timingOf, type ClusterPlan, type Plan } from '../plan/plan.js'
 import { ClientMachine } from './client-machine.js'
 import type { Machine } from './machine.js'
 import { NodeMachine } from './node-machine.js'
-import type { Surroundings } from './surroundings.js'
+import type { Environment } from './surroundings.js'
 
-/** Clients start later than nodes, so that some of their cluster is there. */
+/** Clients start later than nodes, so that part of their cluster is up. */
 const CLIENT_START_MS = 200
 
 export class Machines {
   readonly byName = new Map<string, Machine>()
-  readonly #world: Surroundings
+  readonly #world: Environment
   readonly #plan: Plan
   /** The names of nodes under which a second machine has run. */
   readonly doubled = new Set<string>()
   #twins = 0
 
-  /** Makes the machines, and plans the start of those that take part from the beginning. */
-  constructor (world: Surroundings, plan: Plan) {
+  /** Creates the machines, and schedules the start of those that take part from the beginning. */
+  constructor (world: Environment, plan: Plan) {
     this.#world = world
     this.#plan = plan
     for (const cluster of plan.clusters) this.#build(cluster)
@@ -47,8 +47,8 @@ export class Machines {
   }
 
   /**
-   * Makes a machine for another process under a node's name, which is to run it for good. @returns
-   * undefined when the node does not run, or has a rival already
+   * Creates a machine whose process is to take over a node's name permanently.
+   * @returns undefined if the node is not running, or is being replaced already
    */
   replace (machine: string, clockByMs: number): NodeMachine | undefined {
     const original = this.byName.get(machine)
@@ -119,8 +119,8 @@ export class Machines {
   }
 
   /**
-   * Starts another process under a node's name, on a machine of its own. @returns a function that
-   * ends the process and takes its machine away for good
+   * Starts another process under a node's name, on a new machine.
+   * @returns a function that kills the process and removes its machine
    */
   startTwin (machine: string): () => void {
     const original = this.byName.get(machine)

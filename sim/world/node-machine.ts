@@ -1,27 +1,27 @@
 /**
- * A machine that runs a node. The machine remembers since when the node holds writes that are not
- * on its disk.
+ * A machine that runs a node. It tracks since when the node has held writes that are not on its
+ * disk, and reports to the model what a crash may have lost.
  */
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import { openNode } from '../../node/open-node.js'
 import type { NodeConfig } from '../../node/config.js'
 import type { MillpondEvent } from '../../node/events.js'
-import { isProven } from '../../replication/membership/phase-names.js'
+import { isInSync } from '../../replication/membership/phase-names.js'
 import { checkBounds } from '../checkers/bounds.js'
 import { SimDisk } from './disk.js'
 import type { Loss } from '../model.js'
 import { Machine } from './machine.js'
 import type { SimProcess } from './process.js'
-import type { Host, Surroundings } from './surroundings.js'
+import type { Host, Environment } from './surroundings.js'
 import { noteDisk } from '../checkers/shard-contents.js'
 import { soleKeys } from '../checkers/sole-copies.js'
 
-/** Less than the time that a record of a run has, if that does not end within the run. */
+/** Less than the TTL of the records that outlive a run. */
 const FAR_AHEAD_MS = 600_000
 /** Pause before a node that could not be started is started again. */
 const RESTART_MS = 400
-/** So often a supervisor tries to start a process under a name that another one has. */
+/** How often a supervisor tries to start a process under a name that is taken. */
 const MAX_REFUSALS = 8
 
 export class NodeMachine extends Machine {
@@ -31,26 +31,26 @@ export class NodeMachine extends Machine {
   /** Whether the node should run in the end; others are gone for good. */
   wanted = true
   readonly #config: NodeConfig
-  /** The machine that runs another process under this name: one of the two is to stay. */
+  /** The machine that runs another process under this name. Only one of the two may stay. */
   rival: NodeMachine | undefined
-  /** The time on this machine's clock when its last process began ... */
+  /** The wall clock of this machine when its last process started. */
   #beganWallMs = 0
-  /** ... and the latest that it has shown when one was up. */
+  /** The latest time that the wall clock showed when a node had opened. */
   #upWallMs = -Infinity
-  /** Whether the process that runs was told that it could not hand everything over. */
+  /** False once the running process has reported that it could not hand everything over. */
   #handedOver = true
-  /** Losses that are none once this machine has handed over. */
+  /** Losses to withdraw once this machine has handed over its data. */
   #saidLost: Loss[] = []
   /** Since when writes are in memory that are not on disk. */
   #dirtySinceMs: number | undefined
-  /** The last life in which this node heard another. */
-  #heardInLife = 0
+  /** The last incarnation in which this node saw another node. */
+  #sawPeerInIncarnation = 0
 
   /** Called once, as soon as a node is open. */
   whenOpen: (() => void) | undefined
-  /** Whether the process that runs has closed in order, with nodes in view that stay. */
+  /** Whether the running process has closed gracefully while it saw nodes that stay. */
   #isClosed = false
-  /** Whether nobody counts on the disks once the process that runs has ended. */
+  /** Whether the disks are abandoned when the running process ends. */
   #givesUpDisks = false
 
   /**
@@ -58,7 +58,7 @@ export class NodeMachine extends Machine {
    * @param nodeName the name of the node, which a second machine may use too by mistake
    */
   constructor (
-    world: Surroundings,
+    world: Environment,
     cluster: string,
     name: string,
     config: NodeConfig,
@@ -78,8 +78,11 @@ export class NodeMachine extends Machine {
     return this.#config.memoryBudgetBytes !== undefined
   }
 
-  /** Whether it begins with nothing, where nobody runs who began with something. */
-  get #isAnew (): boolean {
+  /**
+   * Whether this node starts a new cluster: its disks are empty, and every other running node
+   * started that way too.
+   */
+  get #startsNewCluster (): boolean {
     return [...this.disks.values()].every(disk => disk.isEmpty) &&
       this.world.hostsOf(this.cluster).every(host =>
         !(host instanceof NodeMachine) || host === this || host.process?.alive !== true ||
@@ -95,8 +98,8 @@ export class NodeMachine extends Machine {
     this.#isClosed = false
     this.#givesUpDisks = false
     this.#beganWallMs = this.clock.wallMs()
-    this.anewSinceMs = this.#isAnew ? world.scheduler.nowMs : -1
-    if (this.anewSinceMs >= 0) world.model.fields.beginsAnew(this.cluster)
+    this.anewSinceMs = this.#startsNewCluster ? world.scheduler.nowMs : -1
+    if (this.anewSinceMs >= 0) world.model.fields.noteNewCluster(this.cluster)
     for (let refusals = 0;;) {
       try {
         const node = await openNode(this.#config, {
@@ -107,13 +110,13 @@ export class NodeMachine extends Machine {
             ? {}
             : { openStore: cache => this.disk(cache).open(process, this.#spills) },
           onEvent: event => this.onEvent(event),
-          onInside: inside => this.lookInside(inside)
+          onInside: inside => this.attachInside(inside)
         })
         this.node = node
         this.#upWallMs = Math.max(this.#upWallMs, this.clock.wallMs())
         void node.ended.then(why => {
           this.#isClosed = this.#isAnyoneStaying
-          if (why !== undefined) this.#gaveWay(process)
+          if (why !== undefined) this.#lostName(process)
         })
         this.cacheOf = name => node.cache(name)
         world.wentUp(this)
@@ -121,14 +124,14 @@ export class NodeMachine extends Machine {
         this.whenOpen = undefined
         return
       } catch (error) {
-        // Another process has the name, or heartbeats of the last life are still under way: the
-        // node cannot start yet.
+        // The node cannot start yet: another process has the name, or heartbeats of the previous
+        // incarnation are still in flight.
         if (!(error instanceof ConfigConflictError)) throw error
         world.coverage.hit('start-refused')
         this.inside = undefined
         if (this.rival?.up === true && ++refusals >= MAX_REFUSALS) {
-          // The first one went on before this one had begun: it was never replaced.
-          this.#endFor(this.rival, false)
+          // The original process resumed before this one had started, so it was never replaced.
+          this.#retireFor(this.rival, false)
           return
         }
         await process.sleep(RESTART_MS)
@@ -136,8 +139,11 @@ export class NodeMachine extends Machine {
     }
   }
 
-  /** Another machine has the name: a supervisor starts this one again, until it gets it. */
-  #gaveWay (process: SimProcess): void {
+  /**
+   * Handles the loss of the name to another process. Unless that one is a running replacement, a
+   * supervisor restarts this node until it gets the name.
+   */
+  #lostName (process: SimProcess): void {
     if (!process.alive) return
     const { world, rival } = this
     world.coverage.hit('gave-way')
@@ -149,11 +155,11 @@ export class NodeMachine extends Machine {
     if (this.wanted && this.#beganWallMs > rival.#upWallMs) {
       world.fail('of two processes of one name the later one stays', `${this.name} gave way`)
     }
-    this.#endFor(rival, this.#handedOver)
+    this.#retireFor(rival, this.#handedOver)
   }
 
-  /** The other process of this name stays, and this machine is gone for good. */
-  #endFor (rival: NodeMachine, handedOver: boolean): void {
+  /** Retires this machine, and lets the other process keep the name. */
+  #retireFor (rival: NodeMachine, handedOver: boolean): void {
     this.wanted = false
     this.retired = true
     rival.wanted = true
@@ -174,7 +180,10 @@ export class NodeMachine extends Machine {
     super.onEvent(event)
   }
 
-  /** All that came behind the damage is lost with it, and only now. A start finds torn deltas. */
+  /**
+   * Everything stored after the damage is lost with it, from this moment. Damage found at startup
+   * may just be a torn delta.
+   */
   #damaged (cache: string, shard: number): void {
     if (this.disk(cache).hasRotted) {
       this.lose(0, true)
@@ -192,7 +201,7 @@ export class NodeMachine extends Machine {
 
   override afterRun (): void {
     checkBounds(this.name, this.inside, this.world.limits)
-    this.#lookForOthers()
+    this.#noteIsolatedClock()
     let dirty = false
     for (const [cache, replica] of this.inside?.replicas ?? []) {
       if (this.#spills) noteDisk(replica.replicator.shards, this.disk(cache))
@@ -215,16 +224,19 @@ export class NodeMachine extends Machine {
     else this.#dirtySinceMs ??= this.world.scheduler.nowMs
   }
 
-  /** A node that has heard no other has its own clock alone (SPEC T3): what it ends has ended. */
-  #lookForOthers (): void {
+  /**
+   * A node that has seen no other node has only its own clock (SPEC T3). If that is far ahead,
+   * whatever the node expires stays expired.
+   */
+  #noteIsolatedClock (): void {
     const { inside, life, clock, world, cluster } = this
-    if (inside === undefined || this.#heardInLife === life) return
-    if (inside.membership.members.size > 0) this.#heardInLife = life
+    if (inside === undefined || this.#sawPeerInIncarnation === life) return
+    if (inside.membership.members.size > 0) this.#sawPeerInIncarnation = life
     else if (clock.aheadMs > FAR_AHEAD_MS) {
       for (const [cache, { replicator: { held } }] of inside.replicas) {
         const place = `${cluster}/${cache}`
         world.model.isAhead(place, world.scheduler.nowMs)
-        if (held.all.some(group => isProven(held.phase(group)))) {
+        if (held.all.some(group => isInSync(held.phase(group)))) {
           world.model.fields.endsEarly.add(place)
         }
       }
@@ -233,7 +245,7 @@ export class NodeMachine extends Machine {
 
   protected override beforeCrash (): void {
     if (this.rival !== undefined && !this.wanted) {
-      // Another process has its name: nobody starts this one again.
+      // Another process has its name, so this one is never restarted.
       this.retired = true
       this.rival.rival = undefined
       this.rival = undefined
@@ -248,12 +260,17 @@ export class NodeMachine extends Machine {
     return this.isInMemory || this.#givesUpDisks
   }
 
-  /** Whether others are in view that could have taken over: not those that leave as well. */
+  /**
+   * Whether the node sees others that could take over, which excludes those that are leaving too.
+   */
   get #isAnyoneStaying (): boolean {
     return [...this.inside?.membership.members.values() ?? []].some(({ weight }) => weight > 0)
   }
 
-  /** Notes that writes which this machine took since then may be lost. Call it before they are. */
+  /**
+   * Notes that the writes which this machine took since `fromMs` may be lost. Call it before the
+   * data is destroyed.
+   */
   lose (fromMs: number, destroyed: boolean, isHandedOver = false): Loss[] {
     const losses = [...this.disks.keys()].map(cache => ({
       place: `${this.cluster}/${cache}`,
@@ -283,10 +300,12 @@ export class NodeMachine extends Machine {
   }
 
   /**
-   * Nodes say that what this machine had may be lost. While another process has its name, it may
-   * still hand everything over. Where a store ends with its process, the end of the process
-   * decides: one that was handed over is no loss, whoever misses it, unless the process that runs
-   * is out of sight, also behind its rival.
+   * Handles a node's report that the data of this machine may be lost. While another process has
+   * its name, this one may still hand everything over.
+   *
+   * If the store ends with its process, the end of the process decides instead: a store that was
+   * handed over is no loss, even if a node misses it. The exception is a running process that the
+   * reporting node does not see, or in whose place it sees the replacement.
    */
   saidLost ({ inside }: Host): void {
     const seen = inside?.membership.members.get(this.nodeName)?.incarnation
@@ -297,14 +316,14 @@ export class NodeMachine extends Machine {
     if (this.rival !== undefined && !this.wanted) this.#saidLost.push(...losses)
   }
 
-  /** Closes the node in good order, for good: all that counts afterwards is what it hands over. */
+  /** Closes the node gracefully and permanently. Only the data that it hands over survives. */
   leaveForGood (): void {
     if (this.process?.alive === true) this.#givesUpDisks = true
     else this.lose(0, true)
     this.leave()
   }
 
-  /** Closes the node in good order, then the process ends. */
+  /** Closes the node gracefully, and then ends the process. */
   leave (): void {
     const { process, node } = this
     if (process?.alive !== true || node === undefined) {
@@ -316,7 +335,7 @@ export class NodeMachine extends Machine {
         this.world.coverage.hit(`close-failed ${(error as Error).name}`)
       }).finally(() => {
         if (process.alive) this.crash()
-        // The world was healed while the node was still leaving: it has to be there again.
+        // The world was healed while the node was still leaving, so it must start again.
         if (this.world.winding && this.wanted) this.start()
       })
     })

@@ -1,13 +1,15 @@
-/** No node gives up a store on disk by itself, so a healed world needs an operator who does. */
+/**
+ * A node never gives up a store on disk by itself, so a healed world needs a simulated operator.
+ */
 import type { NodeMachine } from './node-machine.js'
 
-/** The operator looks so long after the world was healed. */
+/** The operator steps in this long after the world was healed. */
 export const OPERATOR_MS = 8000
 
 /**
  * Runs `forget` for each store that a node waits for and no machine has any more, and accepts the
  * damage that no replica can repair.
- * @param nodes all that should run in one cluster
+ * @param nodes all nodes that should run in one cluster
  */
 export function giveUpDestroyed (nodes: readonly NodeMachine[]): void {
   if (!nodes.every(({ up }) => up)) return

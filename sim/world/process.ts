@@ -1,12 +1,12 @@
 /**
- * A simulated process: one life of a program on a machine. The program sees time, timers and chance
- * only through the ports made here. So in a crash its timers and messages simply never arrive
- * again, and after a pause they arrive late, all at once. A suspension is a pause in which the
- * monotonic clock and the timers stand still too: only the wall clock shows it.
+ * A simulated process is one incarnation of a program on a machine. The program gets time, timers
+ * and randomness only through the ports created here. So after a crash its timers and messages
+ * never arrive, and after a pause they arrive late, all at once. A suspension is a pause that also
+ * stops the monotonic clock and the timers, so only the wall clock reveals it.
  *
  *   running --pause--> paused --resume--> running
  *      |                  |
- *      +------crash-------+--> dead, for good: a restart is a new process on the same machine
+ *      +------crash-------+--> dead (a restart is a new process on the same machine)
  */
 import type { Clock, Ports, Timer } from '../../engine/ports.js'
 import type { SimRandom } from '../random.js'
@@ -16,8 +16,8 @@ import { dueMs, type Scheduler, type Task } from './scheduler.js'
 export const START_MS = 1_767_225_600_000
 
 /**
- * The wall clock of a machine: it may run ahead, jump and stand still. Its monotonic clock is the
- * simulation's own time.
+ * The clocks of a machine. The wall clock may drift, jump and freeze. The monotonic clock is the
+ * virtual time.
  */
 export class MachineClock implements Clock {
   readonly #scheduler: Scheduler
@@ -57,7 +57,7 @@ export class MachineClock implements Clock {
     this.#frozenMs = undefined
   }
 
-  /** Shows the true time again, and keeps to it. */
+  /** Resets the clock to the true time and rate. */
   setRight (): void {
     this.thaw()
     this.#rate = 1
@@ -66,13 +66,14 @@ export class MachineClock implements Clock {
 }
 
 /**
- * Everything that waited for a process that stood still comes to it at one moment. These are many
- * turns and not one: without a bound, each pause would make the next one longer.
+ * Limits how long one turn of the event loop takes on a busy machine. Everything that waited for a
+ * paused process arrives at the same moment, and is really many turns. Without this limit, each
+ * pause would make the next one longer.
  */
 const LONGEST_TURN_MS = 1000
 
 export class SimProcess {
-  /** Machine and life: `n1#3`. */
+  /** The machine and the incarnation, such as `n1#3`. */
   readonly label: string
   readonly ports: Ports
   /** Timers that were set and have neither run nor been cancelled. */
@@ -83,11 +84,14 @@ export class SimProcess {
   #state: 'running' | 'paused' | 'dead' = 'running'
   #pauseEndMs = 0
   #workedMs = 0
-  /** By the monotonic clock, which checkers look at while the process stands still. */
+  /**
+   * The latest time that the monotonic clock has shown. Checkers also read that clock while the
+   * process is paused.
+   */
   #shownMs = 0
-  /** Of the suspensions that are over ... */
+  /** The total duration of past suspensions. */
   #suspendedMs = 0
-  /** ... and when the present one began. */
+  /** When the current suspension began. */
   #suspendedSinceMs: number | undefined
 
   constructor (
@@ -97,7 +101,7 @@ export class SimProcess {
       scheduler: Scheduler,
       clock: Clock,
       random: SimRandom,
-      /** How much work a look at the monotonic clock stands for, in milliseconds. */
+      /** The work that each read of the monotonic clock represents, in milliseconds. */
       lookMs: () => number,
       onRun: (process: SimProcess) => void
     }
@@ -112,9 +116,9 @@ export class SimProcess {
         wallMs: () => clock.wallMs(),
         monotonicMs: () => {
           this.#shownMs = Math.max(this.#shownMs, clock.monotonicMs() + this.#worked(lookMs()))
-          return this.#shownMs - this.#stoodStillMs
+          return this.#shownMs - this.#clockStoppedMs
         },
-        suspendedMs: () => this.#stoodStillMs
+        suspendedMs: () => this.#clockStoppedMs
       },
       random,
       timers: { after: (delayMs, fn) => this.#after(delayMs, label, fn) }
@@ -124,7 +128,7 @@ export class SimProcess {
   #after (delayMs: number, label: string, fn: () => void): Timer {
     const scheduler = this.#scheduler
     const dueAtMs = dueMs(scheduler.nowMs, this.#aheadMs + Math.max(0, delayMs))
-    const stoodStillMs = this.#stoodStillMs
+    const clockStoppedMs = this.#clockStoppedMs
     let wanted = true
     this.timers++
     const over = (): boolean => {
@@ -136,7 +140,7 @@ export class SimProcess {
     const plan = (atMs: number): Task =>
       scheduler.at(atMs, label, () =>
         this.enter(() => {
-          const putOffToMs = dueAtMs + (this.#stoodStillMs - stoodStillMs)
+          const putOffToMs = dueAtMs + (this.#clockStoppedMs - clockStoppedMs)
           if (wanted && putOffToMs > scheduler.nowMs) task = plan(putOffToMs)
           else if (over()) fn()
         }))
@@ -149,8 +153,8 @@ export class SimProcess {
     }
   }
 
-  /** For how long the monotonic clock has stood still. */
-  get #stoodStillMs (): number {
+  /** How long the monotonic clock has been stopped in total. */
+  get #clockStoppedMs (): number {
     const { nowMs } = this.#scheduler
     return this.#suspendedMs + Math.max(0, nowMs - (this.#suspendedSinceMs ?? nowMs))
   }
@@ -163,8 +167,9 @@ export class SimProcess {
   }
 
   /**
-   * Work takes no time in a simulation, and would never fill a turn. So on a busy machine each look
-   * at the clock finds it later, and the process stands still for that time once the turn is over.
+   * Work takes no virtual time, and so would never fill a time slice. On a busy machine each read
+   * of the clock therefore advances it, and the process pauses for the accumulated time when its
+   * turn is over.
    * @returns how long this turn has taken
    */
   #worked (byMs: number): number {
@@ -198,14 +203,14 @@ export class SimProcess {
     run()
   }
 
-  /** Resolves after so long by the process's own timers. */
+  /** Resolves after the given time, measured by the timers of the process. */
   sleep (forMs: number): Promise<void> {
     return new Promise(resolve => {
       this.ports.timers.after(forMs, resolve)
     })
   }
 
-  /** Stops the process in its tracks; overlapping pauses end with the last one. */
+  /** Pauses the process. Overlapping pauses last until the latest of their ends. */
   pause (forMs: number): void {
     if (this.#state === 'dead') return
     this.#state = 'paused'
@@ -221,10 +226,10 @@ export class SimProcess {
 
   #resume (): void {
     if (this.#state !== 'paused' || this.#scheduler.nowMs < this.#pauseEndMs) return
-    this.#suspendedMs = this.#stoodStillMs
+    this.#suspendedMs = this.#clockStoppedMs
     this.#suspendedSinceMs = undefined
     this.#state = 'running'
-    // Each is an event of its own, as each would be a turn of the event loop.
+    // Each callback is a separate event, as it would be a separate turn of the event loop.
     for (const run of this.#backlog.splice(0)) {
       this.#scheduler.after(0, `late ${this.label}`, () => this.enter(run))
     }

@@ -1,22 +1,22 @@
 /**
- * A rolling restart, as a supervisor does it: a node is closed in order and started again, and the
- * next one is closed once the successor says that it is ready (SPEC R24).
+ * A rolling restart, as a supervisor does it. A node is closed gracefully and restarted, and the
+ * next one is closed once the restarted node reports ready (SPEC R24).
  */
 import { checkReady } from '../checkers/ready.js'
 import { NodeMachine } from './node-machine.js'
-import { later, machineOf, type Stage } from './stage.js'
+import { later, machineOf, type FaultTarget } from './stage.js'
 
-export function roll (stage: Stage, names: readonly string[], downMs: number): void {
+export function roll (world: FaultTarget, names: readonly string[], downMs: number): void {
   const [name = '', ...others] = names
-  const machine = machineOf(stage, name)
+  const machine = machineOf(world, name)
   if (!(machine instanceof NodeMachine)) return
-  whenReady(stage, machine, () => {
+  whenReady(world, machine, () => {
     machine.process?.onEnd(() =>
-      later(stage, downMs, `start ${name} anew`, () => {
-        whenReady(stage, machine, () => {
-          stage.coverage.hit(machine.isInMemory ? 'successor in memory' : 'successor')
-          if (others.length === 0) stage.coverage.hit('rolled')
-          else roll(stage, others, downMs)
+      later(world, downMs, `start ${name} anew`, () => {
+        whenReady(world, machine, () => {
+          world.coverage.hit(machine.isInMemory ? 'successor in memory' : 'successor')
+          if (others.length === 0) world.coverage.hit('rolled')
+          else roll(world, others, downMs)
         })
         machine.start()
       })
@@ -26,13 +26,13 @@ export function roll (stage: Stage, names: readonly string[], downMs: number): v
 }
 
 /**
- * Calls back once the node says that it is ready; never when another process gets its name for
- * good.
+ * Calls back once the node reports ready. It never does if another process takes the name
+ * permanently.
  */
-function whenReady (stage: Stage, machine: NodeMachine, then: () => void): void {
+function whenReady (world: FaultTarget, machine: NodeMachine, then: () => void): void {
   const { node, process } = machine
   const again = (): void => {
-    machine.whenOpen = () => whenReady(stage, machine, then)
+    machine.whenOpen = () => whenReady(world, machine, then)
   }
   if (!machine.up || node === undefined || process === undefined) {
     again()
@@ -40,14 +40,14 @@ function whenReady (stage: Stage, machine: NodeMachine, then: () => void): void 
   }
   let isOver = false
   const once = (run: () => void) => (): void => {
-    if (!isOver && !stage.winding) run()
+    if (!isOver && !world.winding) run()
     isOver = true
   }
   process.onEnd(once(again))
   process.enter(() => {
     void node.whenReady().then(
       once(() => {
-        checkReady(stage, machine)
+        checkReady(world, machine)
         then()
       }),
       once(again)

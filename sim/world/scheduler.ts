@@ -1,13 +1,14 @@
 /**
- * Virtual time: a queue of events, run one after the other as fast as they go.
+ * Virtual time, and the simulated clocks and processes that run in it. The scheduler runs a queue
+ * of events one after the other, as fast as it can.
  *
  *   pop the earliest event --> run it --> let every promise settle --> check --> the next one
  *
- * Equal times run in the order they were scheduled, so a run is repeatable. Between two events all
- * microtasks are drained, as they would be between two turns of a real event loop: the next event
- * is started by process.nextTick from inside a microtask, and Node runs ticks only when no
- * microtask is left. That is as sound as waiting for setImmediate and several times as fast; once
- * in a while a real turn lets signals and rejections through.
+ * Events with equal times run in the order in which they were scheduled, so a run is repeatable.
+ * Between two events all microtasks are drained, as between two turns of a real event loop: the
+ * next event is started by process.nextTick from inside a microtask, and Node runs ticks only when
+ * no microtask is left. That is as sound as waiting for setImmediate, and several times as fast. An
+ * occasional real turn lets signals and rejections through.
  */
 
 export interface Task {
@@ -22,23 +23,23 @@ interface Event {
 }
 
 const EVENTS_PER_TURN = 2000
-/** So many events in a row at one moment are a loop that never ends. */
+/** This many events at the same virtual time are taken for an endless loop. */
 const MAX_EVENTS_AT_ONCE = 1_000_000
 
 /** The shortest delay of a timer that is set for later. */
 const SHORTEST_DELAY_MS = 0.001
 
 /**
- * When a timer fires that is set now. One that is set for later fires later, as on Node: a tiny
- * delay would vanish in the rounding of the sum, and a process that waits for a moment would be
- * woken just before it for ever.
+ * Returns when a timer that is set now fires. As on Node, any positive delay advances the time. A
+ * tiny delay would otherwise be rounded away, and a process that waits for a deadline would wake up
+ * just before it for ever.
  */
 export function dueMs (nowMs: number, delayMs: number): number {
   return nowMs + (delayMs > 0 ? Math.max(SHORTEST_DELAY_MS, delayMs) : 0)
 }
 
 export interface SchedulerHooks {
-  /** Before an event runs. */
+  /** Called before an event runs. */
   readonly onEvent: (atMs: number, label: string) => void
   /**
    * Called when all promises that an event settled have run. May throw, which ends the run.
@@ -78,8 +79,8 @@ export class Scheduler {
   }
 
   /**
-   * Resolves after so long. For code that stands above the processes; code inside a process uses
-   * the timers of that process.
+   * Resolves after the given time. This is for code outside the simulated processes; code inside a
+   * process uses the timers of that process.
    */
   sleep (forMs: number, label = 'sleep'): Promise<void> {
     return new Promise(resolve => {
@@ -88,7 +89,8 @@ export class Scheduler {
   }
 
   /**
-   * Runs events until `done`, asked between events. Rejects with what an event or a hook throws.
+   * Runs events until `done` returns true, which is checked between events. Rejects if an event or
+   * a hook throws.
    */
   run (done: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -112,7 +114,7 @@ export class Scheduler {
           setImmediate(next)
         }
       }
-      // A tick of its own: what happened before the run has settled as well.
+      // Start in a new tick, so that promises from before the run have settled too.
       process.nextTick(next)
     })
   }

@@ -1,6 +1,7 @@
 /**
- * Bounds small enough to be met within seconds: full buffers, folded stores, diffs in many parts,
- * forgotten batches. The relations between bounds are checked as they are for the real ones.
+ * Limits that are small enough to be reached within seconds, which gives full buffers, compacted
+ * stores, multi-part diffs and dropped resend batches. The relations between the limits are
+ * validated as for the real ones.
  */
 import { limits, limitsWith, type Limits } from '../../engine/limits.js'
 
@@ -71,7 +72,7 @@ const SMALL: Limits = limitsWith({
 
 const SHORT_VECTORS = { maxEndedIncarnations: 1, membersPerEra: 2, maxPromptDiffBytes: 8 * KIB }
 
-/** The bounds of a world whose plan asks for these. */
+/** Returns the limits that a plan asks for. */
 export function limitsOf (which: 'usual' | 'small', hasShortVectors = false): Limits {
   const chosen = which === 'small' ? SMALL : limits
   return hasShortVectors ? limitsWith({ ...chosen, ...SHORT_VECTORS }) : chosen

@@ -1,4 +1,7 @@
-/** The world as its machines and workloads see it. */
+/**
+ * The interfaces through which machines, workloads and checkers see the world. Workloads use only
+ * WorkloadEnvironment and WorkHost, so they also run against real processes.
+ */
 import type { Limits } from '../../engine/limits.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondEvent } from '../../node/events.js'
@@ -19,72 +22,74 @@ export interface WorkHost {
   readonly process: Pick<SimProcess, 'sleep' | 'enter'> | undefined
   /** Set while a node or client is open on it. */
   readonly cacheOf: ((name: string) => Cache) | undefined
-  /** The parts of the node or client, for checkers. */
+  /** The internals of the node or client, for checkers. */
   readonly inside: Inside | undefined
 }
 
 /** A machine as others see it. */
 export interface Host extends WorkHost {
   readonly process: SimProcess | undefined
-  /** Of a node: since when it has run as one of a new cluster; -1 where it knew of an older one. */
+  /** When this node started as part of a new, empty cluster, or -1 if it knew of an older one. */
   readonly anewSinceMs?: number
   /** Checks the machine after each step of its process. */
   afterRun(): void
 }
 
 /** The world as workloads see it: a simulated one, or a cluster of real processes (chaos/). */
-export interface Workplace {
-  /** The bounds that every node, client and checker of this world goes by. */
+export interface WorkloadEnvironment {
+  /** The limits that every node, client and checker of this world uses. */
   readonly limits: Limits
   /** `nowMs` counts from START_MS (process.ts). */
   readonly scheduler: Pick<Scheduler, 'nowMs'>
   readonly model: Model
   readonly coverage: Pick<Coverage, 'hit'>
-  /** The run winds up: no new work is begun. */
+  /** Whether the run is winding down, so that no new work may start. */
   readonly winding: boolean
-  /** Ends the run: an invariant does not hold. */
+  /** Ends the run because an invariant is broken. */
   fail(invariant: string, detail: string): void
-  /** A write was just acknowledged. */
+  /** Called when a write is acknowledged. */
   acknowledged(opId: number): void
-  /** An operation on a field was just acknowledged, after so long. */
+  /** Called when an operation on a typed field is acknowledged, with its latency. */
   operated?(tookMs: number): void
-  /** A call, in words, has just ended with an error that callers may meet. */
+  /** Called when a call fails with an error that callers must expect. `call` describes it. */
   callFailed?(call: string, error: Error): void
   /**
-   * After so long each node in contact has what others took: a message that is lost shows in the
-   * next heartbeat.
+   * Within this time, each connected node has the writes that others took, because the next
+   * heartbeat reveals a lost message.
    */
   readonly lagMs: number
   /** Whether some link is cut now. Default: none is. */
   readonly hasCuts?: boolean
   /** Whether no clock is wrong in this run. Default: unknown. */
   readonly clocksAreRight?: boolean
-  /** The record at each node that can be looked into. */
+  /** The record on each node that can be inspected. */
   replicasOf(cluster: string, cache: string, key: string): readonly HeldRecord[]
   /**
-   * Whether all that answer for the record began after it was acknowledged, with empty disks, while
-   * everything that had it was down: to them it is a new cluster. Default: never.
+   * Whether every node that answers for the record started after the write was acknowledged, with
+   * empty disks, while all nodes that had it were down. Those nodes form a new cluster. Default:
+   * never.
    */
   isBegunAnew?(cluster: string, cache: string, op: Op): boolean
   /**
-   * Whether the record is one of others, of whose writes the model has not heard. Default: never.
+   * Whether the record belongs to another writer, whose writes the model does not know. Default:
+   * never.
    */
   isForeign?(key: string): boolean
   /** The machines whose caches other workloads may use as well. */
   hostsOf(cluster: string): readonly WorkHost[]
 }
 
-export interface Surroundings extends Workplace {
+export interface Environment extends WorkloadEnvironment {
   readonly scheduler: Scheduler
   readonly random: SimRandom
   readonly network: SimNetwork
   readonly coverage: Coverage
-  /** How long a machine stands still at several points of its start. */
+  /** The durations of the pauses during the start of a machine. */
   startPausesMs(machine: string): readonly number[]
-  /** The process of this machine made a step. */
+  /** Called when the process of a machine runs a step. */
   ran(host: Host): void
   wentUp(host: Host): void
-  /** The machine lost its memory. */
+  /** Called when a machine has lost its memory. */
   gone(host: Host): void
   reported(host: Host, event: MillpondEvent): void
   hostsOf(cluster: string): readonly Host[]

@@ -1,6 +1,6 @@
 /**
- * The world of one run: a network, clusters of machines on it, workloads that run on them, and the
- * model of the truth. The world applies the faults of its plan, and heals itself when told to.
+ * The world of one run: a network, clusters of machines on it, the workloads that run on them, and
+ * the reference model. The world applies the faults of its plan until `heal` is called.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { MillpondEvent } from '../../node/events.js'
@@ -8,9 +8,9 @@ import { replicasOf, type HeldRecord } from '../checkers/replicas.js'
 import { Coverage } from '../run/coverage.js'
 import { applyFault } from './faults.js'
 import { HostileMessages } from '../hostile/hostile.js'
-import { Lookout, type Watched } from './lookout.js'
+import { Monitor, type MonitoredWorld } from './lookout.js'
 import { Machines } from './machines.js'
-import { OpenModel, type Guests } from '../guests.js'
+import { PermissiveModel, type CustomPrograms } from '../guests.js'
 import { Model, type Op } from '../model.js'
 import { SimNetwork, type SentMessage } from '../network/network.js'
 import { NodeMachine } from './node-machine.js'
@@ -20,7 +20,7 @@ import { isMemberHeartbeat } from '../checkers/member-heartbeats.js'
 import { Resends } from '../run/resends.js'
 import { Scheduler } from './scheduler.js'
 import { limitsOf } from './small-limits.js'
-import type { Stage } from './stage.js'
+import type { FaultTarget } from './stage.js'
 import type { Host } from './surroundings.js'
 import type { Trace } from '../run/trace.js'
 import { Violation } from '../violation.js'
@@ -31,7 +31,7 @@ import { generationsOf } from '../plan/split-worlds.js'
 
 const WRITE_TIMEOUT_MS = 1500
 
-export class World implements Stage, Watched {
+export class World implements FaultTarget, MonitoredWorld {
   readonly limits: Limits
   readonly scheduler: Scheduler
   readonly random: SimRandom
@@ -48,17 +48,17 @@ export class World implements Stage, Watched {
   #failure: Violation | undefined
   #touched: Host | undefined
   readonly #plan: Plan
-  readonly #guests: Guests | undefined
-  readonly #lookout: Lookout
+  readonly #programs: CustomPrograms | undefined
+  readonly #monitor: Monitor
   readonly #resends: Resends
   /** By cluster: called once its next durable write is acknowledged. */
   readonly #whenDurable = new Map<string, () => void>()
   readonly #undo = new Map<number, () => void>()
 
-  /** @param guestsOf programs of others: what they write is theirs to judge */
-  constructor (plan: Plan, trace: Trace, guestsOf?: (world: World) => Guests) {
+  /** @param programsOf creates custom programs, whose writes the caller must check itself */
+  constructor (plan: Plan, trace: Trace, programsOf?: (world: World) => CustomPrograms) {
     this.limits = limitsOf(plan.limits, plan.hasShortVectors)
-    this.model = guestsOf === undefined ? new Model() : new OpenModel()
+    this.model = programsOf === undefined ? new Model() : new PermissiveModel()
     this.#plan = plan
     this.random = new SimRandom(plan.seed)
     this.scheduler = new Scheduler({
@@ -71,7 +71,7 @@ export class World implements Stage, Watched {
       () => this.network,
       (cluster, node) => !this.nodesOf(cluster).some(({ nodeName, up }) => nodeName === node && up)
     )
-    this.#lookout = new Lookout(this, plan)
+    this.#monitor = new Monitor(this, plan)
     this.#resends = new Resends(this.coverage, this.limits)
     this.network = new SimNetwork({
       limits: this.limits,
@@ -94,8 +94,8 @@ export class World implements Stage, Watched {
     plan.faults.forEach((fault, i) =>
       this.scheduler.at(fault.atMs, `fault ${describeFault(fault)}`, () => this.#fault(i))
     )
-    this.#lookout.lookSoon()
-    this.#guests = guestsOf?.(this)
+    this.#monitor.scheduleChecks()
+    this.#programs = programsOf?.(this)
   }
 
   nodesOf (cluster: string): NodeMachine[] {
@@ -128,14 +128,14 @@ export class World implements Stage, Watched {
   }
 
   /**
-   * Ends every fault, starts everything that should run, and stops the writers. Messages that are
-   * under way may still arrive.
+   * Ends every fault, starts everything that should run, and stops the writers. Messages in flight
+   * may still arrive.
    */
   heal (): void {
     this.winding = true
     for (const i of [...this.#undo.keys()]) this.#endFault(i)
     this.network.heal()
-    // Wrong clocks are no fault that has to end, unless the run waits for what expires by them.
+    // Wrong clocks may stay wrong, unless the run waits for records to expire.
     if (this.expires) {
       for (const { clock } of this.machines.byName.values()) clock.setRight()
     }
@@ -143,11 +143,11 @@ export class World implements Stage, Watched {
       machine.process?.resume()
       if (!(machine instanceof NodeMachine) || machine.wanted) machine.start()
     }
-    for (const consumer of this.consumers) consumer.hurry()
+    for (const consumer of this.consumers) consumer.speedUp()
   }
 
   wentUp (host: Host): void {
-    this.#guests?.wentUp(host)
+    this.#programs?.wentUp(host)
     for (const [i, plan] of this.#plan.writes.entries()) {
       if (plan.host !== host.name) continue
       const cluster = this.#plan.clusters.find(({ name }) => name === plan.cluster)
@@ -175,7 +175,7 @@ export class World implements Stage, Watched {
     this.#touched = host
   }
   gone (host: Host): void {
-    this.#lookout.gone(host)
+    this.#monitor.gone(host)
   }
 
   onDurable (cluster: string, then: () => void): () => void {
@@ -195,7 +195,7 @@ export class World implements Stage, Watched {
       this.scheduler.after(0, `${cluster} crashes after write ${op.id}`, then)
     }
     try {
-      this.#lookout.acknowledged(op, cluster)
+      this.#monitor.acknowledged(op, cluster)
     } catch (error) {
       this.#failWith(error)
     }
@@ -216,7 +216,8 @@ export class World implements Stage, Watched {
   }
 
   reported (host: Host, event: MillpondEvent): void {
-    // A loss that is told is one: a store away for too long, or another one under its node's name.
+    // A reported loss counts as real: a store was away for too long, or another store has taken its
+    // node's name.
     for (const name of event.type === 'data-lost' ? event.nodes : []) {
       for (const machine of this.machines.byName.values()) {
         if (machine instanceof NodeMachine && machine.nodeName === name) {
@@ -224,7 +225,7 @@ export class World implements Stage, Watched {
         }
       }
     }
-    this.#lookout.reported(host, event)
+    this.#monitor.reported(host, event)
   }
 
   fail (invariant: string, detail: string): void {

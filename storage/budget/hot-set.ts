@@ -1,22 +1,22 @@
 /**
- * Which shards deserve memory (SPEC S18). A shard comes in only where it is used more for each of
- * its bytes than those that have to go for it. So one pass over all shards pushes nothing out.
+ * The hot set decides which shards deserve memory (SPEC S18). A shard is admitted only if it is
+ * used more per byte than the shards it would evict, so a scan over all shards evicts nothing.
  *
- * This is the admission of TinyLFU (Einziger, Friedman and Manes, ACM ToS 2017), with sampled
- * victims. Shards are few, so each has an exact counter in the place of a sketch.
+ * This is the admission policy of TinyLFU (Einziger, Friedman and Manes, ACM ToS 2017), with
+ * sampled victims. Shards are few, so each has an exact counter (its heat) instead of a sketch.
  */
 import { intervals } from '../../engine/timing.js'
 
-/** Members among which the coldest is the next to go. */
-const SAMPLE = 16
-/** Chance alone must not swap shards that are used alike: each swap is a hydration. */
-const LEAD = 1.25
-/** Heat halves after one use for so many bytes of capacity: about one for each record in memory. */
+/** The coldest of this many members is evicted. */
+const VICTIM_SAMPLE = 16
+/** Keeps random noise from swapping shards that are used equally. Each swap costs a hydration. */
+const ADMISSION_MARGIN = 1.25
+/** Heat halves after capacity / BYTES_PER_USE uses, which is about one per record in memory. */
 const BYTES_PER_USE = 512
 const USES_PER_MEMBER = 32
 
-/** Uses in a row, as those of an import, say little about later ones. */
-const REPEAT = 1 / 8
+/** Consecutive uses of one shard, as in an import, say little about later use and count less. */
+const REPEAT_WEIGHT = 1 / 8
 
 interface HotShard {
   readonly id: number
@@ -26,9 +26,9 @@ interface HotShard {
 }
 
 export class HotSet {
-  /** Of all members. */
+  /** The size of all members together. */
   bytes = 0
-  /** Grows whenever a member comes or goes. */
+  /** Increases whenever a member is added or removed. */
   changes = 0
   #heat: Float32Array
   readonly #byId: Array<HotShard | undefined>
@@ -39,14 +39,14 @@ export class HotSet {
   #hand = 0
   #lastId = -1
 
-  /** @param onOut hears of each member that is pushed out */
+  /** @param onOut called for each evicted member */
   constructor (ids: number, onOut: (id: number) => void) {
     this.#heat = new Float32Array(ids)
     this.#byId = new Array<HotShard | undefined>(ids).fill(undefined)
     this.#onOut = onOut
   }
 
-  /** Makes room for so many more ids. @returns the first of them */
+  /** Adds `ids` more ids. @returns the first of them */
   extend (ids: number): number {
     const { length } = this.#heat
     const heat = new Float32Array(length + ids)
@@ -64,7 +64,7 @@ export class HotSet {
     return this.#heat[id] as number
   }
 
-  use (id: number, times = id === this.#lastId ? REPEAT : 1): void {
+  use (id: number, times = id === this.#lastId ? REPEAT_WEIGHT : 1): void {
     this.#lastId = id
     this.#heat[id] = this.heatOf(id) + times
     const uses = ++this.#uses
@@ -73,17 +73,17 @@ export class HotSet {
     if (isDue) this.age()
   }
 
-  /** All uses so far count half. */
+  /** Halves the heat of all shards. */
   age (): void {
     this.#uses = 0
     for (let id = 0; id < this.#heat.length; id++) this.#heat[id] = this.heatOf(id) / 2
   }
 
-  /** @returns whether the shard, which is no member, has become one */
+  /** Tries to add a shard that is not a member. @returns whether it was admitted */
   admit (id: number, bytes: number, nowMs: number): boolean {
     if (bytes > this.#capacityBytes) return false
     const victims = new Set<HotShard>()
-    let lead = (this.heatOf(id) - 1) / LEAD
+    let lead = (this.heatOf(id) - 1) / ADMISSION_MARGIN
     for (let lacking = this.bytes + bytes - this.#capacityBytes; lacking > 0;) {
       const victim = lead <= 0 ?
         undefined :
@@ -96,29 +96,29 @@ export class HotSet {
       victims.add(victim)
       lacking -= victim.bytes
     }
-    for (const victim of victims) this.pushOut(victim.id)
+    for (const victim of victims) this.evict(victim.id)
     this.#members.push(this.#byId[id] = { id, bytes, sinceMs: nowMs, place: this.#members.length })
     this.bytes += bytes
     this.changes++
     return true
   }
 
-  /** Does nothing to a shard that is no member, as pushOut. */
+  /** Does nothing if the shard is not a member. */
   resize (id: number, bytes: number): void {
     const member = this.#byId[id]
     if (member === undefined) return
     this.bytes += bytes - member.bytes
     member.bytes = bytes
-    if (bytes > this.#capacityBytes) this.pushOut(id)
+    if (bytes > this.#capacityBytes) this.evict(id)
   }
 
-  /** Pushes out as many as are too many, however young: members grow. */
+  /** Evicts members until the rest fit. It ignores the minimum residence, because members grow. */
   fit (capacityBytes: number): void {
     this.#capacityBytes = capacityBytes
-    while (this.bytes > capacityBytes) this.pushOut((this.#coldest(() => true) as HotShard).id)
+    while (this.bytes > capacityBytes) this.evict((this.#coldest(() => true) as HotShard).id)
   }
 
-  pushOut (id: number): void {
+  evict (id: number): void {
     const member = this.#byId[id]
     if (member === undefined) return
     const last = this.#members.pop() as HotShard
@@ -133,7 +133,7 @@ export class HotSet {
     const members = this.#members
     let coldest: HotShard | undefined
     let least = Infinity
-    for (let left = Math.min(SAMPLE, members.length); left > 0; left--) {
+    for (let left = Math.min(VICTIM_SAMPLE, members.length); left > 0; left--) {
       const member = members[this.#hand = (this.#hand + 1) % members.length] as HotShard
       const density = this.heatOf(member.id) / member.bytes
       if (density >= least || !mayGo(member)) continue

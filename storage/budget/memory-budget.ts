@@ -3,42 +3,42 @@
  *
  *   | rows, tails, decoded records | the hot set ................... | guests | room to spill |
  *
- * A guest is a resident shard that is not hot: a scan, a fetch or upkeep has brought it. Guests
- * have all room that the hot set leaves, and only guests are spilled for room.
+ * A guest is a resident shard that is not hot: a scan, a fetch or maintenance has brought it.
+ * Guests have all room that the hot set leaves, and only guests are spilled for room.
  */
 import { HotSet } from './hot-set.js'
 import { intervals } from '../../engine/timing.js'
 
-/** Of the bytes that are left for shards. */
+/** Shares of the bytes that are left for shards. */
 const HOT_SHARE = 0.8
 const RESIDENT_SHARE = 0.9
-/** Shards have so much of the budget, however many rows there are. */
-const LEAST_SHARE = 0.25
+/** Shards get at least this share of the budget, however much metadata there is. */
+const MIN_SHARD_SHARE = 0.25
 
-/** A cache that has a part in the budget. */
+/** A cache that shares the budget. */
 export interface BudgetUser {
   readonly shards: number
   readonly residentBytes: () => number
-  /** All else that it keeps in memory. */
+  /** The memory that the cache uses apart from its resident shards. */
   readonly otherBytes: () => number
-  readonly onGuest: (shard: number) => void
-  /** There are too many guests. */
+  readonly onTemporaryShard: (shard: number) => void
+  /** Called when temporary shards exceed the budget. */
   readonly onExcess: () => void
 }
 
 export class MemoryBudget {
-  /** Its ids are the shards of all caches, behind each other. */
+  /** Its ids number the shards of all caches consecutively. */
   readonly hot: HotSet
   readonly #users: Array<BudgetUser & { readonly firstId: number }> = []
-  /** Behind the first shards of all caches: the ids of those that splits have made. */
-  readonly #later: Array<Pick<BudgetUser, 'onGuest'> & { readonly firstId: number }> = []
+  /** The id ranges of shards created by splits. They follow the initial shards of all caches. */
+  readonly #splitRanges: Array<Pick<BudgetUser, 'onTemporaryShard'> & { readonly firstId: number }> = []
   #agedMs: number | undefined
 
-  /** @param shards of all caches */
+  /** @param shards the number of shards of all caches together */
   constructor (readonly bytes: number, shards: number) {
     this.hot = new HotSet(shards, id => {
-      const user = [...this.#users, ...this.#later].findLast(({ firstId }) => firstId <= id)
-      user?.onGuest(id - user.firstId)
+      const user = [...this.#users, ...this.#splitRanges].findLast(({ firstId }) => firstId <= id)
+      user?.onTemporaryShard(id - user.firstId)
     })
     this.hot.fit(bytes * HOT_SHARE)
   }
@@ -50,10 +50,10 @@ export class MemoryBudget {
     return firstId
   }
 
-  /** @returns the first of so many more ids, from which `onGuest` counts */
-  extend (ids: number, onGuest: BudgetUser['onGuest']): number {
+  /** Adds `ids` more ids. @returns the first of them, from which `onTemporaryShard` counts */
+  extend (ids: number, onTemporaryShard: BudgetUser['onTemporaryShard']): number {
     const firstId = this.hot.extend(ids)
-    this.#later.push({ firstId, onGuest })
+    this.#splitRanges.push({ firstId, onTemporaryShard })
     return firstId
   }
 
@@ -61,12 +61,12 @@ export class MemoryBudget {
     return this.#users.length
   }
 
-  /** The bytes of guests that have to go; negative where there is room. */
+  /** How many bytes of temporary shards have to be spilled. Negative if there is free capacity. */
   get excessBytes (): number {
     return this.#sum(user => user.residentBytes()) - this.#forShards * RESIDENT_SHARE
   }
 
-  /** Call it when sizes have changed, and at intervals. */
+  /** Call this when sizes have changed, and periodically. */
   balance (nowMs: number): void {
     if (nowMs - (this.#agedMs ??= nowMs) >= intervals.heatHalfLifeMs) {
       this.#agedMs = nowMs
@@ -77,7 +77,7 @@ export class MemoryBudget {
   }
 
   get #forShards (): number {
-    return Math.max(this.bytes * LEAST_SHARE, this.bytes - this.#sum(user => user.otherBytes()))
+    return Math.max(this.bytes * MIN_SHARD_SHARE, this.bytes - this.#sum(user => user.otherBytes()))
   }
 
   #sum (of: (user: BudgetUser) => number): number {

@@ -1,23 +1,26 @@
 /**
- * Upkeep on a cold shard that is too large to be a guest (SPEC S24). It makes passes over the
+ * Maintenance on a cold shard that is too large to be a guest (SPEC S24). It makes passes over the
  * blocks, and keeps only the records that it touches. Calls and deltas go on meanwhile.
  *
  *   begun --> done
  *     +--> the shard is hydrated or dropped, or the node closes: nothing is left to do
  *     +--> damage, or too many records are touched or busy: the caller takes the shard as a guest
  */
-import { eachStored, gatherKeys } from '../../engine/cold/passes.js'
+import { eachStored, scanForKeys } from '../../engine/cold/passes.js'
 import { DamageError, type BlockSource } from '../../engine/cold/block-reads.js'
 import type { ColdShards } from '../spilling/cold-shards.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { LargeMap } from '../../engine/large-map.js'
-import { eachOfTail, type OpenedShard } from '../spilling/stored-shards.js'
+import { eachOfDeltaLog, type OpenedShard } from '../spilling/stored-shards.js'
 import { decodeUpdate } from '../../engine/log/update.js'
 import { entriesIn, type Run } from '../../engine/log/run.js'
-import { eachInSteps, inTurns, type Steps } from '../../engine/steps.js'
+import { eachInSteps, runInSlices, type Steps } from '../../engine/steps.js'
 import { limitsOfStored } from '../../engine/merge/merging.js'
 
-/** Of a shard's records, or as many as a guest has. With more, a hydration takes little more. */
+/**
+ * Work may touch this share of a shard's records, or as many as fit into a temporary shard. Beyond
+ * that, a hydration takes little more memory.
+ */
 const TOUCHED_SHARE = 1 / 4
 
 class WorkEnded extends Error {
@@ -27,15 +30,17 @@ class WorkEnded extends Error {
 }
 
 export class BlockWork {
-  /** Each of its turns ends the work where that is wanted no longer. */
+  /** Each of its time slices ends the work if that is no longer wanted. */
   readonly source: BlockSource
   readonly #opened: OpenedShard
   readonly #isWanted: () => boolean
   readonly #touched: LargeMap<string, true>
-  /** So many of the later deltas count as the tail. */
+  /**
+   * How many of `opened.later` existed when the work began. They count as part of the delta log.
+   */
   readonly #early: number
   #taken: number
-  #room: number
+  #capacity: number
 
   private constructor (
     readonly cold: ColdShards,
@@ -48,12 +53,15 @@ export class BlockWork {
     this.#isWanted = isWanted
     this.#early = this.#taken = opened.later.length
     this.#touched = new LargeMap(limits.maxKeysPerTable)
-    this.#room = table.rows.get(shard).facts.keys *
-      Math.max(TOUCHED_SHARE, cold.guestBytes / cold.guessedBytes(shard))
-    this.source = { ...source, inTurn: piece => source.inTurn(() => this.now(piece)) }
+    this.#capacity = table.rows.get(shard).facts.keys *
+      Math.max(TOUCHED_SHARE, cold.temporaryShardBytes / cold.guessedBytes(shard))
+    this.source = { ...source, inTurn: step => source.inTurn(() => this.now(step)) }
   }
 
-  /** @returns false where it takes the whole shard. @throws StoreError */
+  /**
+   * @returns false if the caller has to load the whole shard instead
+   * @throws StoreError
+   */
   static async run (
     cold: ColdShards,
     shard: number,
@@ -67,7 +75,7 @@ export class BlockWork {
       !cold.hydrations.has(shard) && !cold.needsWhole(shard, false) && isWanted()
     while (cold.inBlockWork.has(shard)) await cold.inBlockWork.get(shard)
     if (!cold.isOversize(shard) || !isThere()) return !isWanted()
-    const working = cold.visits.pinned(shard, () =>
+    const working = cold.coldReads.pinned(shard, () =>
       cold.stored.open(shard, async opened => {
         if (isThere()) await work(new BlockWork(cold, shard, opened, isThere))
       }))
@@ -82,19 +90,19 @@ export class BlockWork {
     }
   }
 
-  /** Does a piece of the work in this turn. */
-  now<T> (piece: () => T): T {
-    return this.#isWanted() ? piece() : this.end()
+  /** Runs one step in the current time slice, or ends the work if it is no longer wanted. */
+  now<T> (step: () => T): T {
+    return this.#isWanted() ? step() : this.end()
   }
 
-  /** Ends the work. It is left to the next round, unless it takes the whole shard. */
+  /** Aborts the work. It is left to the next round, unless it needs the whole shard. */
   end (takesWhole = false): never {
     throw new WorkEnded(!takesWhole)
   }
 
   async inTurns<T> (steps: Steps<T>): Promise<T> {
-    const done = await inTurns(steps, this.cold.context, {
-      goesAhead: true,
+    const done = await runInSlices(steps, this.cold.context, {
+      hasPriority: true,
       isWanted: this.#isWanted
     })
     return this.now(() => done as T)
@@ -102,7 +110,7 @@ export class BlockWork {
 
   readonly touch = ({ key }: Entry): void => {
     if (this.has(key)) return
-    if (--this.#room < 0) this.end(true)
+    if (--this.#capacity < 0) this.end(true)
     this.#touched.set(key, true)
   }
 
@@ -112,50 +120,50 @@ export class BlockWork {
     return this.#touched.keys()
   }
 
-  /** Goes through the tail as it was when the work began. */
+  /** Iterates over the delta log as it was when the work began. */
   eachDelta (take: (runs: Run[]) => void): Promise<void> {
-    const tail = { ...this.#opened, later: this.#opened.later.slice(0, this.#early) }
-    return this.inTurns(eachOfTail(tail, delta => take(this.#decoded(delta)), () => {}))
+    const deltaLog = { ...this.#opened, later: this.#opened.later.slice(0, this.#early) }
+    return this.inTurns(eachOfDeltaLog(deltaLog, delta => take(this.#decoded(delta)), () => {}))
   }
 
-  eachOfTail (visit: (entry: Entry) => void): Promise<void> {
-    return this.eachDelta(runs => entriesIn(runs).forEach(visit))
+  eachOfDeltaLog (handle: (entry: Entry) => void): Promise<void> {
+    return this.eachDelta(runs => entriesIn(runs).forEach(handle))
   }
 
-  /** Visits all entries of the blocks and the tail, also those that later ones supersede. */
-  async eachEntry (visit: (entry: Entry) => void): Promise<void> {
-    await eachStored(this.source, 'indexed', visit)
-    await eachStored(this.source, 'late', visit)
-    await this.eachOfTail(visit)
+  /** Iterates over all entries of the blocks and the delta log, including superseded ones. */
+  async eachEntry (handle: (entry: Entry) => void): Promise<void> {
+    await eachStored(this.source, 'indexed', handle)
+    await eachStored(this.source, 'late', handle)
+    await this.eachOfDeltaLog(handle)
   }
 
-  /** Gathers the touched records, and calls `change` in visits, each of some of them. */
+  /** Reads the touched records, and calls `change` in a cold read of each batch of them. */
   async changeTouched (change: () => void): Promise<void> {
     const { table, limits } = this.cold.context
-    const gathered = await gatherKeys(this.source, this)
-    const visit = async (keys: string[]): Promise<void> => {
+    const gathered = await scanForKeys(this.source, this)
+    const handle = async (keys: string[]): Promise<void> => {
       const need = { kind: 'gathered', keys, gathered, isChange: true } as const
-      await table.visit(this.shard, need, () => this.now(change))
+      await table.withShard(this.shard, need, () => this.now(change))
     }
     const keys: string[] = []
     for (const key of this.keys) {
-      if (keys.push(key) >= limits.maxExpiredPerSweep) await visit(keys.splice(0))
+      if (keys.push(key) >= limits.maxExpiredPerSweep) await handle(keys.splice(0))
     }
-    if (keys.length > 0) await visit(keys)
+    if (keys.length > 0) await handle(keys)
   }
 
   get hasLater (): boolean {
     return this.#taken < this.#opened.later.length
   }
 
-  /** The deltas that have come since the work began, or since the last call. */
+  /** The deltas that have arrived since the work began, or since the last call. */
   takeLater (): Run[][] {
     const later = this.#opened.later.slice(this.#taken)
     this.#taken += later.length
     return later.map(delta => this.#decoded(delta))
   }
 
-  /** The keys of the deltas that have come since the work began. */
+  /** The keys in the deltas that have arrived since the work began. */
   async busyKeys (): Promise<Set<string>> {
     const keys = new Set<string>()
     const note = (delta: Uint8Array): void => {

@@ -1,15 +1,15 @@
-/** Expiry in a cold shard needs its records. So it is a chore, which begins once that is due. */
+/** Expiry in a cold shard needs its records, so it runs as a background task once it is due. */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { BlockWork } from './block-work.js'
 import { expireCold } from './cold-expiry.js'
 import type { ColdShards } from '../spilling/cold-shards.js'
 
-/** Expiry is written down a millisecond later for so many stored bytes: it hydrates. */
+/** Expiry hydrates the shard, so it is delayed by one millisecond for this many stored bytes. */
 const BYTES_PER_LATE_MS = 2048
 
-/** @param step unsets some of what has expired, and tells whether there was any */
-export function planExpiry (
+/** @param step unsets some expired fields, and returns whether there were any */
+export function scheduleExpiry (
   cold: ColdShards,
   shard: number,
   isWanted: () => boolean,
@@ -17,12 +17,12 @@ export function planExpiry (
 ): void {
   const { clock, ports, persister, table } = cold.context
   const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
-  cold.chores.add(
+  cold.tasks.add(
     shard,
-    () => !table.isPutOff(shard) && table.rows.nextExpiry(shard) + late <= clock.now(),
+    () => !table.isDeferred(shard) && table.rows.nextExpiry(shard) + late <= clock.now(),
     () => BlockWork.run(cold, shard, isWanted, work => expireCold(work, step)),
     async () => {
-      while (await turnsOf(ports).run(step));
+      while (await timeSlicerOf(ports).run(step));
     }
   )
 }

@@ -1,58 +1,59 @@
 /**
- * Where the records of a shard are after a split or a merge (SPEC R61). The numbers change at once,
- * and the records follow a parent at a time.
+ * Tracks where the records of a shard are after a split or a merge (SPEC R61). The shard numbers
+ * change at once, and the records follow one parent at a time.
  *
- *   intact    a parent none of whose descendants exists. It takes their writes and reads
- *   unborn    a shard that does not exist yet, and has an ancestor that does
- *   source    of an unborn shard: on each way back from it, the first parent that exists
- *   spent     a parent that is here beside a descendant: a start has found both. It never changes.
- *             So is one that has no room for its heirs, where a peer has more of these
+ *   intact          a parent none of whose descendants exists. It serves their reads and writes
+ *   unmaterialized  a shard that does not exist yet, but has an ancestor that does
+ *   source          the nearest existing ancestor on each path back from an unmaterialized shard
+ *   frozen          a parent that never changes again. Either a start found it beside a
+ *                   descendant, or its children do not fit in memory and a peer's are ahead
  *
- *   invariants   only an intact parent makes dots, so a dot means the same in all its descendants
- *                a parent that is gone never comes back
+ * Invariants:
+ * - Only an intact parent assigns dots, so a dot means the same in all its descendants.
+ * - A parent that is gone never comes back.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Route } from '../../engine/topology/generations.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { Present, Residency } from './residency.js'
-import { loggedDigestOf, unbornFacts, type ShiftedSource } from './unborn-facts.js'
+import { loggedDigestOf, unmaterializedFacts, type ShiftedSource } from './unborn-facts.js'
 
 const NONE: readonly Route[] = []
 
 export class ShardLineage {
-  /** The parents that are in memory or cold. Empty as a rule, and while the store is read. */
+  /** The parents that are resident or cold. Usually empty, and always while the store is loaded. */
   readonly parents = new Set<number>()
-  readonly #spent = new Set<number>()
+  readonly #frozen = new Set<number>()
 
-  /** @param own where a shard itself is, whatever its ancestors have */
+  /** @param own returns the residency of a shard itself, ignoring its ancestors */
   constructor (
     private readonly topology: Topology,
     private readonly limits: Limits,
     private readonly own: (shard: number) => Residency
   ) {}
 
-  /** Finds the parents, after a start or a change of the shards. */
+  /** Finds the parents, after a start or a change of the topology. */
   look (): void {
     const here = [...this.topology.allNumbers()].filter(it => this.own(it).state !== 'absent')
     for (const shard of here) if (this.topology.isParent(shard)) this.parents.add(shard)
     const { first } = this.topology.generations
     for (const shard of this.parents.size > 0 ? here.filter(it => it >= first) : []) {
       for (const ancestor of this.topology.ancestorsOf(shard)) {
-        if (this.parents.has(ancestor)) this.#spent.add(ancestor)
+        if (this.parents.has(ancestor)) this.#frozen.add(ancestor)
       }
     }
   }
 
   isIntact (shard: number): boolean {
-    return this.parents.has(shard) && !this.#spent.has(shard)
+    return this.parents.has(shard) && !this.#frozen.has(shard)
   }
 
-  /** From now on it answers nothing, and takes nothing. */
-  spend (parent: number): void {
-    this.#spent.add(parent)
+  /** From now on the parent serves no reads and accepts no writes. */
+  freeze (parent: number): void {
+    this.#frozen.add(parent)
   }
 
-  /** The parents that have the records of an unborn shard; none for any other shard. */
+  /** The parents that have the records of an unmaterialized shard. Empty for any other shard. */
   sourcesOf (shard: number): readonly Route[] {
     if (this.parents.size === 0 || !this.topology.includes(shard)) return NONE
     return this.own(shard).state === 'absent' ? this.#behind(shard, 0) : NONE
@@ -64,20 +65,20 @@ export class ShardLineage {
     )
   }
 
-  /** The number under which the changes of a shard are read with its cursors, without a birth. */
+  /** The shard from which this shard's cursors can read changes, without materializing it. */
   homeOf (shard: number): number {
     const [[source, shift] = [shard, 0], other] = this.sourcesOf(shard)
     return other === undefined && shift === 0 && this.isIntact(source) ? source : shard
   }
 
-  /** The shards of a placement group, and the sources of those that are unborn. */
+  /** The shards of a placement group, and the sources of the unmaterialized ones. */
   placesIn (group: number): readonly number[] {
     const shards = this.topology.shardsOf(group)
     if (this.parents.size === 0) return shards
     return shards.flatMap(shard => [shard, ...this.sourcesOf(shard).map(([source]) => source)])
   }
 
-  /** The shard of a key, or the source of that shard which has the key. */
+  /** The shard of a key or, if that is unmaterialized, the source that has the key. */
   placeOf (key: string): number {
     const { generations, history } = this.topology
     const shard = this.topology.shardOf(key)
@@ -90,33 +91,33 @@ export class ShardLineage {
   }
 
   /**
-   * The parents that are replaced in one step with this one, ascending, each with its ways to
-   * unborn shards. They are more than one where a shard has several sources.
+   * The parents that are replaced together with this one, in ascending order, each with its routes
+   * to unmaterialized shards. There is more than one if a shard has several sources.
    */
-  kinOf (parent: number): Array<[parent: number, routes: Route[]]> {
-    const kin = new Map<number, Route[]>([[parent, []]])
-    const heirs = new Set<number>()
-    for (const each of kin.keys()) {
-      for (const heir of this.topology.heirsOf(each)) {
-        const sources = heirs.has(heir) ? NONE : this.sourcesOf(heir)
+  relatedParentsOf (parent: number): Array<[parent: number, routes: Route[]]> {
+    const related = new Map<number, Route[]>([[parent, []]])
+    const children = new Set<number>()
+    for (const each of related.keys()) {
+      for (const child of this.topology.childrenOf(each)) {
+        const sources = children.has(child) ? NONE : this.sourcesOf(child)
         if (!sources.some(([source]) => source === each)) continue
-        heirs.add(heir)
+        children.add(child)
         for (const [source, shift] of sources) {
-          kin.set(source, [...kin.get(source) ?? [], [heir, shift]])
+          related.set(source, [...related.get(source) ?? [], [child, shift]])
         }
       }
     }
-    return [...kin].sort(([a], [b]) => a - b)
+    return [...related].sort(([a], [b]) => a - b)
   }
 
-  /** An unborn shard is cold. */
+  /** An unmaterialized shard counts as cold. */
   at (shard: number): Residency | undefined {
     const sources = this.#shifted(shard)
     if (sources.length === 0) return undefined
-    return { state: 'cold', facts: unbornFacts(shard, sources, this.limits) }
+    return { state: 'cold', facts: unmaterializedFacts(shard, sources, this.limits) }
   }
 
-  /** Of an unborn shard, without a flush. Undefined for any other shard. */
+  /** The digest of an unmaterialized shard, without a flush. Undefined for any other shard. */
   loggedDigest (shard: number): string | undefined {
     if (this.parents.size === 0) return undefined
     const sources = this.#shifted(shard)
@@ -129,6 +130,6 @@ export class ShardLineage {
 
   forget (parent: number): void {
     this.parents.delete(parent)
-    this.#spent.delete(parent)
+    this.#frozen.delete(parent)
   }
 }

@@ -8,21 +8,21 @@
  *   invariants   no reader, peer or store sees a part of a merge, or a delta that follows from it
  */
 import { asError } from '../../engine/base/thrown.js'
-import type { Floor } from '../../engine/garbage/floor.js'
+import type { Horizon } from '../../engine/garbage/floor.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Steps } from '../../engine/steps.js'
-import type { Folds } from '../folds.js'
+import type { CompactionScheduler } from '../folds.js'
 import type { ColdShard } from './residency.js'
 import type { ShardTable } from './shard-table.js'
 
 export interface LongMergesParts {
   readonly table: ShardTable
-  readonly folds: Folds
-  /** Stores an update, as a delta. */
+  readonly compactions: CompactionScheduler
+  /** Stores an update as a delta. */
   readonly store: (shard: number, update: Uint8Array) => void
   readonly onMerged: (shard: number, maxStamp: number) => void
-  /** Takes the deltas that were kept back. */
+  /** Receives the deltas that were held back during the merge. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
 }
 
@@ -31,7 +31,7 @@ interface LongMerge {
   readonly before: ColdShard
   readonly steps: Steps<MergeResult>
   readonly deltas: Uint8Array[]
-  readonly resumeFolds: () => void
+  readonly resumeCompactions: () => void
   outcome?: MergeResult | Error
 }
 
@@ -48,17 +48,17 @@ export class LongMerges {
   }
 
   /**
-   * As ShardSet.merge for a diff, or with a floor as ShardSet.reset.
-   * @returns `gap` also where the shard was dropped meanwhile
+   * Like ShardSet.merge for a diff. With a GC horizon, it does a full resync like ShardSet.reset.
+   * @returns `gap` also if the shard was dropped meanwhile
    */
-  *run (shard: number, diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
+  *run (shard: number, diff: UpdateOrRuns, horizon: Horizon | null): Steps<MergeResult> {
     const found = this.#parts.table.open(shard)
     const merge: LongMerge = {
       found,
       before: factsOf(found),
-      steps: this.#steps(found, diff, floor),
+      steps: this.#steps(found, diff, horizon),
       deltas: [],
-      resumeFolds: this.#parts.folds.pause(shard)
+      resumeCompactions: this.#parts.compactions.pause(shard)
     }
     this.#underWay.set(shard, merge)
     while (this.#step(merge)) yield
@@ -66,23 +66,23 @@ export class LongMerges {
     return merge.outcome ?? { outcome: 'gap' }
   }
 
-  /** Does the steps of the shard's merge, until it has none under way. */
+  /** Runs the remaining steps, until the shard has no merge in progress. */
   *settle (shard: number): Steps {
     for (let merge; (merge = this.#underWay.get(shard)) !== undefined;) if (this.#step(merge)) yield
   }
 
-  /** @returns whether the delta, which the shard has made itself, is kept back */
+  /** Holds back a delta of the shard's own, if a merge is in progress. @returns whether it did */
   keeps (shard: number, delta: Uint8Array): boolean {
     return this.#underWay.get(shard)?.deltas.push(delta) !== undefined
   }
 
-  /** For a shard that is dropped. */
+  /** Abandons the merge of a shard that is dropped. */
   forget (shard: number): void {
-    this.#underWay.get(shard)?.resumeFolds()
+    this.#underWay.get(shard)?.resumeCompactions()
     this.#underWay.delete(shard)
   }
 
-  /** @returns whether there are more */
+  /** @returns whether steps remain */
   #step (merge: LongMerge): boolean {
     const { table, onDelta, onMerged } = this.#parts
     const { found, found: { shard }, before, steps, deltas } = merge
@@ -100,35 +100,38 @@ export class LongMerges {
     }
     this.forget(shard)
     for (const delta of deltas) onDelta(shard, delta)
-    if (merge.outcome instanceof Error) onMerged(shard, 0) // some of it may be
+    if (merge.outcome instanceof Error) onMerged(shard, 0) // a part of it may be merged
     else if (merge.outcome.outcome === 'merged') onMerged(shard, merge.outcome.maxStamp)
     return false
   }
 
-  *#steps (found: Shard, diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
-    const { folds, store } = this.#parts
-    const result = yield* found.merging(diff, floor)
+  *#steps (found: Shard, diff: UpdateOrRuns, horizon: Horizon | null): Steps<MergeResult> {
+    const { compactions, store } = this.#parts
+    const result = yield* found.merging(diff, horizon)
     if (result.outcome !== 'merged') return result
     found.flush()
-    // After a restart nobody would make the writes that follow from it. Of several deltas a crash
-    // could leave some, so only a snapshot stores them with it.
+    // A merge may cause local writes, which a restart would not repeat. A crash could keep only
+    // some of several deltas, so only a snapshot stores these writes atomically with the merge.
     const hasWritten = (this.#underWay.get(found.shard)?.deltas.length ?? 0) > 0
-    if (hasWritten || floor !== null || Array.isArray(diff) || result.isTrimmed === true) {
-      yield* folds.whole(found)
+    if (hasWritten || horizon !== null || Array.isArray(diff) || result.isTrimmed === true) {
+      yield* compactions.whole(found)
     } else store(found.shard, diff)
     return result
   }
 }
 
-/** Upkeep finds nothing to do by them. Deleted records count: to tell them takes a walk. */
+/**
+ * These facts give maintenance nothing to do. The record count includes deleted records, because
+ * excluding them takes a scan.
+ */
 function factsOf (found: Shard): ColdShard {
-  const { shard, stateVector, known, digest, floor, index, liveEntries, deadEntries } = found
+  const { shard, stateVector, known, digest, horizon, index, liveEntries, deadEntries } = found
   return {
     shard,
     stateVector: new Map(stateVector),
     known: new Map(known),
     digest,
-    floor,
+    horizon,
     counts: { records: index.size, liveEntries, deadEntries },
     newestVersion: Infinity,
     oldestTombstone: Infinity,

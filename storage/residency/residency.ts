@@ -13,8 +13,8 @@
  * (long-merges.ts).
  */
 import { MillpondError, UnavailableError } from '../../engine/errors.js'
-import type { FloorMarks } from '../../engine/garbage/floor.js'
-import type { Gathered } from '../../engine/cold/passes.js'
+import type { HorizonBounds } from '../../engine/garbage/floor.js'
+import type { ScannedRecords } from '../../engine/cold/passes.js'
 import type { Shard } from '../../engine/shard.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Limits } from '../../engine/limits.js'
@@ -34,48 +34,50 @@ export interface ShardCounts {
   readonly deadEntries: number
 }
 
-/** The records that a piece of work needs of a shard. */
-export type Need =
-  /** With `isChange`, later reads and deltas wait for it also once the shard is resident. */
+/** The records that an operation needs from a shard. */
+export type RecordsNeeded =
+  /**
+   * With `isChange`, later reads and deltas wait for the operation even once the shard is resident.
+   */
   | { readonly kind: 'keys', readonly keys: readonly string[], readonly isChange?: true }
-  /** The same, for records that a pass has read. */
+  /** Like `keys`, for records that a pass over the blocks has already read. */
   | {
     readonly kind: 'gathered',
     readonly keys: readonly string[],
-    readonly gathered: Gathered,
+    readonly gathered: ScannedRecords,
     readonly isChange: true
   }
-  /** The first `most` that have an entry above a vector. Default: all. As selectAbove. */
+  /** The first `most` records (default: all) that have an entry above `since`. See selectAbove. */
   | {
     readonly kind: 'above',
     readonly since: StateVector,
     readonly most?: number,
     readonly isForPeer?: true
   }
-  /** The first `most` in the order of the keys, deleted ones included. */
+  /** The first `most` records in key order, including deleted ones. */
   | { readonly kind: 'page', readonly after: string | null, readonly most: number }
   | { readonly kind: 'whole', readonly isChange?: true }
 
-/** So many keys of a large shard are read at a time: each takes a key page and a block. */
-export function keysPerVisit ({ maxBlockLooksPerPage }: Limits): number {
+/** How many keys of a large shard are read at a time. Each needs a key page and a block. */
+export function keysPerColdRead ({ maxBlockLooksPerPage }: Limits): number {
   return Math.ceil(maxBlockLooksPerPage / 2)
 }
 
-export const WHOLE_SHARD: Need = { kind: 'whole' }
+export const WHOLE_SHARD: RecordsNeeded = { kind: 'whole' }
 
-/** Both are as in Selection, and undefined where the whole shard is in memory. */
-export type Visitor<T> = (until?: StateVector, next?: string | null) => T
+/** The arguments are those of a Selection. Both are undefined if the whole shard is in memory. */
+export type ShardCallback<T> = (until?: StateVector, next?: string | null) => T
 
-/** The answers of a cold shard that do not need it read back. */
+/** What is known of a cold shard without reading it. */
 export interface ColdShard {
   readonly shard: number
-  /** Everything this replica has seen, without retired incarnations: as Shard.stateVector. */
+  /** Everything this replica has seen, without retired incarnations. Same as Shard.stateVector. */
   readonly stateVector: StateVector
-  /** Everything this replica has seen, retired incarnations included: as Shard.known. */
+  /** Everything this replica has seen, including retired incarnations. Same as Shard.known. */
   readonly known: StateVector
-  /** Of `known`: as Shard.digest. */
+  /** The digest of `known`. Same as Shard.digest. */
   readonly digest: string
-  readonly floor: FloorMarks
+  readonly horizon: HorizonBounds
   readonly counts: ShardCounts
   /** The greatest version of an entry, as a version-time; 0 when there is none. */
   readonly newestVersion: number
@@ -86,8 +88,8 @@ export interface ColdShard {
 }
 
 /**
- * The records of a cold shard were needed, without a visit. Nothing changed; another holder of
- * the shard may have it in memory.
+ * The records of a cold shard were accessed outside a cold read. Nothing changed. Another replica
+ * may have the shard in memory.
  */
 export class ColdShardError extends MillpondError {
   constructor (readonly shard: number) {
@@ -98,14 +100,14 @@ export class ColdShardError extends MillpondError {
   }
 }
 
-/** Work that began before a split has come to a parent that is gone. Nothing changed. */
+/** Work that began before a split has reached a parent that is gone. Nothing changed. */
 export class SplitShardError extends UnavailableError {
   constructor (shard: number) {
     super(`shard ${shard} was split or merged during the call. Try again`)
   }
 }
 
-/** A visit was not done: the store is slow or fails. Nothing changed. */
+/** A cold read did not run, because the store is slow or failing. Nothing changed. */
 export class UnreadShardError extends UnavailableError {
   constructor (shard: number, why: string, cause?: unknown) {
     super(`shard ${shard} is not in memory, and ${why}`, cause)
@@ -113,8 +115,8 @@ export class UnreadShardError extends UnavailableError {
 }
 
 /**
- * The shard if it is in memory: for buffered writes and indexes, which no other shard has.
- * Undefined does not mean that nothing was written to the shard.
+ * Returns the shard if it is in memory. Use it for buffered writes and indexes, which only resident
+ * shards have. Undefined does not mean that the shard is empty.
  */
 export function onlyIfResident (residency: Residency): Shard | undefined {
   switch (residency.state) {
@@ -126,7 +128,9 @@ export function onlyIfResident (residency: Residency): Shard | undefined {
   }
 }
 
-/** The entries that a store had of each shard at a start. Thousands of shards share a function. */
+/**
+ * The entries that the store had of each shard at startup. Thousands of shards share a function.
+ */
 export type KnownByShard = Map<number, (shard: number) => StateVector>
 
 export function* countsOf (residency: Present): Steps<ShardCounts> {

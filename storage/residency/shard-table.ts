@@ -6,14 +6,14 @@
  *   resident --spill, cool--> cold --warm--> resident
  *   resident, cold --forget--> absent
  *
- * Questions that the facts of a cold shard answer (known, floor, digest, counts) are answered
- * without reading it back; questions about records need a visit (shard-access.ts).
+ * Requests that the facts of a cold shard answer (known, GC horizon, digest, counts) are answered
+ * without reading it back; requests about records need a visit (shard-access.ts).
  */
 import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
-import { hasSeen, NO_FLOOR, type FloorMarks } from '../../engine/garbage/floor.js'
-import { crowdOf } from '../../engine/record/crowds.js'
+import { hasSeen, NO_HORIZON, type HorizonBounds } from '../../engine/garbage/floor.js'
+import { wideRecordOf } from '../../engine/record/crowds.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { currentRow, partOfRecord, type LargeRead,
   type RecordPart } from '../../engine/record/reading.js'
@@ -24,13 +24,13 @@ import { type ColdShard, ColdShardError, countsOf, onlyIfResident, type Present,
 import type { Limits } from '../../engine/limits.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import type { Write } from '../../engine/write/write.js'
-import { ColdRows } from './cold-rows.js'
+import { ColdShardMetadata } from './cold-rows.js'
 import { ShardAccess } from './shard-access.js'
-import type { ShardRow } from '../../engine/blocks/snapshot.js'
+import type { ShardMetadata } from '../../engine/blocks/snapshot.js'
 import { ShardLineage } from './lineage.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
-type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
+type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'horizon' | 'digest'>
 
 interface UnreadableShard {
   readonly shard: number
@@ -41,34 +41,33 @@ const ABSENT: Residency = { state: 'absent' }
 const EMPTY: ShardSummary = {
   known: EMPTY_VECTOR,
   stateVector: EMPTY_VECTOR,
-  floor: NO_FLOOR,
+  horizon: NO_HORIZON,
   digest: digestOf(EMPTY_VECTOR)
 }
 
 export abstract class ShardTable extends ShardAccess {
-  readonly rows: ColdRows
+  readonly rows: ColdShardMetadata
   readonly lineage: ShardLineage
-  /** Shards that have had a field which expires: a sweep passes the others without a look. */
+  /** Shards that have ever had an expiring field. The expiry sweep skips all others. */
   protected readonly expiring = new Set<number>()
   /** Shards that have refused an entry of a newer release. */
   protected readonly mayBeBlocked = new Set<number>()
   readonly #incarnation: number
   readonly #present = new Map<number, Present>()
   /**
-   * Ids for shards that were forgotten: taken up again, a log starts over, and under the old id it
-   * would hand out dots twice.
+   * New incarnation ids for shards that were dropped. If such a shard returns, its log starts over,
+   * and under the old id it would assign the same dots twice.
    */
   readonly #later = new Map<number, number>()
 
-  /** @param incarnation the id of this process life */
   constructor (incarnation: number, limits: Limits, readonly topology: Topology) {
     super()
     this.lineage = new ShardLineage(topology, limits, shard => this.#own(shard) ?? ABSENT)
-    this.rows = new ColdRows(limits, shard => topology.groupOf(shard))
+    this.rows = new ColdShardMetadata(limits, shard => topology.groupOf(shard))
     this.#incarnation = incarnation
   }
 
-  /** Makes an empty shard that writes under this id. */
+  /** Creates an empty shard that writes under this incarnation id. */
   protected abstract begin (shard: number, incarnation: number): Shard
 
   /** Where a shard is: in memory, in the store only, or nowhere. */
@@ -80,19 +79,20 @@ export abstract class ShardTable extends ShardAccess {
     return this.#present.get(shard) ?? this.rows.at(shard)
   }
 
-  /** Whether its records are in the store only. Those of a long merge are not. */
+  /** Whether the shard's records are only in the store. False for a shard in a long merge. */
   isSpilled (shard: number): boolean {
     return this.rows.has(shard)
   }
 
-  /** A row answers for the shard from now on. */
-  spill (shard: number, row: ShardRow): void {
+  /** Replaces the shard in memory by its metadata. */
+  spill (shard: number, row: ShardMetadata): void {
     this.#present.delete(shard)
     this.rows.set(shard, row)
   }
 
   /**
-   * The shard in memory, to be changed: read back when it is cold, begun when it is absent.
+   * Returns the shard in memory, for a change. A cold shard is hydrated, and an absent one is
+   * created.
    * @throws ColdShardError, SplitShardError
    */
   open (shard: number): Shard {
@@ -104,27 +104,27 @@ export abstract class ShardTable extends ShardAccess {
     if (this.isSplit(shard)) throw new SplitShardError(shard)
   }
 
-  /** Whether it is a parent that takes nothing any more. */
+  /** Whether the shard is a parent that no longer accepts writes. */
   isSplit (shard: number): boolean {
     return this.topology.isParent(shard) && !this.lineage.isIntact(shard)
   }
 
-  /** Whether it is a parent, or unborn. */
+  /** Whether the shard is a parent, or an unmaterialized child. */
   isInSplit (shard: number): boolean {
     return this.topology.isParent(shard) || this.lineage.sourcesOf(shard).length > 0
   }
 
-  override isPutOff (shard: number): boolean {
+  override isDeferred (shard: number): boolean {
     return this.isInSplit(shard)
   }
 
-  /** The number under which a key is read and written here: of its shard, or of a parent. */
+  /** The shard in which this node reads and writes a key: the key's own, or an intact parent. */
   homeOf (key: string): number {
     const place = this.lineage.placeOf(key)
     return this.isSplit(place) ? this.topology.shardOf(key) : place
   }
 
-  /** The same while the store is read, which may have parents. */
+  /** Like `open`, but also opens parents, which the store may have while it is being loaded. */
   protected openStored (shard: number): Shard {
     const residency = this.at(shard)
     switch (residency.state) {
@@ -140,24 +140,27 @@ export abstract class ShardTable extends ShardAccess {
     }
   }
 
-  /** The records of a cold shard, as far as they are at hand. @throws ColdShardError */
+  /**
+   * Returns the records of a cold shard, if they are available without waiting.
+   * @throws ColdShardError
+   */
   hydrate ({ shard }: ColdShard): Shard {
     throw new ColdShardError(shard)
   }
 
-  /** Takes note of a shard for which its facts answer. */
+  /** Marks a shard as cold. These facts answer for it from now on. */
   cool (facts: ColdShard): void {
     this.#present.set(facts.shard, { state: 'cold', facts })
     if (facts.nextExpiry < Infinity) this.expiring.add(facts.shard)
   }
 
-  /** The shard answers for itself again. */
+  /** Marks a shard as resident. */
   warm (shard: Shard): void {
     this.rows.delete(shard.shard)
     this.#present.set(shard.shard, { state: 'resident', shard })
   }
 
-  /** Ends the steps early, with undefined, once the shard is cold or forgotten. */
+  /** Runs the steps, and stops early with undefined once the shard is cold or dropped. */
   *whileResident<T> (found: Shard, steps: Steps<T | undefined>): Steps<T | undefined> {
     try {
       while (onlyIfResident(this.at(found.shard)) === found) {
@@ -171,34 +174,37 @@ export abstract class ShardTable extends ShardAccess {
     }
   }
 
-  /** @param later the id to write under should the shard be taken up again */
+  /** @param later the incarnation id to write under if the shard returns */
   protected forget (shard: number, later: number): void {
     if (this.#present.delete(shard) || this.rows.delete(shard)) this.writeAs(shard, later)
     this.expiring.delete(shard)
     this.lineage.forget(shard)
   }
 
-  /** For a shard that is not in memory, and may not know all clocks that it has given out. */
+  /**
+   * Sets the incarnation id of a shard that is not in memory, and may not know all dots it has
+   * assigned.
+   */
   writeAs (shard: number, later: number): void {
     this.#later.set(shard, later)
   }
 
-  /** The id under which this node writes to a shard, or would. */
+  /** The incarnation id under which this node writes to a shard, or would write. */
   incarnationOf (shard: number): number {
     const later = this.#later.get(shard)
     if (later !== undefined || this.topology.history === '') return later ?? this.#incarnation
-    const [parent] = this.topology.ancestorsOf(shard) // its dots are those of this shard too
+    const [parent] = this.topology.ancestorsOf(shard) // a child shares the dots of its parent
     return parent === undefined ? this.#incarnation : this.incarnationOf(parent)
   }
 
-  /** The shards in memory, which may not be all there are. */
+  /** The shards in memory. Cold shards are not included. */
   *residents (): Generator<Shard, void, undefined> {
     for (const residency of this.#present.values()) {
       if (residency.state === 'resident') yield residency.shard
     }
   }
 
-  /** The shard with its records: read back when it is cold, undefined only when it is absent. */
+  /** Returns the shard with its records, hydrating a cold one. Undefined only if it is absent. */
   withRecords (shard: number): Shard | undefined {
     this.#assertUnsplit(shard)
     const residency = this.at(shard)
@@ -223,14 +229,14 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /**
-   * The record of that entry as it lies in the shard; NO_ROW when there is none.
-   * @param part is all that the row of a large record has to tell
+   * The encoded values of the record that begins with this entry; NO_ROW if there is none.
+   * @param part the only part of a wide record that the result has to include
    */
   rowAt (shard: number, head: Entry | undefined, part?: RecordPart): Row {
     if (head === undefined) return NO_ROW
-    if (head.isPlain) return head.row // no look at the clock, as a rule
+    if (head.isPlain) return head.row // the usual case needs no clock
     const now = this.withRecords(shard)?.now ?? 0
-    const fields = part && crowdOf(head) && partOfRecord(head, now, part)
+    const fields = part && wideRecordOf(head) && partOfRecord(head, now, part)
     return fields === undefined ? currentRow(head, now) : rowOf(fields)
   }
 
@@ -244,12 +250,12 @@ export abstract class ShardTable extends ShardAccess {
     return head === undefined ? undefined : found?.versionOf(head)
   }
 
-  /** The version of what would take something from a write here; 0 for nothing. */
+  /** The version of a newer entry that would override a part of the write; 0 if there is none. */
   standingAbove (shard: number, write: Write): number {
     return this.withRecords(shard)?.standingAbove(write) ?? 0
   }
 
-  /** The shard, unless it is known to have no field that has expired. @throws ColdShardError */
+  /** Returns the shard, unless it is known to have no expired field. @throws ColdShardError */
   protected withExpired (shard: number, clock: { now(): number }): Shard | undefined {
     if (!this.expiring.has(shard)) return undefined
     const residency = this.at(shard)
@@ -257,7 +263,7 @@ export abstract class ShardTable extends ShardAccess {
     return isEarly ? undefined : this.withRecords(shard)
   }
 
-  /** As digest, without a flush. */
+  /** Like `digest`, without flushing buffered writes. */
   protected loggedDigest (shard: number): string {
     return this.lineage.loggedDigest(shard) ?? onlyIfResident(this.at(shard))?.loggedDigest ??
       this.digest(shard)
@@ -280,7 +286,7 @@ export abstract class ShardTable extends ShardAccess {
     return this.#summary(shard).known
   }
 
-  /** The same without the incarnations that were retired. */
+  /** Like `known`, without the retired incarnations. */
   stateVector (shard: number): StateVector {
     return this.#summary(shard).stateVector
   }
@@ -295,29 +301,29 @@ export abstract class ShardTable extends ShardAccess {
     return hasSeen(this.#summary(shard), vector)
   }
 
-  /** Every tombstone of the shard that was dropped here lies below it. */
-  floor (shard: number): FloorMarks {
-    return this.#summary(shard).floor
+  /** The shard's GC horizon. Every tombstone that this node has purged from it lies below. */
+  horizon (shard: number): HorizonBounds {
+    return this.#summary(shard).horizon
   }
 
-  /** The digest of all that one shard has seen. */
+  /** The digest of everything that the shard has seen. */
   digest (shard: number): string {
     return this.isSpilled(shard) ? this.rows.digest(shard) : this.#summary(shard).digest
   }
 
-  /** The entry of a newer release that a shard cannot get past; null for none. */
+  /** The entry of a newer release that blocks the shard; null if there is none. */
   blockedBy (shard: number): NewerForm | null {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
         return residency.shard.blockedBy
-      case 'cold': // was read whole before it became cold
+      case 'cold': // it was read completely before it became cold
       case 'absent':
         return null
     }
   }
 
-  /** The shards that cannot get past an entry of a newer release. */
+  /** The shards that are blocked by an entry of a newer release. */
   *unreadable (limits: Limits): Steps<UnreadableShard[]> {
     const found: UnreadableShard[] = []
     yield* eachInSteps(this.mayBeBlocked, limits, shard => {
@@ -328,8 +334,9 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /**
-   * Over all shards, resident and cold, each as it is in its turn. O(records in memory).
-   * @param onRecords is given the records in parts, each with its placement group
+   * Sums the counts of all resident and cold shards, each taken at the time of its step. O(records
+   * in memory).
+   * @param onRecords receives partial record counts, each with its placement group
    */
   *counts (
     { maxItemsPerStep }: Limits,
@@ -341,15 +348,15 @@ export abstract class ShardTable extends ShardAccess {
       liveEntries: this.rows.sum.liveEntries,
       deadEntries: 0
     }
-    let looked = 0
+    let examined = 0
     for (const [shard, residency] of Array.from(this.#present)) {
       const { records, liveEntries, deadEntries } = yield* countsOf(residency)
       onRecords?.(this.topology.groupOf(shard), records)
       sum.records += records
       sum.liveEntries += liveEntries
       sum.deadEntries += deadEntries
-      if ((looked += 1 + liveEntries) < maxItemsPerStep) continue
-      looked = 0
+      if ((examined += 1 + liveEntries) < maxItemsPerStep) continue
+      examined = 0
       yield
     }
     return sum

@@ -1,14 +1,16 @@
-/** The facts that an unborn shard will have, from those of its sources (SPEC R61). */
+/**
+ * Derives the facts that an unmaterialized shard will have from those of its sources (SPEC R61).
+ */
 import { digestOf, join, type StateVector } from '../../engine/base/state-vector.js'
-import { type FloorMarks, joinFloors, marksOf, NO_FLOOR } from '../../engine/garbage/floor.js'
+import { type HorizonBounds, joinHorizons, horizonBoundsOf, NO_HORIZON } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
-import { shiftedFloor, shiftedVector } from '../../engine/split/shifting.js'
+import { shiftedHorizon, shiftedVector } from '../../engine/split/shifting.js'
 import type { ColdShard, Present } from './residency.js'
 
 export type ShiftedSource = readonly [source: Present, shift: number]
 
-/** Upkeep finds nothing to do by them. The number of records is a guess. */
-export function unbornFacts (
+/** These facts give maintenance nothing to do. The number of records is an estimate. */
+export function unmaterializedFacts (
   shard: number,
   sources: readonly ShiftedSource[],
   limits: Limits
@@ -21,17 +23,17 @@ export function unbornFacts (
   }
   const stateVector = sources
     .map(([source, shift]) => shiftedVector(summaryOf(source).stateVector, shift)).reduce(join)
-  const floor = floorOf(sources, limits)
-  const known = knownOf(sources, floor)
+  const horizon = horizonOf(sources, limits)
+  const known = knownOf(sources, horizon)
   return {
     shard,
     stateVector,
     known,
-    floor,
+    horizon,
     get digest () {
       return digestOf(known)
     },
-    // A diff is sized by the live entries, and all may be of this shard.
+    // A diff is sized by the live entries, and all of them may belong to this shard.
     counts: {
       records: sources.length > 1 ? records : Math.ceil(records / 2),
       liveEntries,
@@ -45,8 +47,8 @@ export function unbornFacts (
 
 export function loggedDigestOf (sources: readonly ShiftedSource[], limits: Limits): string {
   const [source, shift] = sources[0] as ShiftedSource
-  if (sources.length > 1 || shift > 0) return digestOf(knownOf(sources, floorOf(sources, limits)))
-  // The heartbeat after a split asks for all of these in one turn, and the parent has its own kept.
+  if (sources.length > 1 || shift > 0) return digestOf(knownOf(sources, horizonOf(sources, limits)))
+  // The heartbeat after a split needs all these digests at once, and the parent's is cached.
   return source.state === 'cold' ? source.facts.digest : source.shard.loggedDigest
 }
 
@@ -54,15 +56,15 @@ function summaryOf (source: Present) {
   return source.state === 'cold' ? source.facts : source.shard
 }
 
-function floorOf (sources: readonly ShiftedSource[], limits: Limits): FloorMarks {
-  return sources.map(([source, shift]) => shiftedFloor<FloorMarks>(summaryOf(source).floor, shift))
+function horizonOf (sources: readonly ShiftedSource[], limits: Limits): HorizonBounds {
+  return sources.map(([source, shift]) => shiftedHorizon<HorizonBounds>(summaryOf(source).horizon, shift))
     .reduce((a, b) =>
-      joinFloors({ ...NO_FLOOR, ...marksOf(a) }, { ...NO_FLOOR, ...marksOf(b) }, limits)
+      joinHorizons({ ...NO_HORIZON, ...horizonBoundsOf(a) }, { ...NO_HORIZON, ...horizonBoundsOf(b) }, limits)
     )
 }
 
-/** Without a flush. */
-function knownOf (sources: readonly ShiftedSource[], { below }: FloorMarks): StateVector {
+/** Does not flush buffered writes. */
+function knownOf (sources: readonly ShiftedSource[], { below }: HorizonBounds): StateVector {
   return sources.map(([it, shift]) =>
     shiftedVector(it.state === 'cold' ? it.facts.stateVector : it.shard.loggedVector, shift)
   ).reduce(join, below)

@@ -1,48 +1,51 @@
 /**
- * Work that no caller waits for, and that goes through a whole shard. The shard is a guest
- * meanwhile, unless it is oversize and its blocks will do.
+ * Background tasks that process a whole shard. The shard is loaded temporarily for them, unless it
+ * is oversize and a pass over its blocks is enough.
  *
- *   a cold tail has grown long   the shard is folded
- *   reads keep meeting a tail    the shard is folded
- *   a field is due               all that has expired in the shard is unset
- *   all tails together are long  some are folded, so that a start has few deltas to read
- *   a cold parent lacks room     it is folded: its tail may have ended much of what is stored
+ *   trigger                               task
+ *   a cold shard's delta log is long      compact the shard
+ *   reads keep loading a delta log        compact the shard
+ *   a field has expired                   unset all expired fields of the shard
+ *   all delta logs together are long      compact some, so that a start has few deltas to read
+ *   a cold parent is too large to split   compact it: its deltas may supersede much stored data
  */
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { SpillingContext } from './spilling-context.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 
-/** A node is calm in a sweep interval in which it stores fewer deltas. */
+/** A node counts as calm in a sweep interval in which it stores fewer deltas than this. */
 const CALM_DELTAS = 500
-/** Any other folds only small cold shards for its next start, and so few of them. */
+/**
+ * To shorten its next start, a busy node compacts only small cold shards, and this share as many.
+ */
 const BUSY_SHARE = 1 / 32
-/** For a start, tails are folded from this share of the longest cold one on. */
-const SHORT_TAIL = 1 / 8
-const ANY_TAIL = Number.MIN_VALUE
+/** To shorten a start, delta logs are compacted from this share of the cold limit on. */
+const SHORT_DELTA_LOG = 1 / 8
+const ANY_DELTA_LOG = Number.MIN_VALUE
 
-export interface ChoreParts {
-  /** As ShardAccess.during, behind callers that wait. */
+export interface BackgroundTaskParts {
+  /** Like ShardAccess.during, but callers that wait go first. */
   readonly during: (shard: number, work: () => Promise<void>) => Promise<void>
-  /** @returns false where it takes the whole shard */
-  readonly foldCold: (shard: number) => Promise<boolean>
+  /** @returns false if that needs the whole shard in memory */
+  readonly compactColdShard: (shard: number) => Promise<boolean>
 }
 
-type Chore = () => Promise<void>
+type Task = () => Promise<void>
 
-export class Chores {
+export class BackgroundTasks {
   readonly #context: SpillingContext
-  readonly #parts: ChoreParts
-  /** Each shard has one chore at most. */
+  readonly #parts: BackgroundTaskParts
+  /** Each shard has one background task at most. */
   readonly #shards = new Set<number>()
-  readonly #foldedOnce = new Set<number>()
-  readonly #places: Semaphore
+  readonly #compactedOnce = new Set<number>()
+  readonly #slots: Semaphore
   #added = 0
   #hand = 0
 
-  constructor (context: SpillingContext, parts: ChoreParts) {
+  constructor (context: SpillingContext, parts: BackgroundTaskParts) {
     this.#context = context
     this.#parts = parts
-    this.#places = new Semaphore(Math.ceil(context.limits.maxHydrations / 4))
+    this.#slots = new Semaphore(Math.ceil(context.limits.maxHydrations / 4))
   }
 
   get isIdle (): boolean {
@@ -50,44 +53,46 @@ export class Chores {
   }
 
   /**
-   * @param isDue is asked again when the turn of the shard has come
-   * @param fromBlocks returns false where it takes the whole shard, and so `chore`
+   * @param isDue checked again when the task is about to run
+   * @param fromBlocks returns false if it needs the whole shard. `task` runs in that case
    */
   add (
     shard: number,
     isDue: () => boolean,
     fromBlocks: () => Promise<boolean>,
-    chore: Chore
+    task: Task
   ): void {
     const { isRunning, onFailed, ports } = this.#context
     if (this.#shards.has(shard) || !isRunning() || !isDue()) return
     this.#shards.add(shard)
-    void this.#places.run(async () => {
-      await turnsOf(ports).run(() => {}) // not within the call that found it due
-      if (isRunning() && isDue() && !await fromBlocks()) await this.#parts.during(shard, chore)
+    void this.#slots.run(async () => {
+      await timeSlicerOf(ports).run(() => {}) // never run within the call that scheduled it
+      if (isRunning() && isDue() && !await fromBlocks()) await this.#parts.during(shard, task)
     }).catch(onFailed).finally(() => this.#shards.delete(shard))
   }
 
-  /** Folds a shard whose tail is so long, as TailSizes.coldLength tells it. */
-  foldFrom (shard: number, length: number): void {
-    if (this.#isLong(shard, length)) this.#fold(shard, length)
+  /** Compacts a shard whose delta log has at least this length (see DeltaLogSizes.coldLength). */
+  compactIfLonger (shard: number, length: number): void {
+    if (this.#isLong(shard, length)) this.#compact(shard, length)
   }
 
-  /** Folds a cold shard whose tail makes its reads slow. */
-  foldForReads (shard: number): void {
-    const { table, persister, folds } = this.#context
+  /** Compacts a cold shard whose delta log slows down its reads. */
+  compactForReads (shard: number): void {
+    const { table, persister, compactions } = this.#context
     const isDue = (): boolean => table.isSpilled(shard) && !persister.isFailing
-    this.add(shard, isDue, () => this.#parts.foldCold(shard), async () => folds.soon(shard))
+    this.add(shard, isDue, () => this.#parts.compactColdShard(shard), async () => compactions.soon(shard))
   }
 
-  /** Folds a shard that has any tail. Only once: under writers it has a tail again at once. */
-  foldOnce (shard: number): void {
-    const isDue = (): boolean => !this.#foldedOnce.has(shard) && this.#isLong(shard, ANY_TAIL)
+  /**
+   * Compacts a shard that has any deltas. It does so only once, as writers add new ones at once.
+   */
+  compactOnce (shard: number): void {
+    const isDue = (): boolean => !this.#compactedOnce.has(shard) && this.#isLong(shard, ANY_DELTA_LOG)
     const fromBlocks = (): Promise<boolean> => {
-      this.#foldedOnce.add(shard)
-      return this.#parts.foldCold(shard)
+      this.#compactedOnce.add(shard)
+      return this.#parts.compactColdShard(shard)
     }
-    this.add(shard, isDue, fromBlocks, async () => this.#context.folds.soon(shard))
+    this.add(shard, isDue, fromBlocks, async () => this.#context.compactions.soon(shard))
   }
 
   #isLong (shard: number, length: number): boolean {
@@ -96,14 +101,16 @@ export class Chores {
       (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
   }
 
-  /** A method of its own, so that a delta which makes no fold due makes no closure either. */
-  #fold (shard: number, length: number): void {
+  /** A separate method, so that a delta which triggers no compaction allocates no closure. */
+  #compact (shard: number, length: number): void {
     const isDue = (): boolean => this.#isLong(shard, length)
-    const fold = async (): Promise<void> => this.#context.folds.soon(shard)
-    this.add(shard, isDue, () => this.#parts.foldCold(shard), fold)
+    const compact = async (): Promise<void> => this.#context.compactions.soon(shard)
+    this.add(shard, isDue, () => this.#parts.compactColdShard(shard), compact)
   }
 
-  /** For each residency sweep. It also finds folds that have failed, or that a start left. */
+  /**
+   * Runs with each residency sweep. It also finds compactions that failed, or were due at startup.
+   */
   sweep (): void {
     const { persister: { tails }, limits, table, topology: { numbers: shards } } = this.#context
     const areMany = tails.deltas > limits.maxCalmDeltas
@@ -118,8 +125,8 @@ export class Chores {
       const shard = this.#hand = (this.#hand + 1) % shards
       const isCold = table.isSpilled(shard)
       const isCheap = isCold && tails.bytesOf(shard) <= limits.maxBlockBytes
-      if (areMany && (isCalm || isCheap)) this.foldFrom(shard, SHORT_TAIL)
-      else if (isCold) this.foldFrom(shard, 1)
+      if (areMany && (isCalm || isCheap)) this.compactIfLonger(shard, SHORT_DELTA_LOG)
+      else if (isCold) this.compactIfLonger(shard, 1)
     }
   }
 }

@@ -3,50 +3,53 @@
  *
  *   a use --> Account --hot--> HydrationQueue --> Hydrating --> resident --> Spills --> cold
  *                                ^        ^
- *   Readers <-- Visits ----------+      Chores
+ *   Readers <-- Visits ----------+      Background tasks
  */
-import { Account } from '../budget/account.js'
-import { Chores, type ChoreParts } from './chores.js'
-import { ColdTurns } from './cold-turns.js'
-import { Hydrating, type HydratingParts } from './hydrating.js'
+import { MemoryAccount } from '../budget/account.js'
+import { BackgroundTasks, type BackgroundTaskParts } from './chores.js'
+import { ColdReadScheduler } from './cold-turns.js'
+import { Hydrator, type HydratorParts } from './hydrating.js'
 import { HydrationQueue } from './hydration-queue.js'
 import { KeyWindows } from './key-windows.js'
-import { NO_SHARD_ROW } from '../../engine/cold/shard-row.js'
-import { Readers } from './readers.js'
-import { Visits, type VisitParts } from './visits.js'
+import { EMPTY_METADATA } from '../../engine/cold/shard-row.js'
+import { ColdReaders } from './readers.js'
+import { ColdReadQueue, type ColdReadQueueParts } from './visits.js'
 import { SavedHotSet } from './saved-hot-set.js'
 import type { Shard } from '../../engine/shard.js'
-import { Spills, type SpillParts } from './spills.js'
+import { Spiller, type SpillParts } from './spills.js'
 import type { SpillingContext } from './spilling-context.js'
 import { StoredShardReads } from './stored-shards.js'
 import type { Timer } from '../../engine/ports.js'
 import { BusyError, UnavailableError } from '../../engine/errors.js'
 import { UnreadCursors, type UnreadCursorParts } from './unread-cursors.js'
-import { heapOfRow } from '../../engine/cold/heap-bytes.js'
-import { turnsOf } from '../../engine/turns.js'
+import { heapOfMetadata } from '../../engine/cold/heap-bytes.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident } from '../residency/residency.js'
 import { firstShards } from '../../engine/topology/topology.js'
 
-/** The lookup of a key takes about as long as the hydration of so many stored bytes. */
+/** Looking up a key takes about as long as hydrating this many stored bytes. */
 const STORED_BYTES_PER_LOOKUP = 16 * 1024
-/** At so many times the longest cold tail, a change waits for the hydration: folds are behind. */
-const OVERDUE_TAIL = 4
-/** Of the budget. Two guests are kept. */
-const GUEST_SHARE = 1 / 8
-/** About so many in a scan: with windows of a fixed size its time would grow with the square. */
+/**
+ * At this multiple of the limit for a cold delta log, compaction is behind, and a change waits for
+ * the hydration.
+ */
+const OVERDUE_DELTA_LOG = 4
+/** Share of the memory budget for one temporarily loaded shard. Two stay loaded. */
+const TEMPORARY_SHARD_SHARE = 1 / 8
+/** A scan makes about this many passes. With fixed-size windows its time would be quadratic. */
 const MOST_PASSES = 8
-/** Looks for idle shards within the time that makes one idle. Each goes through all shards. */
-const IDLE_LOOKS = 64
+/** The number of idle checks per idle timeout. Each check goes through all shards. */
+const IDLE_CHECKS = 64
 
 export type ColdShardParts =
-  & Pick<HydratingParts, 'begin' | 'discard' | 'onLoss'>
-  & Pick<VisitParts, 'beginExcerpt'>
+  & Pick<HydratorParts, 'begin' | 'discard' | 'onLoss'>
+  & Pick<ColdReadQueueParts, 'beginPartialShard'>
   & Pick<SpillParts, 'log'>
-  & Pick<ChoreParts, 'foldCold'>
+  & Pick<BackgroundTaskParts, 'compactColdShard'>
   & Pick<UnreadCursorParts, 'restore' | 'unread'>
 
-/** Shards that have left memory, or come back, since the start. */
+/** Totals for the shards that were spilled, or hydrated, since the start. */
 interface Moves {
   shards: number
   entries: number
@@ -55,19 +58,19 @@ interface Moves {
 
 export class ColdShards {
   readonly context: SpillingContext
-  readonly account: Account
+  readonly account: MemoryAccount
   readonly stored: StoredShardReads
-  readonly readers: Readers
+  readonly readers: ColdReaders
   readonly windows: KeyWindows
-  readonly hydrating: Hydrating
+  readonly hydrating: Hydrator
   readonly hydrations: HydrationQueue
-  readonly visits: Visits
-  readonly spills: Spills
-  readonly chores: Chores
+  readonly coldReads: ColdReadQueue
+  readonly spills: Spiller
+  readonly tasks: BackgroundTasks
   readonly cursors: UnreadCursors
-  /** The most that a cold shard takes in memory which is read whole for one piece of work. */
-  readonly guestBytes: number
-  /** The oversize shards that upkeep works on, each with the end of that work. */
+  /** The most memory that a cold shard may take if it is loaded whole for one operation. */
+  readonly temporaryShardBytes: number
+  /** The oversize shards under maintenance, each with a promise for the end of that work. */
   readonly inBlockWork = new Map<number, Promise<unknown>>()
   readonly #saved: SavedHotSet
   readonly #otherBytes: () => number
@@ -75,11 +78,11 @@ export class ColdShards {
     'shard-spilled': { shards: 0, entries: 0, tookMs: 0 },
     'shard-hydrated': { shards: 0, entries: 0, tookMs: 0 }
   }
-  #idleLookMs = -Infinity
+  #nextIdleCheckMs = -Infinity
   #hits = 0
   #misses = 0
   #hasFailed = false
-  /** It is there while the node runs. */
+  /** Set while the node runs. */
   #timer: Timer | undefined
 
   constructor (
@@ -88,7 +91,7 @@ export class ColdShards {
   ) {
     const { table, budget, topology, ports, limits } = given
     this.#otherBytes = () => table.rows.sum.bytes + this.readers.bytes
-    const account = this.account = new Account({
+    const account = this.account = new MemoryAccount({
       budget,
       shards: firstShards(topology.shape),
       clock: ports.clock,
@@ -98,20 +101,20 @@ export class ColdShards {
     })
     account.extendTo(topology.numbers)
     const isRunning = (): boolean => this.#timer !== undefined
-    const turns = new ColdTurns(turnsOf(ports))
+    const turns = new ColdReadScheduler(timeSlicerOf(ports))
     const context = this.context = { ...given, account, turns, isRunning, onFailed: this.#failed }
     const stored = this.stored = new StoredShardReads(context)
-    const readers = this.readers = new Readers(
+    const readers = this.readers = new ColdReaders(
       context,
       stored,
-      shard => this.chores.foldForReads(shard)
+      shard => this.tasks.compactForReads(shard)
     )
-    this.guestBytes = Math.max(limits.minGuestBytes, budget.bytes * GUEST_SHARE)
+    this.temporaryShardBytes = Math.max(limits.minGuestBytes, budget.bytes * TEMPORARY_SHARD_SHARE)
     const windows = this.windows = new KeyWindows(
       context,
-      shard => Math.max(this.guestBytes / 2, this.guessedBytes(shard) / MOST_PASSES)
+      shard => Math.max(this.temporaryShardBytes / 2, this.guessedBytes(shard) / MOST_PASSES)
     )
-    const hydrating = this.hydrating = new Hydrating(context, {
+    const hydrating = this.hydrating = new Hydrator(context, {
       ...parts,
       stored,
       onDamaged: shard => void hydrations.add(shard, true).catch(this.#failed)
@@ -122,7 +125,7 @@ export class ColdShards {
       bytesOf: shard => this.guessedBytes(shard),
       isPressed: () => this.spills.pressure !== undefined
     })
-    this.visits = new Visits(context, {
+    this.coldReads = new ColdReadQueue(context, {
       ...parts,
       readers,
       windows,
@@ -131,9 +134,9 @@ export class ColdShards {
       isSmall: shard => !this.isOversize(shard, true),
       keep: (shard, moreMs) => this.spills.keep(shard, moreMs)
     })
-    this.spills = new Spills(context, {
+    this.spills = new Spiller(context, {
       log: parts.log,
-      isPinned: shard => this.visits.isPinned(shard),
+      isPinned: shard => this.coldReads.isPinned(shard),
       onSpilled: (found, tookMs) => {
         account.remove(found.shard)
         parts.discard(found.shard)
@@ -141,7 +144,7 @@ export class ColdShards {
       },
       onRound: () => hydrations.next()
     })
-    this.chores = new Chores(context, {
+    this.tasks = new BackgroundTasks(context, {
       ...parts,
       during: (shard, work) => this.during(shard, work, false)
     })
@@ -149,14 +152,14 @@ export class ColdShards {
     this.#saved = new SavedHotSet(context)
   }
 
-  /** About what a shard that is not resident will take in memory. */
+  /** Estimates the memory that a shard will take once it is resident. */
   guessedBytes (shard: number): number {
     const { table: { rows }, persister } = this.context
-    return heapOfRow(rows.has(shard) ? rows.get(shard) : NO_SHARD_ROW, persister.bytesOf(shard))
+    return heapOfMetadata(rows.has(shard) ? rows.get(shard) : EMPTY_METADATA, persister.bytesOf(shard))
   }
 
-  /** As ShardAccess.assertRoom. */
-  assertRoom (): void {
+  /** See ShardAccess.assertCapacity. */
+  assertCapacity (): void {
     if (!this.spills.isStuck) return
     throw new BusyError(
       `memoryBudgetBytes (${this.context.budget.bytes}) is used up, and the store cannot be ` +
@@ -164,38 +167,38 @@ export class ColdShards {
     )
   }
 
-  /** As ShardAccess.isOversize. */
+  /** See ShardAccess.isOversize. */
   isOversize (shard: number, isForPeer = false): boolean {
     const { table, limits } = this.context
     return table.isSpilled(shard) &&
-      this.guessedBytes(shard) > (isForPeer ? limits.minGuestBytes : this.guestBytes)
+      this.guessedBytes(shard) > (isForPeer ? limits.minGuestBytes : this.temporaryShardBytes)
   }
 
-  /** As VisitParts.needsWhole. */
+  /** See ColdReadQueueParts.needsWhole. */
   needsWhole (shard: number, isChange: boolean): boolean {
     const { tails, isFailing } = this.context.persister
-    return this.hydrating.damaged.has(shard) || this.hydrating.withBurials.has(shard) ||
-      (isChange && !isFailing && tails.coldLength(shard) >= OVERDUE_TAIL)
+    return this.hydrating.damaged.has(shard) || this.hydrating.withPurges.has(shard) ||
+      (isChange && !isFailing && tails.coldLength(shard) >= OVERDUE_DELTA_LOG)
   }
 
-  /** Reads all of the store, and sets its damage aside. @throws StoreError */
+  /** Reads the whole store, and quarantines any damage. @throws StoreError */
   async check (): Promise<void> {
     await this.context.persister.synced()
     await this.hydrating.mend('all')
     await Promise.all(Array.from(this.hydrating.damaged, shard => this.hydrations.add(shard, true)))
   }
 
-  /** A record was read or written by its key. */
+  /** Counts a read or write by key, and promotes the shard if it has become hot. */
   use (shard: number): void {
     const { table, persister } = this.context
     const isHot = this.account.use(shard)
     if (!table.isSpilled(shard)) {
       this.#hits++
-      if (!isHot && this.account.guests.has(shard)) void this.#promote(shard)
+      if (!isHot && this.account.temporaryShards.has(shard)) void this.#promote(shard)
       return
     }
     this.#misses++
-    // It comes back once its lookups have cost as much as that will.
+    // The shard is hydrated once its lookups have cost as much as the hydration will.
     const lookups = 1 + persister.bytesOf(shard) / STORED_BYTES_PER_LOOKUP
     if (!isHot && this.account.heatOf(shard) >= lookups) void this.#promote(shard)
   }
@@ -220,13 +223,13 @@ export class ColdShards {
     if (found !== undefined) this.#moved('shard-hydrated', found, clock.monotonicMs() - fromMs)
   }
 
-  /** As ShardAccess.during. */
+  /** See ShardAccess.during. */
   during<T> (shard: number, work: () => Promise<T>, isUrgent: boolean): Promise<T> {
     const { table, turns, isRunning } = this.context
     const hydrate = () => this.hydrations.add(shard, isUrgent)
-    return this.visits.pinned(shard, async () => {
+    return this.coldReads.pinned(shard, async () => {
       while (table.isSpilled(shard)) {
-        await (isUrgent ? turns.hurrying(shard, hydrate) : hydrate())
+        await (isUrgent ? turns.withPriority(shard, hydrate) : hydrate())
         if (!isRunning()) throw new UnavailableError('this node is closing')
       }
       return await work()
@@ -251,12 +254,12 @@ export class ColdShards {
     this.context.onEvent({ type: 'cold-work-failed', error })
   }
 
-  /** The node has joined. */
+  /** Call this once the node has joined. */
   start (): void {
     this.#plan()
     this.spills.soon()
     this.context.budget.balance(this.context.ports.clock.monotonicMs())
-    // The hot set may lie on a malformed page.
+    // The saved hot set may lie on a malformed page.
     this.#saved.restore(shard => this.#promote(shard)).then(() => this.hydrating.mend()).catch(
       this.#failed
     )
@@ -275,27 +278,27 @@ export class ColdShards {
     this.#plan()
     this.#hasFailed = false
     this.#evictIdle()
-    this.readers.trim(shard => this.visits.isPinned(shard))
+    this.readers.trim(shard => this.coldReads.isPinned(shard))
     this.windows.trim(intervals.keyWindowMs)
     budget.balance(ports.clock.monotonicMs())
-    // A commit may have met a malformed page; a mend may have met a full disk.
+    // A commit may have hit a malformed page, or a repair may have hit a full disk.
     if (persister.isFailing) this.hydrating.mend().catch(this.#failed)
     for (const shard of this.hydrating.damaged) this.hydrations.add(shard, true).catch(this.#failed)
     this.cursors.sweep()
-    if (!this.#saved.isRestoring) this.chores.sweep()
+    if (!this.#saved.isRestoring) this.tasks.sweep()
     this.#saved.save(intervals.hotSetSaveMs)
   }
 
   #evictIdle (): void {
     const { idleMs, ports: { clock }, limits } = this.context
-    if (clock.monotonicMs() < this.#idleLookMs) return
-    this.#idleLookMs = clock.monotonicMs() + idleMs / IDLE_LOOKS
+    if (clock.monotonicMs() < this.#nextIdleCheckMs) return
+    this.#nextIdleCheckMs = clock.monotonicMs() + idleMs / IDLE_CHECKS
     for (const shard of this.account.idle(idleMs, limits.maxIdleShardBytes)) {
       this.spills.leave(shard)
     }
   }
 
-  /** As in the status of a cache. */
+  /** The residency part of a cache's status. */
   get status () {
     const { table: { rows }, budget, clock, persister } = this.context
     return {
@@ -316,7 +319,7 @@ export class ColdShards {
     }
   }
 
-  /** As ResidencyStatus.isPressed. */
+  /** See ResidencyStatus.isPressed. */
   get isPressed (): boolean {
     return this.spills.pressure !== undefined || this.spills.isStuck
   }

@@ -10,52 +10,52 @@
 import { onlyIfResident } from '../residency/residency.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
-import { BURIAL_FORM } from '../../engine/log/premise.js'
-import { NO_FLOOR } from '../../engine/garbage/floor.js'
+import { PURGE_FORM } from '../../engine/log/premise.js'
+import { NO_HORIZON } from '../../engine/garbage/floor.js'
 import type { Shard, UpdateOrRuns } from '../../engine/shard.js'
-import { eachOfTail, type StoredShardReads } from './stored-shards.js'
+import { eachOfDeltaLog, type StoredShardReads } from './stored-shards.js'
 import { blocksOf } from '../../engine/cold/passes.js'
-import { inTurns } from '../../engine/steps.js'
-import { floorWith, knownInRow } from '../../engine/cold/shard-row.js'
+import { runInSlices } from '../../engine/steps.js'
+import { horizonWith, knownInMetadata } from '../../engine/cold/shard-row.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 import { unreadableShard, whyRefused } from '../loading.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { ShardDamage } from '../cold-reads.js'
 import { asError } from '../../engine/base/thrown.js'
 
-/** Mends that fail take one of so many parts of the store's time. */
-const REST_TIMES = 10
+/** After a failed repair, back off so that repairs take at most a tenth of the store's time. */
+const BACKOFF_FACTOR = 10
 
-export interface HydratingParts {
+export interface HydratorParts {
   readonly stored: StoredShardReads
   readonly begin: (shard: number, incarnation: number) => EmptyShard
-  /** The shard that was begun is not used. */
+  /** Discards a shard from `begin` that is not used after all. */
   readonly discard: (shard: number) => void
-  /** As ShardSetListener.onLoss. */
+  /** See ShardSetListener.onLoss. */
   readonly onLoss: (shard: number) => void
-  /** A cold shard is damaged, and has to be hydrated now. */
+  /** Called when a cold shard is damaged, and has to be hydrated now. */
   readonly onDamaged: (shard: number) => void
 }
 
-export class Hydrating {
-  /** Cold shards that take nothing into their tails: it would lie behind a hole. */
+export class Hydrator {
+  /** Cold shards that accept no deltas, because these would follow a gap in the delta log. */
   readonly damaged = new Set<number>()
   /**
-   * Cold shards that the last life left with a burial in their tails. Only a hydration can repeat
-   * it, so nothing else reads them, and their rows lack the newest version of the floor.
+   * Cold shards whose delta log had a purge at startup. Only a hydration can replay a purge, so
+   * nothing else reads these shards, and their metadata lacks the newest version of the GC horizon.
    */
-  readonly withBurials = new Set<number>()
+  readonly withPurges = new Set<number>()
   readonly #context: SpillingContext
-  readonly #parts: HydratingParts
-  readonly #mends = new Semaphore(1)
-  #rest: { readonly error: Error, readonly untilMs: number } | undefined
+  readonly #parts: HydratorParts
+  readonly #repairs = new Semaphore(1)
+  #backoff: { readonly error: Error, readonly untilMs: number } | undefined
 
-  constructor (context: SpillingContext, parts: HydratingParts) {
+  constructor (context: SpillingContext, parts: HydratorParts) {
     this.#context = context
     this.#parts = parts
   }
 
-  /** Does nothing where the shard is not cold, or is dropped meanwhile. @throws StoreError */
+  /** Does nothing if the shard is not cold, or is dropped meanwhile. @throws StoreError */
   async run (shard: number): Promise<void> {
     const { table, persister, isRunning } = this.#context
     const incarnation = table.incarnationOf(shard)
@@ -73,42 +73,45 @@ export class Hydrating {
     if (isWanted()) await this.#read(shard, isWanted, false)
   }
 
-  /** As ColdReads.mend. A resident shard has lost nothing, and is stored anew. */
+  /** Runs ColdReads.mend. A resident shard has lost nothing, and is simply stored again. */
   async mend (suspect?: number | 'all'): Promise<void> {
-    const { table, folds, persister, onEvent, isRunning } = this.#context
+    const { table, compactions, persister, onEvent, isRunning } = this.#context
     // The quarantine takes all blocks of a damaged shard, also the intact tombstone pages.
     if (typeof suspect === 'number') onlyIfResident(table.at(suspect))?.loadArchive()
-    for (const { shard, blobs } of await this.#mended(suspect)) {
+    for (const { shard, blobs } of await this.#repaired(suspect)) {
       onEvent({ type: 'shard-damaged', shard, blobs })
       if (!isRunning() || table.at(shard).state === 'absent') continue
-      persister.tails.needsFold(shard)
+      persister.tails.needsCompaction(shard)
       if (table.isSpilled(shard)) {
         this.damaged.add(shard)
         this.#parts.onDamaged(shard)
       } else {
-        folds.restart(shard)
-        folds.soon(shard)
+        compactions.restart(shard)
+        compactions.soon(shard)
       }
     }
   }
 
-  /** One at a time, with a rest after a failure: each may read all of the store. */
-  #mended (suspect: number | 'all' | undefined): Promise<readonly ShardDamage[]> {
+  /** Runs one repair at a time, with a backoff after a failure: each may read the whole store. */
+  #repaired (suspect: number | 'all' | undefined): Promise<readonly ShardDamage[]> {
     const { cold, ports: { clock } } = this.#context
-    return this.#mends.run(async () => {
+    return this.#repairs.run(async () => {
       const fromMs = clock.monotonicMs()
-      if (this.#rest !== undefined && fromMs < this.#rest.untilMs) throw this.#rest.error
+      if (this.#backoff !== undefined && fromMs < this.#backoff.untilMs) throw this.#backoff.error
       return await cold.mend(suspect).catch((error: unknown) => {
-        this.#rest = {
+        this.#backoff = {
           error: asError(error),
-          untilMs: fromMs + (clock.monotonicMs() - fromMs) * REST_TIMES
+          untilMs: fromMs + (clock.monotonicMs() - fromMs) * BACKOFF_FACTOR
         }
         throw error
       })
     })
   }
 
-  /** @param isWhole whether the store is taken to have all of it. @throws DamageError if not */
+  /**
+   * @param isWhole whether the store is expected to have the whole shard
+   * @throws DamageError if it is expected to, and does not
+   */
   async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
     const { table, drawIncarnation } = this.#context
     const { stored, begin, discard } = this.#parts
@@ -117,18 +120,18 @@ export class Hydrating {
     const { found } = empty
     try {
       await stored.open(shard, async opened => {
-        // Key pages are read too: excerpts would meet their damage again and again.
+        // Key pages are read too. Otherwise cold reads would run into their damage again and again.
         for await (const { update } of blocksOf(opened.source, 'all')) {
           if (!isWanted()) return
           await opened.source.inTurn(() => mergeStored(found, update))
         }
         const { snapshot } = opened.source
-        const isAsRow = isWhole && !this.withBurials.has(shard)
-        found.restoreFloor(isAsRow ? floorWith(row, snapshot) : snapshot?.floor ?? NO_FLOOR)
+        const matchesMetadata = isWhole && !this.withPurges.has(shard)
+        found.restoreHorizon(matchesMetadata ? horizonWith(row, snapshot) : snapshot?.horizon ?? NO_HORIZON)
         const take = (delta: Uint8Array) =>
-          delta[0] === BURIAL_FORM ? found.repeatBurial(delta) : mergeStored(found, delta)
-        const steps = eachOfTail(opened, take, () => this.#end(empty, isWhole))
-        await inTurns(steps, this.#context, { inTurn: opened.source.inTurn, isWanted })
+          delta[0] === PURGE_FORM ? found.repeatPurge(delta) : mergeStored(found, delta)
+        const steps = eachOfDeltaLog(opened, take, () => this.#end(empty, isWhole))
+        await runInSlices(steps, this.#context, { inTurn: opened.source.inTurn, isWanted })
       })
     } finally {
       if (table.isSpilled(shard)) discard(shard)
@@ -136,28 +139,28 @@ export class Hydrating {
   }
 
   #end (empty: EmptyShard, isWhole: boolean): void {
-    const { table, folds, persister, onEvent } = this.#context
+    const { table, compactions, persister, onEvent } = this.#context
     const { found, found: { shard } } = empty
     const row = table.rows.get(shard)
     const hasAll = sameVector(found.stateVector, row.stateVector) &&
-      sameVector(found.known, knownInRow(row))
+      sameVector(found.known, knownInMetadata(row))
     if (isWhole && !hasAll) {
       throw new DamageError(`some writes to shard ${shard} are missing from the store`)
     }
     if (!isWhole) table.writeAs(shard, found.incarnation)
     empty.isFilled = true
     table.warm(found)
-    if (this.damaged.delete(shard)) folds.soon(shard)
-    const isTold = !persister.tails.isPlain(shard)
-    if (this.withBurials.delete(shard)) persister.tails.needsFold(shard)
+    if (this.damaged.delete(shard)) compactions.soon(shard)
+    const isReported = !persister.tails.isPlain(shard)
+    if (this.withPurges.delete(shard)) persister.tails.needsCompaction(shard)
     if (hasAll) return
-    // No checksum tells of the last deltas of a tail where they are gone.
-    if (!isTold) onEvent({ type: 'shard-damaged', shard, blobs: 1 })
+    // No checksum reveals deltas that are missing from the end of a delta log.
+    if (!isReported) onEvent({ type: 'shard-damaged', shard, blobs: 1 })
     this.#parts.onLoss(shard)
   }
 }
 
-/** @throws StoreError for intact bytes that this release cannot read: they stay as they are */
+/** @throws StoreError for intact bytes that this release cannot read. They are left unchanged */
 export function mergeStored (found: Shard, update: UpdateOrRuns): void {
   const result = found.merge(update, true)
   if (result.outcome === 'refused') throw unreadableShard(found.shard, whyRefused(result), 0)

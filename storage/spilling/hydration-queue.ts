@@ -1,6 +1,6 @@
 /**
- * The order in which cold shards are read back (SPEC S18): each once, however many ask for it; some
- * at a time; and first those that a caller waits for.
+ * The queue of hydrations (SPEC S18). A shard is hydrated once however many callers ask for it,
+ * only a few run at a time, and those that a caller waits for go first.
  */
 import type { Limits } from '../../engine/limits.js'
 
@@ -13,9 +13,9 @@ interface Hydration {
 export interface HydrationQueueOptions {
   readonly limits: Limits
   readonly hydrate: (shard: number) => Promise<void>
-  /** About what a shard will take in memory. */
+  /** Estimates the memory that a shard will take. */
   readonly bytesOf: (shard: number) => number
-  /** Whether spills are behind. Call `next` when that has ended. */
+  /** Whether spilling is behind. Call `next` once it has caught up. */
   readonly isPressed: () => boolean
 }
 
@@ -31,7 +31,7 @@ export class HydrationQueue {
     this.#options = options
   }
 
-  /** Those that wait, and those under way. */
+  /** The number of queued and running hydrations. */
   get size (): number {
     return this.#all.size
   }
@@ -54,7 +54,7 @@ export class HydrationQueue {
     return hydration.done
   }
 
-  /** Begins as many as may. */
+  /** Starts as many hydrations as the limits allow. */
   next (): void {
     const { limits: { maxHydrations, maxHydratingBytes }, isPressed } = this.#options
     for (const shard of this.#urgent) {

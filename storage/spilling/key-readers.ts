@@ -1,22 +1,22 @@
 /**
- * Reads records of cold shards by their keys (engine/cold/key-reader.ts). The store finds the few
- * deltas that have them, so the rest of the delta log is not read.
+ * Reads records of cold shards by key (engine/cold/key-reader.ts). The store finds the few deltas
+ * that have these keys, so the rest of the delta log is not read.
  *
- *   invariants   the records of a shard's latest selection have heard of each of its deltas
+ * Invariant: the records of a shard's latest selection include the effect of all its deltas.
  */
-import type { ExcerptSource, Selection } from '../../engine/cold/excerpt.js'
+import type { PartialShardSource, Selection } from '../../engine/cold/excerpt.js'
 import { heapOfSnapshot } from '../../engine/cold/heap-bytes.js'
 import { KeyReader, KeyRecords } from '../../engine/cold/key-reader.js'
-import { inTurns } from '../../engine/steps.js'
+import { runInSlices } from '../../engine/steps.js'
 import type { SpillingContext } from './spilling-context.js'
-import { eachOfTail, type StoredShardReads } from './stored-shards.js'
+import { eachOfDeltaLog, type StoredShardReads } from './stored-shards.js'
 
 export interface Selected {
-  readonly reader: ExcerptSource
+  readonly reader: PartialShardSource
   readonly selection: Selection
 }
 
-interface KeptReader {
+interface CachedKeyReader {
   readonly opening: Promise<KeyReader>
   bytes: number
   latest?: KeyRecords | undefined
@@ -24,22 +24,22 @@ interface KeptReader {
 
 export class KeyReaders {
   bytes = 0
-  /** The one that was not used for longest is the first. */
-  readonly #kept = new Map<number, KeptReader>()
+  /** Ordered by last use, least recent first. */
+  readonly #kept = new Map<number, CachedKeyReader>()
 
   constructor (
     private readonly context: SpillingContext,
     private readonly stored: StoredShardReads
   ) {}
 
-  /** In the order in which they should go. */
+  /** The shards with a cached reader, in eviction order. */
   get shards (): Iterable<number> {
     return this.#kept.keys()
   }
 
   /**
-   * One at a time for each shard.
-   * @returns null where the records are too many or too large for an excerpt
+   * Only one call per shard may run at a time.
+   * @returns null if the records are too many or too large for a partial shard
    * @throws DamageError, StoreError, UpdateRefusedError
    */
   async select (shard: number, keys: readonly string[]): Promise<Selected | null> {
@@ -50,17 +50,17 @@ export class KeyReaders {
     const [stored] = await Promise.all([
       reader.entriesOf(keys),
       this.stored.openDeltas(shard, keys, async deltas => {
-        const steps = eachOfTail({ source, ...deltas }, delta => records.append(delta), () => {
+        const steps = eachOfDeltaLog({ source, ...deltas }, delta => records.append(delta), () => {
           kept.latest = records
         })
-        await inTurns(steps, this.context, { inTurn: source.inTurn })
+        await runInSlices(steps, this.context, { inTurn: source.inTurn })
       })
     ])
     const selection = stored && records.select(stored)
     return selection && { reader: records, selection }
   }
 
-  #of (shard: number): KeptReader {
+  #of (shard: number): CachedKeyReader {
     const open = async (): Promise<KeyReader> => {
       const reader = await KeyReader.open(await this.stored.blocksOf(shard))
       if (this.#kept.get(shard) === kept) {
@@ -68,7 +68,7 @@ export class KeyReaders {
       }
       return reader
     }
-    const kept: KeptReader = this.#kept.get(shard) ?? {
+    const kept: CachedKeyReader = this.#kept.get(shard) ?? {
       bytes: 0,
       opening: open().catch((error: unknown) => {
         if (this.#kept.get(shard) === kept) this.forget(shard)
@@ -80,7 +80,7 @@ export class KeyReaders {
     return kept
   }
 
-  isCurrent (shard: number, reader: ExcerptSource): boolean {
+  isCurrent (shard: number, reader: PartialShardSource): boolean {
     return this.#kept.get(shard)?.latest === reader
   }
 
@@ -88,7 +88,7 @@ export class KeyReaders {
     this.#kept.get(shard)?.latest?.append(delta)
   }
 
-  /** No visit of the shard waits any more. */
+  /** Call this when no cold read of the shard is waiting any more. */
   release (shard: number): void {
     const kept = this.#kept.get(shard)
     if (kept !== undefined) kept.latest = undefined

@@ -1,16 +1,16 @@
 /**
- * Pages of an oversize shard in the order of its keys (SPEC S24). Its blocks lie in the order of
- * the log, so one pass gathers the records of many pages: a window. Each reader of a shard has one.
+ * Pages through an oversize shard in key order (SPEC S24). Its blocks are in log order, so one pass
+ * collects the records of many pages. This is a window, and each scan of a shard has one.
  *
- *   invariants   a window has every stored record of its range, and every key of the tail as it was
- *                at `seen`. Each page adds the later ones
+ * Invariant: a window has every stored record in its range, and every key that the delta log had at
+ * `seen`. Each page adds the keys that were written since.
  */
 import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import { KeyRange, eachStored } from '../../engine/cold/passes.js'
 import type { Selection } from '../../engine/cold/excerpt.js'
 import type { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import type { SpillingContext } from './spilling-context.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 
 interface KeyWindow {
@@ -18,25 +18,28 @@ interface KeyWindow {
   readonly checksums: readonly number[]
   seen: StateVector
   readonly range: KeyRange
-  /** Undefined once it is filled. */
+  /** Undefined once the window is filled. */
   filling: Promise<void> | undefined
   usedMs: number
 }
 
 export class KeyWindows {
-  /** Entries that all passes have gone by. */
+  /** The number of entries that all passes have examined. */
   looked = 0
   readonly #context: SpillingContext
   readonly #bytesOf: (shard: number) => number
   readonly #windows = new Set<KeyWindow>()
 
-  /** @param bytesOf the size of a window of a shard */
+  /** @param bytesOf returns the window size for a shard */
   constructor (context: SpillingContext, bytesOf: (shard: number) => number) {
     this.#context = context
     this.#bytesOf = bytesOf
   }
 
-  /** @returns false where all windows are in use. @throws DamageError, StoreError */
+  /**
+   * @returns false if all windows are in use
+   * @throws DamageError, StoreError
+   */
   async prepare (shard: number, reader: SnapshotReader, after: string | null): Promise<boolean> {
     while (this.#context.table.isSpilled(shard)) {
       const window = this.#find(shard, reader, after) ?? this.#begin(shard, reader, after)
@@ -48,7 +51,7 @@ export class KeyWindows {
     return false
   }
 
-  /** Whether a window has the page above a key, or will have it. */
+  /** Whether a window has the page after a key, or will have it. */
   has (shard: number, after: string | null): boolean {
     return [...this.#windows].some(window => begins(window, shard, after))
   }
@@ -86,14 +89,14 @@ export class KeyWindows {
       range.offer(entry.key, entry)
     })
     const steps = eachInSteps(
-      reader.tailAbove(EMPTY_VECTOR),
+      reader.deltaLogAbove(EMPTY_VECTOR),
       this.#context.limits,
       ({ key }) => range.offer(key)
     )
-    await inTurns(steps, this.#context, { goesAhead: true })
+    await runInSlices(steps, this.#context, { hasPriority: true })
   }
 
-  /** @returns null where no window has the page, or a record is too large for an excerpt */
+  /** @returns null if no window has the page, or a record is too large for a partial shard */
   select (
     shard: number,
     reader: SnapshotReader,
@@ -103,7 +106,7 @@ export class KeyWindows {
     const window = this.#find(shard, reader, after)
     if (window === undefined || window.filling !== undefined) return null
     const { range, range: { records }, checksums } = window
-    for (const { key } of reader.tailAbove(window.seen)) range.offer(key)
+    for (const { key } of reader.deltaLogAbove(window.seen)) range.offer(key)
     window.seen = new Map(reader.stateVector)
     const keys: string[] = []
     let next = range.last
@@ -114,18 +117,18 @@ export class KeyWindows {
       }
       if (key !== after) keys.push(key)
     }
-    // Its place is free now. A retry may still use it.
+    // That was the window's last page, so it may be evicted. Until then, a retry can still use it.
     if (next === range.last) window.usedMs = -Infinity
-    const selection = reader.selectGathered(keys, { checksums, records })
+    const selection = reader.selectScanned(keys, { checksums, records })
     return selection && { ...selection, next }
   }
 
-  /** The shard is not cold any more, or was folded. */
+  /** Call this when the shard is no longer cold, or was compacted. */
   forget (shard: number): void {
     for (const each of this.#windows) if (each.shard === shard) this.#windows.delete(each)
   }
 
-  /** Gives up those that were not used for so long. */
+  /** Evicts the windows that were unused for `idleMs`. */
   trim (idleMs: number): void {
     const nowMs = this.#context.ports.clock.monotonicMs()
     for (const each of this.#windows) {

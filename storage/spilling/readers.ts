@@ -6,46 +6,46 @@
  *   invariants   a reader that is kept has the state vector of its shard's row
  */
 import { DamageError } from '../../engine/cold/block-reads.js'
-import type { ExcerptSource } from '../../engine/cold/excerpt.js'
+import type { PartialShardSource } from '../../engine/cold/excerpt.js'
 import { KeyReaders, type Selected } from './key-readers.js'
-import { eachOfTail, type OpenedShard, type StoredShardReads } from './stored-shards.js'
+import { eachOfDeltaLog, type OpenedShard, type StoredShardReads } from './stored-shards.js'
 import { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import type { SpillingContext } from './spilling-context.js'
 import { heapOfSnapshot } from '../../engine/cold/heap-bytes.js'
-import { inTurns } from '../../engine/steps.js'
+import { runInSlices } from '../../engine/steps.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 
-/** Of the memory budget. The reader that was used last stays, whatever its size. */
+/** Share of the memory budget for readers. The most recently used one stays, whatever its size. */
 const BUDGET_SHARE = 1 / 8
 
-/** To compact a stored byte takes about as long as to read so many bytes into a reader. */
+/** Compacting one stored byte takes about as long as loading this many bytes into a reader. */
 const COMPACTION_COST = 4
 
-interface KeptReader {
+interface CachedReader {
   readonly opening: Promise<SnapshotReader>
   reader?: SnapshotReader
   bytes: number
 }
 
-export class Readers {
+export class ColdReaders {
   #bytes = 0
   readonly #keyReaders: KeyReaders
   readonly #context: SpillingContext
   readonly #stored: StoredShardReads
-  /** The one that was not used for longest is the first. */
-  readonly #kept = new Map<number, KeptReader>()
+  /** Ordered by last use, least recent first. */
+  readonly #kept = new Map<number, CachedReader>()
 
-  /** By shard, what its tail has taken in readers since its last compaction. */
-  readonly #tailBytesRead = new Map<number, number>()
-  readonly #onCostlyTail: (shard: number) => void
+  /** By shard, the bytes of its delta log that readers have loaded since its last compaction. */
+  readonly #deltaLogBytesRead = new Map<number, number>()
+  readonly #onCostlyDeltaLog: (shard: number) => void
 
-  /** @param onCostlyTail reading the tail again and again has cost as much as a compaction would */
+  /** @param onCostlyDeltaLog called once rereading a delta log has cost as much as a compaction */
   constructor (
     context: SpillingContext,
     stored: StoredShardReads,
-    onCostlyTail: (shard: number) => void
+    onCostlyDeltaLog: (shard: number) => void
   ) {
-    this.#onCostlyTail = onCostlyTail
+    this.#onCostlyDeltaLog = onCostlyDeltaLog
     this.#context = context
     this.#stored = stored
     this.#keyReaders = new KeyReaders(context, stored)
@@ -55,7 +55,7 @@ export class Readers {
     return this.#bytes + this.#keyReaders.bytes
   }
 
-  /** As KeyReaders.select. */
+  /** See KeyReaders.select. */
   async selectKeys (shard: number, keys: readonly string[]): Promise<Selected | null> {
     if (!this.#isSmall(shard) && this.#kept.get(shard)?.reader === undefined) {
       return await this.#keyReaders.select(shard, keys)
@@ -65,7 +65,7 @@ export class Readers {
     return selection && { reader, selection }
   }
 
-  /** Whether one call of the store gives all of the shard. */
+  /** Whether one call to the store returns the whole shard. */
   #isSmall (shard: number): boolean {
     const { persister, limits } = this.#context
     return persister.bytesOf(shard) <= limits.maxBlockBytes
@@ -73,7 +73,7 @@ export class Readers {
 
   /** @throws DamageError, StoreError, UpdateRefusedError */
   of (shard: number): Promise<SnapshotReader> {
-    const kept: KeptReader = this.#kept.get(shard) ?? {
+    const kept: CachedReader = this.#kept.get(shard) ?? {
       bytes: 0,
       opening: this.#stored.open(shard, opened => this.#read(shard, opened, kept)).catch(
         (error: unknown) => {
@@ -87,9 +87,9 @@ export class Readers {
     return kept.opening
   }
 
-  async #read (shard: number, opened: OpenedShard, kept: KeptReader): Promise<SnapshotReader> {
+  async #read (shard: number, opened: OpenedShard, kept: CachedReader): Promise<SnapshotReader> {
     const reader = await SnapshotReader.open(opened.source)
-    const steps = eachOfTail(opened, delta => reader.append(delta), () => {
+    const steps = eachOfDeltaLog(opened, delta => reader.append(delta), () => {
       if (this.#kept.get(shard) !== kept) return
       if (!sameVector(reader.stateVector, this.#context.table.rows.get(shard).stateVector)) {
         throw new DamageError(`some writes to shard ${shard} are missing from the store`)
@@ -97,23 +97,23 @@ export class Readers {
       kept.reader = reader
       this.#bytes += kept.bytes = reader.bytes + heapOfSnapshot(opened.source.snapshot)
     })
-    await inTurns(steps, this.#context, { inTurn: opened.source.inTurn })
-    this.#countTail(shard, reader.bytes)
+    await runInSlices(steps, this.#context, { inTurn: opened.source.inTurn })
+    this.#countDeltaLog(shard, reader.bytes)
     return reader
   }
 
-  #countTail (shard: number, bytes: number): void {
+  #countDeltaLog (shard: number, bytes: number): void {
     const { persister, limits } = this.#context
-    const read = bytes + (this.#tailBytesRead.get(shard) ?? 0)
+    const read = bytes + (this.#deltaLogBytesRead.get(shard) ?? 0)
     const isCostly = read > persister.bytesOf(shard) * COMPACTION_COST
-    // A short tail costs no more than the block that the same read needs.
-    if (isCostly || bytes < limits.maxBlockBytes) this.#tailBytesRead.delete(shard)
-    else this.#tailBytesRead.set(shard, read)
-    if (isCostly && bytes >= limits.maxBlockBytes) this.#onCostlyTail(shard)
+    // A short delta log costs no more than the block that the same read needs.
+    if (isCostly || bytes < limits.maxBlockBytes) this.#deltaLogBytesRead.delete(shard)
+    else this.#deltaLogBytesRead.set(shard, read)
+    if (isCostly && bytes >= limits.maxBlockBytes) this.#onCostlyDeltaLog(shard)
   }
 
-  /** Whether it has heard of every delta of the shard. */
-  isCurrent (shard: number, reader: ExcerptSource): boolean {
+  /** Whether the reader has received every delta of the shard. */
+  isCurrent (shard: number, reader: PartialShardSource): boolean {
     return this.#kept.get(shard)?.reader === reader || this.#keyReaders.isCurrent(shard, reader)
   }
 
@@ -137,7 +137,10 @@ export class Readers {
     this.#kept.delete(shard)
   }
 
-  /** No visit of the shard waits any more. A small reader that stayed would be old garbage soon. */
+  /**
+   * Call this when no cold read of the shard is waiting any more. A small reader is dropped at
+   * once, because a cached one would soon be garbage in the old generation.
+   */
   release (shard: number): void {
     if (this.#isSmall(shard)) this.forget(shard)
     else this.#keyReaders.release(shard)

@@ -1,47 +1,46 @@
 /**
- * The hot set is written down while a node runs, and is hydrated first after its start (SPEC S19).
- *
- *   bytes   for each hot shard, the hottest first: its number, and the logarithm of its heat
+ * The hot set is saved while a node runs, and is hydrated first after a restart (SPEC S19). The
+ * encoding lists the hot shards, hottest first, each as its number and the logarithm of its heat.
  */
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import type { SpillingContext } from './spilling-context.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 
 export class SavedHotSet {
   readonly #context: SpillingContext
   #changes = 0
   #savedMs = -Infinity
-  /** Until the last one is back, the hot set of this life says less than the saved one. */
+  /** Until all saved shards are loaded, the current hot set is less complete than the saved one. */
   isRestoring = true
 
   constructor (context: SpillingContext) {
     this.#context = context
   }
 
-  /** @param promote resolves once the shard is back, or has found no room. Never rejects */
+  /** @param promote resolves once the shard is loaded, or was not admitted. It never rejects */
   async restore (promote: (shard: number) => Promise<void> | undefined): Promise<void> {
     const { cold, table, account, limits, ports, isRunning, onFailed } = this.#context
-    const turns = turnsOf(ports)
+    const turns = timeSlicerOf(ports)
     try {
       const reader = new ByteReader(await cold.hotSet() ?? new Uint8Array())
-      const lane = async (): Promise<void> => {
+      const worker = async (): Promise<void> => {
         while (reader.left > 0 && isRunning()) {
           const [shard, level] = [reader.count(), reader.byte()]
           if (table.at(shard).state !== 'absent' && !account.use(shard, 2 ** level)) {
             await promote(shard)
           }
-          if (turns.isOverAtLast()) await turns.next()
+          if (turns.isOverSampled()) await turns.next()
         }
       }
-      await Promise.all(Array.from({ length: limits.maxHydrations }, lane))
+      await Promise.all(Array.from({ length: limits.maxHydrations }, worker))
     } catch (error) {
       onFailed(error)
     }
     this.isRestoring = false
   }
 
-  /** Saves it where it has changed, and was last saved so long ago. */
+  /** Saves the hot set if it has changed, and the last save was at least `agoMs` ago. */
   save (agoMs: number): void {
     const { cold, budget: { hot }, ports, persister } = this.#context
     const nowMs = ports.clock.monotonicMs()
@@ -49,7 +48,7 @@ export class SavedHotSet {
     if (!isDue || this.isRestoring || persister.isFailing) return
     this.#changes = hot.changes
     this.#savedMs = nowMs
-    cold.saveHotSet(this.#encoded()).catch(() => this.#changes = -1) // commits tell of the disk
+    cold.saveHotSet(this.#encoded()).catch(() => this.#changes = -1) // commits report disk failures
   }
 
   #encoded (): Uint8Array {

@@ -1,29 +1,31 @@
 /**
- * Shards leave memory: guests where the budget is used up, and shards that are idle (SPEC S15).
+ * Spills shards from memory: idle shards, and temporary shards if the budget is used up (SPEC S15).
  *
- *   guest --> leaving --flushed; folded where its tail is long; its snapshot stored--> cold
- *                +--> it has become hot: stays
+ *   temporary --> leaving --flushed, compacted if its delta log is long, stored--> cold
+ *                    +--> it has become hot: stays
  *
- * The bytes of the leaving shards are the pressure: where they pile up, writers wait.
+ * Memory pressure is measured by the bytes of the leaving shards. If these pile up, writers wait.
  */
 import type { Shard } from '../../engine/shard.js'
 import type { SpillingContext } from './spilling-context.js'
-import { inTurns, type Steps } from '../../engine/steps.js'
+import { runInSlices, type Steps } from '../../engine/steps.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident } from '../residency/residency.js'
-import { rowOfShard } from '../../engine/cold/shard-row.js'
+import { metadataOfShard } from '../../engine/cold/shard-row.js'
 
-/** The guests that were read whole last stay for a while: the next page of a scan follows. */
-const KEPT_GUESTS = 2
-/** A large one stays for several times as long as its hydration took. */
+/**
+ * This many recently used temporary shards stay for a while, as the next page of a scan follows.
+ */
+const KEPT_TEMPORARY_SHARDS = 2
+/** A large shard stays for several times as long as its hydration took. */
 const KEPT_BYTES_PER_MS = 16 * 1024
 const PRESSURE_SHARE = 0.1
 const REFUSAL_TIMES = 8
 
 export interface SpillParts {
   readonly isPinned: (shard: number) => boolean
-  /** As FlushQueue.log. */
+  /** See FlushQueue.log. */
   readonly log: (shard: number) => void
   readonly onSpilled: (found: Shard, tookMs: number) => void
   readonly onRound: () => void
@@ -31,17 +33,17 @@ export interface SpillParts {
 
 interface LeavingShard {
   readonly sinceMs: number
-  /** Once: under writers its tail is never short. */
-  mayFold: boolean
+  /** A leaving shard is compacted only once, because under writes its delta log is never short. */
+  mayCompact: boolean
 }
 
-export class Spills {
-  /** As ShardAccess.pressure. */
+export class Spiller {
+  /** See ShardAccess.pressure. */
   pressure: Promise<void> | undefined
   readonly #context: SpillingContext
   readonly #parts: SpillParts
   readonly #leaving = new Map<number, LeavingShard>()
-  /** Each with the time until which it stays. */
+  /** The temporary shards that stay for now, each with the time until which it stays. */
   readonly #kept = new Map<number, number>()
   #resolve = (): void => {}
   #timer: Timer | undefined
@@ -52,12 +54,12 @@ export class Spills {
     this.#parts = parts
   }
 
-  /** Whether no round is planned or under way. */
+  /** Whether no round is scheduled or running. */
   get isIdle (): boolean {
     return this.#timer === undefined
   }
 
-  /** Asks for a round. */
+  /** Schedules a round. */
   soon (): void {
     const { ports, isRunning } = this.#context
     this.#isAsked = true
@@ -66,20 +68,20 @@ export class Spills {
     }
   }
 
-  /** The whole shard is in use, or was a moment ago. */
+  /** Keeps a shard in memory for a while, because all of it is in use or just was. */
   keep (shard: number, moreMs = 0): void {
     const { ports, account, table } = this.#context
-    account.visited(shard)
+    account.touch(shard)
     if (account.isHot(shard) || table.isSpilled(shard)) return
     const stayMs = moreMs + intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
     this.#kept.set(shard, ports.clock.monotonicMs() + stayMs)
-    const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(KEPT_GUESTS)
+    const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(KEPT_TEMPORARY_SHARDS)
     for (const [each] of surplus) this.#kept.delete(each)
   }
 
   leave (shard: number): void {
     if (this.#leaving.has(shard)) return
-    this.#leaving.set(shard, { sinceMs: this.#context.ports.clock.monotonicMs(), mayFold: true })
+    this.#leaving.set(shard, { sinceMs: this.#context.ports.clock.monotonicMs(), mayCompact: true })
     this.soon()
   }
 
@@ -98,7 +100,7 @@ export class Spills {
   async #round (): Promise<void> {
     const { isRunning, onFailed, account, budget, persister } = this.#context
     this.#isAsked = false
-    await inTurns(this.#steps(), this.#context, { goesAhead: true, isWanted: isRunning }).catch(
+    await runInSlices(this.#steps(), this.#context, { hasPriority: true, isWanted: isRunning }).catch(
       onFailed
     )
     let bytes = 0
@@ -114,14 +116,14 @@ export class Spills {
 
   *#steps (): Steps {
     const { account, budget, ports, limits } = this.#context
-    yield* account.weighing(limits)
+    yield* account.measuring(limits)
     budget.balance(ports.clock.monotonicMs())
     let excess = budget.excessBytes
     for (const shard of this.#leaving.keys()) {
       if (!this.#mayLeave(shard)) this.#leaving.delete(shard)
       else if (!this.#context.persister.isFailing) excess -= account.bytesOf(shard)
     }
-    for (const shard of account.guests) {
+    for (const shard of account.temporaryShards) {
       if (excess <= 0) break
       if (this.#leaving.has(shard) || !this.#mayLeave(shard)) continue
       excess -= account.bytesOf(shard)
@@ -131,32 +133,34 @@ export class Spills {
   }
 
   #mayLeave (shard: number): boolean {
-    const { account, table, folds, ports } = this.#context
+    const { account, table, compactions, ports } = this.#context
     const keptMs = this.#kept.get(shard)
-    return account.guests.has(shard) && !this.#parts.isPinned(shard) && !folds.isHeld(shard) &&
+    return account.temporaryShards.has(shard) && !this.#parts.isPinned(shard) && !compactions.isHeld(shard) &&
       (keptMs === undefined || keptMs <= ports.clock.monotonicMs()) &&
       onlyIfResident(table.at(shard))?.blockedBy === null
   }
 
-  /** Whether the store and the persister's deltas have all of the shard, in a form for a reader. */
+  /**
+   * Whether the store and the queued deltas have the whole shard, in a form that a reader can use.
+   */
   #isStored (shard: number): boolean {
-    const { folds, persister } = this.#context
-    if (!persister.tails.isPlain(shard)) folds.soon(shard)
+    const { compactions, persister } = this.#context
+    if (!persister.tails.isPlain(shard)) compactions.soon(shard)
     this.#parts.log(shard)
-    folds.hurry(shard)
-    return !folds.concerns(shard) && !persister.isReplacing(shard)
+    compactions.hurry(shard)
+    return !compactions.isPending(shard) && !persister.isReplacing(shard)
   }
 
   *#spill (shard: number, leaving: LeavingShard): Steps {
-    const { table, persister, folds, limits, ports, drawIncarnation } = this.#context
+    const { table, persister, compactions, limits, ports, drawIncarnation } = this.#context
     const found = onlyIfResident(table.at(shard))
     if (found === undefined || !this.#isStored(shard)) return
-    if (leaving.mayFold && !persister.isFailing && persister.tails.isLongToLeave(shard)) {
-      leaving.mayFold = false
-      folds.soon(shard)
+    if (leaving.mayCompact && !persister.isFailing && persister.tails.isLongToLeave(shard)) {
+      leaving.mayCompact = false
+      compactions.soon(shard)
       return yield
     }
-    const row = yield* table.whileResident(found, rowOfShard(found, limits))
+    const row = yield* table.whileResident(found, metadataOfShard(found, limits))
     if (row !== undefined && this.#mayLeave(shard) && this.#isStored(shard)) {
       if (found.hasRetiredItself) table.writeAs(shard, drawIncarnation())
       table.spill(shard, row)

@@ -1,12 +1,13 @@
 /**
- * A cold shard as its store has it, and the end of its tail that is not stored yet. So no read
- * waits for a commit, and reads go on while the disk is full.
+ * Opens a cold shard as the store has it, plus the deltas that are not committed yet. So a read
+ * does not wait for a commit, and reads continue while the disk is full.
  *
- *   invariants   only a cold fold replaces the snapshot of a cold shard, and reads wait for that
- *                one commit. A delta may be given twice, and none is left out
+ * Invariants:
+ * - Only a cold compaction replaces the snapshot of a cold shard. Reads wait for that one commit.
+ * - A delta may be returned twice, but none is left out.
  */
 import { DamageError, type BlockSource } from '../../engine/cold/block-reads.js'
-import { blobsIn, type PackedBlobs, type StoredTail, type TailFilter } from '../cold-reads.js'
+import { blobsIn, type PackedBlobs, type StoredTail, type DeltaLogFilter } from '../cold-reads.js'
 import type { SpillingContext } from './spilling-context.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
@@ -14,7 +15,7 @@ import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
 export interface OpenedShard {
   readonly source: BlockSource
   readonly deltas: PackedBlobs
-  /** The deltas behind them. It grows while the shard is open. */
+  /** The deltas that follow `deltas`. The array grows while the shard is open. */
   readonly later: readonly Uint8Array[]
 }
 
@@ -32,27 +33,27 @@ export class StoredShardReads {
 
   /** @throws what `work` throws; DamageError, StoreError */
   open<T> (shard: number, work: (opened: OpenedShard) => Promise<T>): Promise<T> {
-    return this.#withTail(
+    return this.#withDeltaLog(
       shard,
       undefined,
-      (tail, later) => work({ source: this.#sourceOf(shard, tail), deltas: tail.deltas, later })
+      (deltaLog, later) => work({ source: this.#sourceOf(shard, deltaLog), deltas: deltaLog.deltas, later })
     )
   }
 
-  /** As `open`, but stored deltas without any of the keys may be left out. */
+  /** Like `open`, but stored deltas without any of the keys may be left out. */
   openDeltas<T> (
     shard: number,
     keys: readonly string[],
     work: (opened: Omit<OpenedShard, 'source'>) => Promise<T>
   ): Promise<T> {
     const filter = { keys, needsSnapshot: false }
-    return this.#withTail(shard, filter, ({ deltas }, later) => work({ deltas, later }))
+    return this.#withDeltaLog(shard, filter, ({ deltas }, later) => work({ deltas, later }))
   }
 
   /** @throws DamageError, StoreError */
   blocksOf (shard: number): Promise<BlockSource> {
     const filter = { keys: [], needsSnapshot: true }
-    return this.#withTail(shard, filter, tail => Promise.resolve(this.#sourceOf(shard, tail)))
+    return this.#withDeltaLog(shard, filter, deltaLog => Promise.resolve(this.#sourceOf(shard, deltaLog)))
   }
 
   #sourceOf (shard: number, { snapshot, onlyBlock }: StoredTail): BlockSource {
@@ -65,19 +66,19 @@ export class StoredShardReads {
     }
   }
 
-  async #withTail<T> (
+  async #withDeltaLog<T> (
     shard: number,
-    filter: TailFilter | undefined,
-    work: (tail: StoredTail, later: readonly Uint8Array[]) => Promise<T>
+    filter: DeltaLogFilter | undefined,
+    work: (deltaLog: StoredTail, later: readonly Uint8Array[]) => Promise<T>
   ): Promise<T> {
     const { cold, persister } = this.#context
     while (persister.isReplacing(shard)) await persister.synced()
     const later = persister.unstoredDeltas(shard)
     this.#open.set(shard, [...this.#open.get(shard) ?? [], later])
     try {
-      const tail = await cold.tail(shard, filter)
-      if (tail === undefined) throw new DamageError(`shard ${shard} is damaged on disk`)
-      return await work(tail, later)
+      const deltaLog = await cold.tail(shard, filter)
+      if (deltaLog === undefined) throw new DamageError(`shard ${shard} is damaged on disk`)
+      return await work(deltaLog, later)
     } finally {
       const left = this.#open.get(shard)?.filter(each => each !== later) ?? []
       if (left.length > 0) this.#open.set(shard, left)
@@ -86,12 +87,15 @@ export class StoredShardReads {
   }
 }
 
-/** About what an entry takes in a delta. A small delta takes as long as several entries. */
+/** The typical size of an entry in a delta. Even a small delta costs as much as several entries. */
 const ITEM_BYTES = 64
 const ITEMS_PER_DELTA = 4
 
-/** Goes through a tail. `end` is called in the step of the last delta: none can come between. */
-export function* eachOfTail<T> (
+/**
+ * Iterates over a delta log. `end` is called in the same step as the last delta, so no new delta
+ * can arrive in between.
+ */
+export function* eachOfDeltaLog<T> (
   { source: { limits }, deltas, later }: OpenedShard,
   take: (delta: Uint8Array) => void,
   end: () => T
@@ -103,7 +107,7 @@ export function* eachOfTail<T> (
     ({ blob }) => take(blob),
     ({ blob }) => weightOf(blob)
   )
-  // Those that come during these steps are taken at once, or writers could keep it from ending.
+  // Deltas that arrive during these steps are taken at once, or writers could keep it from ending.
   const before = [...later]
   yield* eachInSteps(before, limits, take, weightOf)
   later.slice(before.length).forEach(take)

@@ -1,13 +1,13 @@
 /**
- * Committed cursors are read after the start, by placement group (SPEC S19): at once where a caller
- * needs them, and else one placement group after the other.
+ * Committed cursors are read after the start, by placement group (SPEC S19): at once if a caller
+ * needs them, and otherwise one placement group after the other.
  *
- *   invariants   no cursor of a placement group is told or changed before all of them were read
+ * Invariant: no cursor of a placement group is returned or changed before all of them were read.
  */
 import { DamageError } from '../../engine/cold/block-reads.js'
 import type { SpillingContext } from './spilling-context.js'
 import { UnavailableError } from '../../engine/errors.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
 
 export interface UnreadCursorParts {
   readonly unread: Set<number>
@@ -15,7 +15,7 @@ export interface UnreadCursorParts {
   readonly mend: () => Promise<void>
 }
 
-/** To decode a cursor takes as long as to visit so many entries. */
+/** Decoding a cursor takes as long as processing this many entries. */
 const ITEMS_PER_CURSOR = 8
 
 export class UnreadCursors {
@@ -31,7 +31,7 @@ export class UnreadCursors {
     this.groups = parts.unread
   }
 
-  /** @throws StoreError; UnavailableError where the node closes */
+  /** @throws StoreError; UnavailableError if the node closes */
   async read (groups: Iterable<number>): Promise<void> {
     for (const group of groups) {
       if (!this.groups.has(group)) continue
@@ -42,7 +42,7 @@ export class UnreadCursors {
     }
   }
 
-  /** Reads all, unless some are being read. */
+  /** Reads all remaining groups, unless a read is in progress. */
   sweep (): void {
     if (this.#reading.size === 0) this.read(this.groups).catch(this.#context.onFailed)
   }
@@ -65,7 +65,7 @@ export class UnreadCursors {
         row => restore(row.shard, row.consumerGroup, row.cursor),
         () => ITEMS_PER_CURSOR
       )
-      await inTurns(steps, this.#context, { isWanted, goesAhead: true })
+      await runInSlices(steps, this.#context, { isWanted, hasPriority: true })
       if (!isRunning()) throw new UnavailableError('this node is closing')
       left = left.slice(page.shards)
     }

@@ -1,50 +1,50 @@
-/** The visits that wait for one shard, in the order in which they came (visits.ts). */
+/** The FIFO queue of the cold reads that wait for one shard. */
 import type { StateVector } from '../../engine/base/state-vector.js'
-import type { Need, Visitor } from '../residency/residency.js'
+import type { RecordsNeeded, ShardCallback } from '../residency/residency.js'
 
-export interface WaitingVisit {
-  readonly need: Need
-  /** The id under which the shard wrote when the visit came. */
+export interface PendingRead {
+  readonly need: RecordsNeeded
+  /** The incarnation id under which the shard wrote when the read was queued. */
   readonly incarnation: number
-  /** Of its floor then, for a stretch of the log. */
+  /** The shard's GC horizon at that time. It is set for a read of a range of the log. */
   readonly below: StateVector | undefined
-  /** False once it has timed out. */
+  /** False once the read has timed out. */
   isWanted: boolean
-  readonly run: Visitor<void>
+  readonly run: ShardCallback<void>
   readonly fail: (error: unknown) => void
-  /** Ends it as VisitTerms.unfinished says. */
+  /** Ends the read with ColdReadOptions.unfinished. */
   readonly putOff: (() => void) | undefined
 }
 
-export function keysNeeded (need: Need): readonly string[] {
+export function keysNeeded (need: RecordsNeeded): readonly string[] {
   return 'keys' in need ? need.keys : []
 }
 
-export class VisitLine {
-  /** How many of the visits change the shard. */
+export class ShardReadQueue {
+  /** How many of the queued reads change the shard. */
   changes = 0
-  readonly #visits: WaitingVisit[] = []
-  /** Each with the number of visits that name it. */
+  readonly #reads: PendingRead[] = []
+  /** Each key with the number of queued reads that need it. */
   readonly #keys = new Map<string, number>()
 
-  get first (): WaitingVisit | undefined {
-    return this.#visits[0]
+  get first (): PendingRead | undefined {
+    return this.#reads[0]
   }
 
   names (key: string): boolean {
     return this.#keys.has(key)
   }
 
-  push (visit: WaitingVisit): void {
-    this.#visits.push(visit)
-    this.#count(visit, 1)
+  push (read: PendingRead): void {
+    this.#reads.push(read)
+    this.#count(read, 1)
   }
 
   shift (): void {
-    this.#count(this.#visits.shift() as WaitingVisit, -1)
+    this.#count(this.#reads.shift() as PendingRead, -1)
   }
 
-  #count ({ need }: WaitingVisit, more: number): void {
+  #count ({ need }: PendingRead, more: number): void {
     if ('isChange' in need) this.changes += more
     for (const key of keysNeeded(need)) {
       const count = (this.#keys.get(key) ?? 0) + more
@@ -53,12 +53,12 @@ export class VisitLine {
     }
   }
 
-  /** The first visits, as far as one read serves them all. They stay in the line. */
-  batch (mostKeys: number): WaitingVisit[] {
+  /** The leading reads that one access to the store can serve together. They stay in the queue. */
+  batch (mostKeys: number): PendingRead[] {
     let left = mostKeys
-    const end = this.#visits.findIndex(({ need }) =>
+    const end = this.#reads.findIndex(({ need }) =>
       need.kind !== 'keys' || (left -= need.keys.length) < 0
     )
-    return this.#visits.slice(0, end === -1 ? undefined : Math.max(1, end))
+    return this.#reads.slice(0, end === -1 ? undefined : Math.max(1, end))
   }
 }

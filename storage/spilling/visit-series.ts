@@ -1,16 +1,18 @@
 /**
- * The visits of one reply, such as a poll of hundreds of shards. They are done in order. Each wait
- * for the store takes a turn of a busy event loop, so small shards are read ahead: the more, the
- * further the series has come. A series that needs no order goes in waves: on a busy node one
- * visit outlasts intervals.coldReplyMs, and a repair would take a trip for each shard.
+ * Runs the cold reads of one reply, such as a poll of hundreds of shards, in order. Each wait for
+ * the store costs an iteration of a busy event loop. So small shards are read ahead, and the
+ * read-ahead grows as the series proceeds.
+ *
+ * A series that needs no order runs in concurrent waves. On a busy node a single read outlasts
+ * intervals.coldReplyMs, so a repair would otherwise need a round trip for each shard.
  */
 import type { ColdShards } from './cold-shards.js'
-import { UnreadShardError, WHOLE_SHARD, type Need } from '../residency/residency.js'
-import type { VisitSeries } from '../residency/shard-access.js'
+import { UnreadShardError, WHOLE_SHARD, type RecordsNeeded } from '../residency/residency.js'
+import type { ColdReadSeries } from '../residency/shard-access.js'
 import { intervals } from '../../engine/timing.js'
 
-/** As ShardAccess.visitEach. */
-export function visitEach<T> (cold: ColdShards, series: VisitSeries<T>): T | Promise<T> {
+/** See ShardAccess.withEachShard. */
+export function withEachShard<T> (cold: ColdShards, series: ColdReadSeries<T>): T | Promise<T> {
   for (let place = 0; place < series.shards.length; place++) {
     if (needAt(cold, series, place) !== null) {
       return (series.shareOf === undefined ? inOrder : inWaves)(cold, series, place)
@@ -20,26 +22,26 @@ export function visitEach<T> (cold: ColdShards, series: VisitSeries<T>): T | Pro
   return series.end(series.shards.length)
 }
 
-/** Null where the work need not wait. */
+/** Returns null if the work does not have to wait. */
 function needAt (
   cold: ColdShards,
-  { shards, needOf }: VisitSeries<unknown>,
+  { shards, needOf }: ColdReadSeries<unknown>,
   place: number
-): Need | null {
+): RecordsNeeded | null {
   if (!cold.context.table.mustWait(shards[place] as number)) return null
   return needOf === undefined ? WHOLE_SHARD : needOf(place)
 }
 
 function atOnce (
   cold: ColdShards,
-  { shards, needOf, work }: VisitSeries<unknown>,
+  { shards, needOf, work }: ColdReadSeries<unknown>,
   place: number
 ): boolean {
   if (needOf === undefined) cold.spills.keep(shards[place] as number)
   return work(place)
 }
 
-async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
+async function inWaves<T> (cold: ColdShards, series: ColdReadSeries<T>, from: number): Promise<T> {
   const { limits, ports: { clock } } = cold.context
   const { shards, shareOf, unread, end } = series
   const endMs = clock.monotonicMs() + intervals.coldReplyMs
@@ -55,7 +57,7 @@ async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
         else if (state.isSlow) unread?.(place)
         else {
           share += shareOf?.(place) ?? 1
-          wave.push(visitAt(cold, series, place, need, state))
+          wave.push(readAt(cold, series, place, need, state))
         }
       }
     } finally {
@@ -66,32 +68,33 @@ async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
   return end(place)
 }
 
-async function visitAt (
+async function readAt (
   { context: { table } }: ColdShards,
-  { shards, work, unread }: VisitSeries<unknown>,
+  { shards, work, unread }: ColdReadSeries<unknown>,
   place: number,
-  need: Need,
+  need: RecordsNeeded,
   state: { goesOn: boolean, isSlow: boolean }
 ): Promise<void> {
   try {
-    if (!await table.visit(shards[place] as number, need, until => work(place, until))) {
+    if (!await table.withShard(shards[place] as number, need, until => work(place, until))) {
       state.goesOn = false
     }
   } catch (error) {
     if (unread === undefined || !(error instanceof UnreadShardError)) throw error
     unread(place)
-    // Each of the others would take as long, before the caller asks another holder.
+    // After a timeout, skip the other shards. Each would delay the caller as long before it tries
+    // another replica.
     state.isSlow ||= error.cause === undefined
   }
 }
 
-async function inOrder<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
+async function inOrder<T> (cold: ColdShards, series: ColdReadSeries<T>, from: number): Promise<T> {
   const { limits, ports: { clock } } = cold.context
   const { shards, unread, end } = series
   const endMs = clock.monotonicMs() + intervals.coldReplyMs
   const releases = new Map<number, () => void>()
   const state = { goesOn: true, isSlow: false }
-  let [place, ahead, visits] = [from, from, 0]
+  let [place, ahead, reads] = [from, from, 0]
   try {
     for (; state.goesOn && place < shards.length; place++) {
       const [at, need] = [place, needAt(cold, series, place)]
@@ -99,7 +102,7 @@ async function inOrder<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
       else if (state.isSlow) unread?.(at)
       else if (at > from && clock.monotonicMs() >= endMs) break
       else {
-        const most = Math.min(2 * ++visits, limits.maxColdReads)
+        const most = Math.min(2 * ++reads, limits.maxColdReads)
         for (
           ahead = Math.max(ahead, at + 1);
           releases.size < most && ahead < shards.length;
@@ -108,7 +111,7 @@ async function inOrder<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
           const later = needAt(cold, series, ahead)
           if (later !== null) releases.set(ahead, readAhead(cold, shards[ahead] as number, later))
         }
-        await visitAt(cold, series, at, need, state)
+        await readAt(cold, series, at, need, state)
       }
       releases.get(at)?.()
       releases.delete(at)
@@ -119,21 +122,21 @@ async function inOrder<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
   return end(place)
 }
 
-/** @returns lets go of what was read */
+/** @returns a function that releases what was read */
 function readAhead (
-  { context, visits, readers, hydrations }: ColdShards,
+  { context, coldReads: reads, readers, hydrations }: ColdShards,
   shard: number,
-  need: Need
+  need: RecordsNeeded
 ): () => void {
   const { table, persister, limits } = context
   let release = (): void => {}
   const isWorthIt = table.isSpilled(shard) && persister.bytesOf(shard) <= limits.maxBlockBytes &&
-    visits.waiting < limits.maxColdReads
+    reads.waiting < limits.maxColdReads
   if (!isWorthIt) return release
   const released = new Promise<void>(resolve => release = resolve)
-  visits.pinned(shard, async () => {
+  reads.pinned(shard, async () => {
     await (need.kind === 'whole' ? hydrations.add(shard, true) : readers.of(shard))
     await released
-  }).catch(() => {}) // its visit meets the same
+  }).catch(() => {}) // the shard's own cold read will hit the same error
   return release
 }

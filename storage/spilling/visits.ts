@@ -1,14 +1,14 @@
 /**
  * Work that waits for records of a cold shard (SPEC S16). Each shard has a line. The records of its
- * first visits are read together, and each work is done on an excerpt. Where no excerpt will do,
- * the shard is hydrated.
+ * first visits are read together, and each work is done on a partial shard. Where no partial shard
+ * will do, the shard is hydrated.
  *
  *   invariants   1. the visits of a shard are done, or fail for their read, in the order in which
  *                   they came: so a program reads what it wrote, and deltas keep their order. A
  *                   peer's read of a small shard has a line of its own: it needs nothing that waits
  *                2. a visit that has failed, or timed out, is never done
  *                3. a shard is not spilled while a visit waits for it
- *                4. a stretch of the log is visited under the floor by which it was chosen
+ *                4. a stretch of the log is visited under the GC horizon by which it was chosen
  */
 import { BusyError } from '../../engine/errors.js'
 import { DamageError, mostBytesForAnyKeys } from '../../engine/cold/block-reads.js'
@@ -17,46 +17,49 @@ import { EMPTY_VECTOR, covers, sameVector } from '../../engine/base/state-vector
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
 import type { Entry } from '../../engine/record/entry.js'
 import type { HydrationQueue } from './hydration-queue.js'
-import { UnreadShardError, keysPerVisit, type Need, type Visitor } from '../residency/residency.js'
+import { UnreadShardError, keysPerColdRead, type RecordsNeeded, type ShardCallback } from '../residency/residency.js'
 import type { KeyWindows } from './key-windows.js'
-import type { Readers } from './readers.js'
+import type { ColdReaders } from './readers.js'
 import type { Selection } from '../../engine/cold/excerpt.js'
 import type { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import type { Selected } from './key-readers.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { Shard } from '../../engine/shard.js'
-import { VisitLine, keysNeeded, type WaitingVisit } from './visit-line.js'
-import type { VisitTerms } from '../residency/shard-access.js'
+import { ShardReadQueue, keysNeeded, type PendingRead } from './visit-line.js'
+import type { ColdReadOptions } from '../residency/shard-access.js'
 import { asError, messageOf } from '../../engine/base/thrown.js'
-import { floorWith } from '../../engine/cold/shard-row.js'
+import { horizonWith } from '../../engine/cold/shard-row.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 
-export interface VisitParts {
-  readonly readers: Readers
+export interface ColdReadQueueParts {
+  readonly readers: ColdReaders
   readonly windows: KeyWindows
   readonly hydrations: HydrationQueue
-  /** As Spills.keep. */
+  /** See Spiller.keep. */
   readonly keep: (shard: number, moreMs: number) => void
-  /** Whether no excerpt will do: the shard is damaged, or its tail has a burial or is full. */
+  /**
+   * Whether a partial shard is not enough: the shard is damaged, or its delta log has a purge or is
+   * full.
+   */
   readonly needsWhole: (shard: number, isChange: boolean) => boolean
-  /** Whether no budget makes it oversize. */
+  /** Whether the shard is too small to be oversize under any budget. */
   readonly isSmall: (shard: number) => boolean
-  readonly beginExcerpt: (shard: number) => EmptyShard
+  readonly beginPartialShard: (shard: number) => EmptyShard
 }
 
-export class Visits {
-  /** The shard whose visit is being done right now. */
-  current: { readonly shard: number, readonly excerpt: Shard | undefined } | undefined
+export class ColdReadQueue {
+  /** The shard whose cold read is running its work right now. */
+  current: { readonly shard: number, readonly partialShard: Shard | undefined } | undefined
   waiting = 0
   readonly #context: SpillingContext
-  readonly #parts: VisitParts
-  readonly #lines = new Map<number, VisitLine>()
+  readonly #parts: ColdReadQueueParts
+  readonly #queues = new Map<number, ShardReadQueue>()
   readonly #pins = new Map<number, number>()
   readonly #deadlines: Deadlines
   readonly #reads: Semaphore
 
-  constructor (context: SpillingContext, parts: VisitParts) {
+  constructor (context: SpillingContext, parts: ColdReadQueueParts) {
     this.#context = context
     this.#parts = parts
     this.#deadlines = new Deadlines(context.ports)
@@ -67,14 +70,14 @@ export class Visits {
     return this.#pins.has(shard)
   }
 
-  /** Undefined where nothing waits, and within a visit of the shard. */
-  lineOf (shard: number): VisitLine | undefined {
-    return this.#lines.size === 0 || this.current?.shard === shard
+  /** Undefined if nothing is queued, and within a cold read of the shard. */
+  queueOf (shard: number): ShardReadQueue | undefined {
+    return this.#queues.size === 0 || this.current?.shard === shard
       ? undefined
-      : this.#lines.get(shard)
+      : this.#queues.get(shard)
   }
 
-  /** Keeps the shard from being spilled, and its reader from being given up, during a work. */
+  /** Keeps the shard from being spilled, and its reader from being evicted, during `work`. */
   async pinned<T> (shard: number, work: () => Promise<T>): Promise<T> {
     this.#pins.set(shard, (this.#pins.get(shard) ?? 0) + 1)
     try {
@@ -90,8 +93,8 @@ export class Visits {
     }
   }
 
-  /** As ShardAccess.visit. */
-  add<T> (shard: number, need: Need, work: Visitor<T>, terms: VisitTerms<T>): Promise<T> {
+  /** See ShardAccess.withShard. */
+  add<T> (shard: number, need: RecordsNeeded, work: ShardCallback<T>, terms: ColdReadOptions<T>): Promise<T> {
     const { limits, table } = this.#context
     if (this.waiting >= limits.maxColdWaits) {
       return Promise.reject(
@@ -105,9 +108,9 @@ export class Visits {
     const looked = this.#parts.windows.looked
     return new Promise((resolve, reject) => {
       const forget = this.#deadlines.after(timeoutMs, () => {
-        // A pass that goes on may take longer than any request. One that hangs is a failure.
-        if (this.#parts.windows.looked > looked) visit.putOff?.()
-        visit.isWanted = false
+        // A pass that makes progress may outlast any request. Only one that hangs is a failure.
+        if (this.#parts.windows.looked > looked) read.putOff?.()
+        read.isWanted = false
         reject(
           new UnreadShardError(
             shard,
@@ -118,15 +121,15 @@ export class Visits {
       const end = (outcome: () => T): void => {
         forget()
         try {
-          if (visit.isWanted) resolve(outcome())
+          if (read.isWanted) resolve(outcome())
         } catch (error) {
           reject(asError(error))
         }
       }
-      const visit: WaitingVisit = {
+      const read: PendingRead = {
         need,
         incarnation: table.incarnationOf(shard),
-        below: need.kind === 'above' ? table.floor(shard).below : undefined,
+        below: need.kind === 'above' ? table.horizon(shard).below : undefined,
         isWanted: true,
         putOff: unfinished && (() => end(unfinished)),
         run: (until, next) => end(() => work(until, next)),
@@ -138,20 +141,20 @@ export class Visits {
       }
       this.waiting++
       const isLong = need.kind === 'page' || (need.kind === 'whole' && !('isChange' in need))
-      if (!isLong || !table.isSpilled(shard)) return this.#enter(shard, visit)
-      // Beside the line: gets and writes go on with excerpts meanwhile.
-      this.pinned(shard, () => this.#prepare(shard, need).then(() => this.#enter(shard, visit)))
+      if (!isLong || !table.isSpilled(shard)) return this.#enter(shard, read)
+      // Prepare outside the queue, so that gets and writes continue on partial shards meanwhile.
+      this.pinned(shard, () => this.#prepare(shard, need).then(() => this.#enter(shard, read)))
         .catch(
           (error: unknown) => {
             this.waiting--
             this.#context.onFailed(error)
-            visit.fail(error)
+            read.fail(error)
           }
         )
     })
   }
 
-  async #prepare (shard: number, need: Need): Promise<void> {
+  async #prepare (shard: number, need: RecordsNeeded): Promise<void> {
     const { readers, windows, needsWhole } = this.#parts
     while (
       need.kind === 'page' && this.#context.table.isSpilled(shard) && !needsWhole(shard, false)
@@ -159,14 +162,17 @@ export class Visits {
       const reader = await readers.of(shard).catch(this.#unlessDamaged(shard))
       const isReady = reader &&
         await windows.prepare(shard, reader, need.after).catch(this.#unlessDamaged(shard))
-      if (reader !== null && !readers.isCurrent(shard, reader)) continue // it was folded
+      if (reader !== null && !readers.isCurrent(shard, reader)) continue // it was compacted
       if (isReady === true) return
       break
     }
     if (this.#context.table.isSpilled(shard)) await this.#hydrate(shard)
   }
 
-  /** A hydration sees to damage. The store of a shard that is back may have gone on. */
+  /**
+   * Ignores damage, which a hydration will handle. It also ignores any error once the shard is
+   * resident again, because its stored data may have changed since.
+   */
   #unlessDamaged (shard: number): (error: unknown) => null {
     return error => {
       if (error instanceof DamageError || !this.#context.table.isSpilled(shard)) return null
@@ -178,65 +184,66 @@ export class Visits {
     const { clock } = this.#context.ports
     const lateMs = clock.monotonicMs() + intervals.coldWaitMs
     await this.#parts.hydrations.add(shard, true)
-    // A caller that had no time for this asks again, and a peer does so after a rest.
+    // A caller that has timed out will ask again, and a peer does so after a backoff.
     this.#parts.keep(shard, clock.monotonicMs() < lateMs ? 0 : 2 * intervals.refusedRestMs)
   }
 
-  #enter (shard: number, visit: WaitingVisit): void {
-    const { need } = visit
-    // Not of a large shard: the end of its cold fold waits in the line for all reads of old blocks.
+  #enter (shard: number, read: PendingRead): void {
+    const { need } = read
+    // A large shard gets no separate queue: its cold compaction ends by waiting in the main queue
+    // for all reads of the old blocks.
     if (need.kind === 'above' && need.isForPeer === true && this.#parts.isSmall(shard)) {
-      const own = new VisitLine()
-      own.push(visit)
-      const serve = () => this.#context.turns.hurrying(shard, () => this.#serve(shard, own, true))
+      const own = new ShardReadQueue()
+      own.push(read)
+      const serve = () => this.#context.turns.withPriority(shard, () => this.#serve(shard, own, true))
       return void this.pinned(shard, serve)
     }
-    const line = this.#lines.get(shard) ?? new VisitLine()
-    line.push(visit)
-    if (this.#lines.has(shard)) return
-    this.#lines.set(shard, line)
+    const queue = this.#queues.get(shard) ?? new ShardReadQueue()
+    queue.push(read)
+    if (this.#queues.has(shard)) return
+    this.#queues.set(shard, queue)
     void this.pinned(shard, async () => {
-      await Promise.resolve() // the other writes of a batch share the first read
-      while (line.first !== undefined) await this.#serve(shard, line)
-      this.#lines.delete(shard)
+      await Promise.resolve() // lets the other writes of a batch share the first read
+      while (queue.first !== undefined) await this.#serve(shard, queue)
+      this.#queues.delete(shard)
     })
   }
 
-  /** Ends the first visits of a line. It never rejects. */
-  async #serve (shard: number, line: VisitLine, isForPeer = false): Promise<void> {
+  /** Completes the leading reads of a queue. It never rejects. */
+  async #serve (shard: number, queue: ShardReadQueue, isForPeer = false): Promise<void> {
     const { table, ports, persister, limits, onFailed } = this.#context
-    const [turns, inTurn] = [turnsOf(ports), this.#context.turns.of(shard)]
+    const [turns, inTurn] = [timeSlicerOf(ports), this.#context.turns.of(shard)]
     const isLarge = persister.bytesOf(shard) > mostBytesForAnyKeys(limits)
-    const left = { visits: 0 }
+    const left = { coldReads: 0 }
     const select = (): Promise<Selected | null> => {
-      const batch = line.batch(isLarge ? keysPerVisit(limits) : limits.maxExcerptItems)
-      left.visits = batch.length
+      const batch = queue.batch(isLarge ? keysPerColdRead(limits) : limits.maxExcerptItems)
+      left.coldReads = batch.length
       return this.#select(shard, batch.filter(({ isWanted }) => isWanted).map(({ need }) => need))
     }
     const pass = (): void => {
-      line.shift()
+      queue.shift()
       this.waiting--
-      left.visits--
+      left.coldReads--
     }
     try {
       const isBounded = table.isSpilled(shard) && !isForPeer
       const selected = await (isBounded ? this.#reads.run(select) : select())
       const doSome = (): boolean => {
         do {
-          if (!this.#do(shard, line.first as WaitingVisit, selected)) return false
+          if (!this.#runWork(shard, queue.first as PendingRead, selected)) return false
           pass()
-        } while (left.visits > 0 && !turns.isOver())
+        } while (left.coldReads > 0 && !turns.isOver())
         return true
       }
-      while (left.visits > 0) if (!await inTurn(doSome)) await this.#hydrate(shard)
+      while (left.coldReads > 0) if (!await inTurn(doSome)) await this.#hydrate(shard)
     } catch (error) {
       onFailed(error)
-      for (; left.visits > 0; pass()) line.first?.fail(error)
+      for (; left.coldReads > 0; pass()) queue.first?.fail(error)
     }
   }
 
-  /** @returns null where it takes the whole shard */
-  async #select (shard: number, needs: readonly Need[]): Promise<Selected | null> {
+  /** @returns null if the whole shard is needed */
+  async #select (shard: number, needs: readonly RecordsNeeded[]): Promise<Selected | null> {
     const { table, limits: { maxExcerptItems } } = this.#context
     const [need] = needs
     if (
@@ -251,7 +258,7 @@ export class Visits {
     const selectWith = async (reader: SnapshotReader): Promise<Selection | null> => {
       switch (need.kind) {
         case 'gathered':
-          return reader.selectGathered(need.keys, need.gathered)
+          return reader.selectScanned(need.keys, need.gathered)
         case 'above':
           return await reader.selectAbove(
             need.since,
@@ -268,10 +275,10 @@ export class Visits {
     }).catch(this.#unlessDamaged(shard))
   }
 
-  /** @returns false where the records are not at hand */
-  #do (
+  /** @returns false if the records are not available, and the shard has to be hydrated */
+  #runWork (
     shard: number,
-    { need, incarnation, below, isWanted, run, fail, putOff }: WaitingVisit,
+    { need, incarnation, below, isWanted, run, fail, putOff }: PendingRead,
     selected: Selected | null
   ): boolean {
     const { table, isRunning } = this.#context
@@ -284,41 +291,41 @@ export class Visits {
       fail(new Error(isRunning() ? `${why}. Try again` : 'this node is closing'))
       return true
     }
-    // Its caller would send a reset out of an excerpt that begins at the old position.
+    // The caller would serve a full resync from a partial shard that begins at the old position.
     if (
-      table.isSpilled(shard) && below !== undefined && !sameVector(below, table.floor(shard).below)
+      table.isSpilled(shard) && below !== undefined && !sameVector(below, table.horizon(shard).below)
     ) {
       fail(new Error('tombstones were purged from it during the call'))
       return true
     }
-    const excerpt = table.isSpilled(shard)
-      ? selected && this.#excerpt(shard, need, selected)
+    const partialShard = table.isSpilled(shard)
+      ? selected && this.#partialShard(shard, need, selected)
       : undefined
-    if (excerpt === null) {
+    if (partialShard === null) {
       const isGone = need.kind === 'page' && !this.#parts.windows.has(shard, need.after)
-      if (isGone) putOff?.() // the shard was folded
+      if (isGone) putOff?.() // the shard was compacted
       return isGone && putOff !== undefined
     }
-    this.current = { shard, excerpt }
-    run(excerpt && selected?.selection.until, excerpt && selected?.selection.next)
+    this.current = { shard, partialShard }
+    run(partialShard && selected?.selection.until, partialShard && selected?.selection.next)
     this.current = undefined
     return true
   }
 
-  /** @returns null where the selection will do no longer */
-  #excerpt (shard: number, need: Need, { reader, selection }: Selected): Shard | null {
-    const { readers, needsWhole, beginExcerpt } = this.#parts
+  /** @returns null if the selection is no longer sufficient */
+  #partialShard (shard: number, need: RecordsNeeded, { reader, selection }: Selected): Shard | null {
+    const { readers, needsWhole, beginPartialShard } = this.#parts
     if (needsWhole(shard, 'isChange' in need) || !readers.isCurrent(shard, reader)) return null
     const needsAll = need.kind === 'above' && need.most === undefined
     if (needsAll && !covers(selection.until ?? EMPTY_VECTOR, reader.stateVector)) return null
     const records = need.kind === 'keys'
       ? new Map(need.keys.map(key => [key, selection.records.get(key) as readonly Entry[]]))
       : selection.records
-    const empty = beginExcerpt(shard)
+    const empty = beginPartialShard(shard)
     reader.makeExcerpt(
       empty.found,
       { ...selection, records },
-      floorWith(this.#context.table.rows.get(shard), reader.source.snapshot)
+      horizonWith(this.#context.table.rows.get(shard), reader.source.snapshot)
     )
     empty.isFilled = true
     return empty.found

@@ -1,72 +1,79 @@
 /**
- * Puts heirs in the place of their parents, in memory and in the store (SPEC R61, R62).
+ * Materializes child shards after a split or a merge: replaces their parents in memory and in the
+ * store (SPEC R61, R62).
  *
- *   intact --steps--> the heirs are resident, and wait for the store --stored--> parent dropped
+ *   intact parent --steps--> children resident, snapshots queued --stored--> parent dropped
  *
- * The sweep takes a step at a time (parent-sweep.ts). A caller that needs the records of an unborn
- * shard has the rest done at once.
+ * The parent sweep runs one step at a time (parent-sweep.ts). A caller that needs the records of an
+ * unmaterialized shard runs the remaining steps at once.
  *
- *   invariants   the first that a store has of an heir is a snapshot with all of its parents
+ * Invariant: the first thing stored of a child shard is a snapshot with its records from all its
+ * parents.
  */
 import { MillpondError, UnavailableError } from '../../engine/errors.js'
 import type { MergeResult, Shard } from '../../engine/shard.js'
-import { partedDelta } from '../../engine/split/parting.js'
-import { type Bequest, ShardSplit } from '../../engine/split/shard-split.js'
+import { partitionDelta } from '../../engine/split/parting.js'
+import { type SplitSource, ShardSplit } from '../../engine/split/shard-split.js'
 import { finish, type Steps } from '../../engine/steps.js'
-import { isPromised } from '../../engine/checks/plain.js'
+import { isThenable } from '../../engine/checks/plain.js'
 import { ColdShardError, onlyIfResident } from '../residency/residency.js'
 import type { LongMerges } from '../residency/long-merges.js'
 import type { ShardTable } from '../residency/shard-table.js'
 import type { ShardSetContext } from '../shard-set-context.js'
 import type { TombstonePageReader } from '../tombstone-pages.js'
 
-type BirthTable = ShardTable & {
+type MaterializationTable = ShardTable & {
   readonly context: ShardSetContext,
   readonly longMerges: LongMerges,
   readonly pageReader: TombstonePageReader | undefined
 }
 
-export interface BirthParts {
+export interface MaterializationParts {
   readonly begin: (shard: number, incarnation: number) => Shard
-  /** Forgets all that memory has of a parent. */
+  /** Removes a parent from memory. */
   readonly forget: (parent: number) => void
 }
 
-/** Of two outcomes the later one in this list stands for both. */
+/** When two outcomes are combined, the later one in this list wins. */
 const OUTCOMES = ['known', 'merged', 'gap', 'refused'] as const
 
-export class Births {
-  /** Parents of which only the store has something. */
+export class Materializer {
+  /** Parents that remain only in the store. */
   readonly leftOver = new Set<number>()
-  /** By shard, for as long as callers wait for its birth (cold-births.ts). */
-  readonly waits = new Map<number, { readonly born: Promise<void>, dueMs: number }>()
+  /** By shard, the wait that callers share until it is materialized (see whenMaterialized). */
+  readonly waits = new Map<number, { readonly materialized: Promise<void>, dueMs: number }>()
   readonly #underWay = new Map<number, ShardSplit>()
 
-  constructor (private readonly shards: BirthTable, private readonly parts: BirthParts) {}
+  constructor (private readonly shards: MaterializationTable, private readonly parts: MaterializationParts) {}
 
-  /** Replaces a parent at once. @throws as `step` */
+  /** Replaces a parent at once. @throws the same errors as `step` */
   now (parent: number): void {
-    finish(this.weighing(parent))
+    finish(this.measuring(parent))
     while (!this.step(parent));
   }
 
   /**
-   * For steps that take no rest, in which a parent that was read just now would be weighed. Its
-   * guess may be a fifth of its weight.
+   * Measures the parents, for callers that run the steps without the pauses in which a freshly
+   * hydrated parent would be measured. Its estimate may be a fifth of its real size.
    */
-  *weighing (parent: number): Steps {
-    for (const [each] of this.shards.lineage.kinOf(parent)) yield* this.shards.weighing(each)
+  *measuring (parent: number): Steps {
+    for (const [each] of this.shards.lineage.relatedParentsOf(parent)) yield* this.shards.measuring(each)
   }
 
-  /** Whether visits wait for it, or for one that is replaced with it. These go first. */
+  /**
+   * Whether cold reads wait for this parent, or for one that is replaced with it. These go first.
+   */
   isAwaited (parent: number): boolean {
-    return this.shards.lineage.kinOf(parent).some(([it]) => this.shards.isAwaited(it))
+    return this.shards.lineage.relatedParentsOf(parent).some(([it]) => this.shards.isAwaited(it))
   }
 
-  /** Keeps the parents in memory that the steps of this one need. @throws as ShardAccess.during */
-  async withKin (parent: number, work: () => Promise<void>): Promise<void> {
-    const needed = this.shards.lineage.kinOf(parent).filter(([, routes]) => routes.length > 0)
-    this.shards.assertRoomForHeirs(needed.map(([it]) => it))
+  /**
+   * Keeps in memory the parents that the steps of this one need.
+   * @throws the same errors as ShardAccess.during
+   */
+  async withRelatedParents (parent: number, work: () => Promise<void>): Promise<void> {
+    const needed = this.shards.lineage.relatedParentsOf(parent).filter(([, routes]) => routes.length > 0)
+    this.shards.assertCapacityForChildren(needed.map(([it]) => it))
     await needed.reduce((inner, [it]) => () => this.shards.during(it, inner), work)()
   }
 
@@ -79,15 +86,15 @@ export class Births {
     const { lineage } = this.shards
     if (!lineage.parents.has(parent)) return true
     if (this.isAwaited(parent)) throw new ColdShardError(parent)
-    const kin = lineage.kinOf(parent)
-    const [first, routes] = kin[0] as typeof kin[number]
+    const related = lineage.relatedParentsOf(parent)
+    const [first, routes] = related[0] as typeof related[number]
     if (routes.length > 0) {
-      const bequests = kin.map(([it, ways]) => ({ parent: this.#resident(it), routes: ways }))
+      const bequests = related.map(([it, ways]) => ({ parent: this.#resident(it), routes: ways }))
       const begun = this.#underWay.get(first)
       const split = begun?.isValidFor(bequests) === true ? begun : this.#begin(bequests)
-      this.#underWay.delete(first) // one that fails begins anew
-      // A parent that was read just now is weighed only after the first steps.
-      this.shards.assertRoomForHeirs(kin.map(([it]) => it), 'begun')
+      this.#underWay.delete(first) // if the step fails, the split starts over
+      // A freshly hydrated parent is measured only after the first steps.
+      this.shards.assertCapacityForChildren(related.map(([it]) => it), 'begun')
       if (!split.step()) {
         this.#underWay.set(first, split)
         return false
@@ -95,7 +102,7 @@ export class Births {
       this.#settle(split)
       this.#inheritDamage(bequests)
     }
-    for (const [each] of kin) {
+    for (const [each] of related) {
       this.#underWay.delete(each)
       this.parts.forget(each)
       this.leftOver.add(each)
@@ -110,25 +117,25 @@ export class Births {
     return found
   }
 
-  #begin (bequests: readonly Bequest[]): ShardSplit {
+  #begin (bequests: readonly SplitSource[]): ShardSplit {
     const { shards, shards: { topology, context } } = this
-    shards.assertRoomForHeirs(bequests.map(({ parent }) => parent.shard))
-    const lives = new Map<number, number>()
+    shards.assertCapacityForChildren(bequests.map(({ parent }) => parent.shard))
+    const incarnations = new Map<number, number>()
     for (const { parent, routes } of bequests) {
-      // An heir would not know where the incarnation of the parent had ended.
-      const life = parent.hasRetiredItself ? context.drawIncarnation() : parent.incarnation
-      for (const [heir, shift] of routes) {
-        if (shift === 0) lives.set(heir, life)
-        else if (!lives.has(heir)) lives.set(heir, shards.incarnationOf(heir))
+      // A child shard would not know at which clock the parent's incarnation had ended.
+      const incarnation = parent.hasRetiredItself ? context.drawIncarnation() : parent.incarnation
+      for (const [child, shift] of routes) {
+        if (shift === 0) incarnations.set(child, incarnation)
+        else if (!incarnations.has(child)) incarnations.set(child, shards.incarnationOf(child))
       }
     }
-    const heirs = [...lives].map(([heir, life]) => this.parts.begin(heir, life))
-    return new ShardSplit(bequests, heirs, topology, context.persister.isReadBack)
+    const children = [...incarnations].map(([child, incarnation]) => this.parts.begin(child, incarnation))
+    return new ShardSplit(bequests, children, topology, context.persister.isReadBack)
   }
 
-  #settle ({ heirs }: ShardSplit): void {
+  #settle ({ children }: ShardSplit): void {
     const { shards, shards: { context: { persister } } } = this
-    for (const [found, folded] of heirs) {
+    for (const [found, folded] of children) {
       shards.writeAs(found.shard, found.incarnation)
       shards.warm(found)
       folded?.blocks.forEach((block, index) => persister.block(found.shard, index, block))
@@ -137,7 +144,7 @@ export class Births {
   }
 
   /** The children of a parent with damaged tombstone pages have to fetch those in its place. */
-  #inheritDamage (bequests: readonly Bequest[]): void {
+  #inheritDamage (bequests: readonly SplitSource[]): void {
     const { pageReader } = this.shards
     for (const { parent, routes } of bequests) {
       if (pageReader?.isIncomplete(parent.shard) !== true) continue
@@ -146,40 +153,41 @@ export class Births {
   }
 
   /**
-   * A peer has a diff of this shard. Parents without room for that heir can never take it, and
-   * would go on to answer gets with old records.
+   * Call this when a peer has a diff for the shard. It freezes parents whose children do not fit in
+   * memory: they can never merge the diff, and would keep answering gets with stale records.
    */
   fallBehind (shard: number): void {
     const { lineage } = this.shards
     for (const [source] of lineage.sourcesOf(shard)) {
       try {
-        this.shards.assertRoomForHeirs(lineage.kinOf(source).map(([parent]) => parent))
+        this.shards.assertCapacityForChildren(lineage.relatedParentsOf(source).map(([parent]) => parent))
       } catch (error) {
         if (!(error instanceof UnavailableError)) throw error
-        onlyIfResident(this.shards.at(source))?.flush() // a spent parent buffers nothing
-        lineage.spend(source)
+        onlyIfResident(this.shards.at(source))?.flush() // a frozen parent buffers nothing
+        lineage.freeze(source)
       }
     }
   }
 
-  /** For a parent that is dropped with its placement group. */
+  /** Call this when a parent is dropped with its placement group. */
   forget (parent: number): void {
     this.#underWay.delete(parent)
     this.leftOver.delete(parent)
   }
 
-  /** Merges a live delta of a replica that had not replaced the parent yet (SPEC R63). */
+  /** Merges a live delta from a replica that had not replaced the parent yet (SPEC R63). */
   mergeLate (parent: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
     const { shards, shards: { topology, context: { limits } } } = this
     let parts: Array<[heir: number, delta: Uint8Array]>
     try {
-      parts = partedDelta([parent, delta], topology, limits)
+      parts = partitionDelta([parent, delta], topology, limits)
     } catch (error) {
       if (!(error instanceof MillpondError)) throw error
-      return { outcome: 'refused', reason: error.code } // a repair meets the same, and tells it
+      // a repair hits the same error, and reports it
+      return { outcome: 'refused', reason: error.code }
     }
     const results = parts.map(part => shards.mergeSoon(...part))
-    return results.some(isPromised)
+    return results.some(isThenable)
       ? Promise.all(results.map(result => Promise.resolve(result))).then(worstOf)
       : worstOf(results as MergeResult[])
   }

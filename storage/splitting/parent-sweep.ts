@@ -1,37 +1,37 @@
 /**
- * Goes through the parents that a node has, and replaces each (SPEC R62). It keeps no note of how
- * far it has come: the parents that a store still has are the work that is left.
+ * Replaces all parents that a node has after a split or a merge, in the background (SPEC R62). It
+ * records no progress: the parents that the store still has are the remaining work.
  *
- *   a placement group:  read its cursors --> each parent: cursors, then records --> wait for the
- *                       store --> drop the parents there
+ * For each placement group, it reads the cursors, passes on the cursors and then the records of
+ * each parent, waits for the commit, and drops the parents from the store.
  *
- * All nodes go in one order, so a replica seldom has to split a parent at once for the delta of a
- * child. The sweep rests between its steps, the longer the busier the event loop is.
+ * All nodes use the same order, so a replica rarely has to split a parent on demand for the delta
+ * of a child. The sweep pauses between steps, and pauses longer if the event loop is busy.
  */
 import { pause } from '../../engine/base/pause.js'
 import { intervals, splitYieldMs } from '../../engine/timing.js'
-import type { TurnPorts } from '../../engine/turns.js'
+import type { SlicerPorts } from '../../engine/turns.js'
 import type { ShardSet } from '../shard-set.js'
 
-/** A parent counts as so many entries more: its heirs and their snapshots have to be made. */
+/** The fixed cost of a parent, in entries, for creating its child shards and their snapshots. */
 const ITEMS_PER_PARENT = 32
 
 export class ParentSweep {
   #state: 'idle' | 'running' | 'again' | 'closed' = 'idle'
-  /** Since the last rest. */
+  /** The work done since the last pause. */
   #items = 0
 
-  /** @param onEnd hears that no parent is left, or of the error after which it tries again */
+  /** @param onEnd called when no parent is left, or with an error, after which the sweep retries */
   constructor (
     private readonly shards: ShardSet,
-    private readonly ports: TurnPorts,
+    private readonly ports: SlicerPorts,
     private readonly onEnd: (failure?: { readonly error: unknown }) => void
   ) {}
 
-  /** The parents that are here. At least 1 until the store has dropped the last one. */
+  /** The number of remaining parents. It is at least 1 until the store has dropped the last one. */
   get left (): number {
-    const { lineage, births } = this.shards
-    return Math.max(lineage.parents.size + births.leftOver.size, Number(this.#state !== 'idle'))
+    const { lineage, materializer } = this.shards
+    return Math.max(lineage.parents.size + materializer.leftOver.size, Number(this.#state !== 'idle'))
   }
 
   start (): void {
@@ -47,13 +47,14 @@ export class ParentSweep {
   async #run (): Promise<void> {
     while (!this.#isClosed) {
       this.#state = 'running'
-      await this.#rest()
+      await this.#pause()
       let failure: { readonly error: unknown } | undefined
       for (const group of this.shards.topology.allGroups()) {
         await this.#sweep(group).catch((error: unknown) => failure ??= { error })
       }
       if (this.#isClosed as boolean) return
-      // A further change may have given a parent kin that is cold. Any other failure comes again.
+      // Another split or merge may have related a parent to a cold one. Any other failure will
+      // recur.
       if ((this.#state as string) === 'again') continue
       if (failure === undefined) {
         this.#state = 'idle'
@@ -65,44 +66,44 @@ export class ParentSweep {
   }
 
   async #sweep (group: number): Promise<void> {
-    const { shards, shards: { births, cursors, context: { persister, limits } } } = this
+    const { shards, shards: { materializer, cursors, context: { persister, limits } } } = this
     if (this.#isClosed) return
     await shards.withCursors([group], () => {})
     const parents = shards.topology.parentsOf(group)
-    // The youngest first: its shards are no longer unborn when an older one is looked at.
+    // Youngest first, so that its children are materialized before an older parent is processed.
     for (const parent of parents.toReversed()) {
       if (this.#isClosed as boolean) return
       if (cursors.bequeath(parent) > 0) this.#items += ITEMS_PER_PARENT
       if (shards.lineage.parents.has(parent)) await this.#split(parent)
       if (++this.#items < limits.maxItemsPerStep) continue
       this.#items = 0
-      await this.#rest()
+      await this.#pause()
     }
-    const spent = parents.filter(it => births.leftOver.has(it) && !shards.lineage.parents.has(it))
-    if (spent.length === 0 || this.#isClosed) return
+    const replaced = parents.filter(it => materializer.leftOver.has(it) && !shards.lineage.parents.has(it))
+    if (replaced.length === 0 || this.#isClosed) return
     await persister.synced()
     if (this.#isClosed as boolean) return
-    for (const parent of spent) if (births.leftOver.delete(parent)) persister.drop(parent)
+    for (const parent of replaced) if (materializer.leftOver.delete(parent)) persister.drop(parent)
   }
 
   async #split (parent: number): Promise<void> {
     const { shards } = this
     await shards.pressure
-    // Its children could not leave memory.
+    // While the store fails, its children could not be spilled.
     if (shards.isSpilled(parent)) await shards.context.persister.synced()
     const step = (): boolean => {
       const at = shards.at(parent)
       this.#items += ITEMS_PER_PARENT + (at.state === 'resident' ? at.shard.liveEntries : 0)
-      return this.#isClosed || (!shards.births.isAwaited(parent) && shards.births.step(parent))
+      return this.#isClosed || (!shards.materializer.isAwaited(parent) && shards.materializer.step(parent))
     }
     const steps = async (): Promise<void> => {
-      while (!step()) await this.#rest()
+      while (!step()) await this.#pause()
     }
     if (this.#isClosed) return
-    await shards.births.withKin(parent, steps)
+    await shards.materializer.withRelatedParents(parent, steps)
   }
 
-  async #rest (): Promise<void> {
+  async #pause (): Promise<void> {
     const { clock, timers } = this.ports
     const dueMs = clock.monotonicMs() + intervals.splitRestMs
     await pause(timers, intervals.splitRestMs)

@@ -1,76 +1,85 @@
 /**
- * A start reads the row of each shard, and none of its blocks (SPEC S19). The row is that of the
- * snapshot, brought up to date by the tail. A shard whose tail has more than updates and burials
- * was in memory when the last life ended, and is read whole.
+ * Reads the metadata of each shard, and none of its blocks (SPEC S19). The metadata comes from the
+ * snapshot, and is updated with the delta log. If a delta log has anything but updates and purges,
+ * its shard was resident when the last process ended, and is loaded whole.
  */
 import { ROW_BYTES } from '../../engine/archive/table.js'
-import { NO_SHARD_ROW, endInRow, rowAfter, type ColdRow } from '../../engine/cold/shard-row.js'
+import { EMPTY_METADATA, endInMetadata, metadataAfter, type ColdMetadata } from '../../engine/cold/shard-row.js'
 import { decodeSnapshot, firstLateBlock, isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 import type { SpillingContext } from '../spilling/spilling-context.js'
 import { bufferOf, latin1Of } from '../../engine/bytes/byte-reader.js'
 import type { StoredShard } from '../store.js'
 import { blobsIn } from '../cold-reads.js'
-import { eachInSteps, inTurns } from '../../engine/steps.js'
-import { heapOfRow } from '../../engine/cold/heap-bytes.js'
+import { eachInSteps, runInSlices } from '../../engine/steps.js'
+import { heapOfMetadata } from '../../engine/cold/heap-bytes.js'
 import { limitsOfStored } from '../../engine/merge/merging.js'
 import { plainRuns } from '../../engine/cold/blind-writes.js'
-import { BURIAL_FORM } from '../../engine/log/premise.js'
+import { PURGE_FORM } from '../../engine/log/premise.js'
 import type { Limits } from '../../engine/limits.js'
-import { NO_FLOOR, joinFloors } from '../../engine/garbage/floor.js'
+import { NO_HORIZON, joinHorizons } from '../../engine/garbage/floor.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { buriedIn } from '../../engine/collection/burials.js'
-import { TailHoles } from './tail-holes.js'
+import { purgedIn } from '../../engine/collection/burials.js'
+import { DeltaLogHoles } from './tail-holes.js'
 
-export interface StartRows {
-  /** The rows of shards with a tail, until all deltas were read. All others are in the table. */
-  readonly tailed: Map<number, ColdRow>
-  /** Of shards whose tails have burials: the vector above the tombstones that these drop. */
+export interface StartupMetadata {
+  /**
+   * Metadata of the shards with deltas, until all deltas are read. That of others is in the table.
+   */
+  readonly withDeltas: Map<number, ColdMetadata>
+  /**
+   * For each shard with purges in its delta log, the vector above the tombstones that they remove.
+   */
   readonly buried: Map<number, Map<number, number>>
   /** The shards that have to be read whole. */
   readonly whole: Set<number>
   readonly withCursors: number[]
-  readonly holes: TailHoles
-  /** About what all would take in memory. */
+  readonly holes: DeltaLogHoles
+  /** The estimated memory that all shards would take if they were loaded. */
   bytes: number
   newestStamp: number
 }
 
-/** To decode a row takes as long as to visit so many entries; and about the bytes of an entry. */
+/**
+ * Decoding a blob costs as much as this many entries. ITEM_BYTES is the typical size of an entry.
+ */
 const ITEMS_PER_BLOB = 2
 const ITEM_BYTES = 128
 
-/** @returns null where the store has to be mended: no row stays then. @throws StoreError */
-export async function readStartRows (context: SpillingContext): Promise<StartRows | null> {
+/**
+ * @returns null if the store has to be repaired. No metadata is kept then
+ * @throws StoreError
+ */
+export async function readStartupMetadata (context: SpillingContext): Promise<StartupMetadata | null> {
   const { cold, table, limits } = context
-  const rows: StartRows = {
-    tailed: new Map(),
+  const rows: StartupMetadata = {
+    withDeltas: new Map(),
     buried: new Map(),
     whole: new Set(),
     withCursors: [],
-    holes: new TailHoles(),
+    holes: new DeltaLogHoles(),
     bytes: 0,
     newestStamp: 0
   }
   let taking: Promise<unknown> | undefined
   for (let number = 0;; number++) {
-    // The store reads a page while the one before is taken.
+    // The store reads a page while the previous one is processed.
     const [page] = await Promise.all([cold.rows(number), taking])
     if (page === null) {
-      await inTurns(rows.holes.finding(limits, shard => needsWhole(context, rows, shard)), context)
-      await inTurns(
+      await runInSlices(rows.holes.finding(limits, shard => needsWhole(context, rows, shard)), context)
+      await runInSlices(
         eachInSteps(
-          rows.tailed,
+          rows.withDeltas,
           limits,
-          ([shard, row]) => table.rows.set(shard, above(row, rows.buried.get(shard), limits)),
+          ([shard, row]) => table.rows.set(shard, withRaisedHorizon(row, rows.buried.get(shard), limits)),
           () => ITEMS_PER_BLOB
         ),
         context
       )
-      rows.tailed.clear()
+      rows.withDeltas.clear()
       return rows
     }
     if (page.kind === 'damaged') {
-      forgetRows(context, context.topology.allNumbers())
+      forgetMetadata(context, context.topology.allNumbers())
       return null
     }
     if (page.kind === 'cursors') { for (const shard of page.shards) rows.withCursors.push(shard) }
@@ -78,31 +87,31 @@ export async function readStartRows (context: SpillingContext): Promise<StartRow
       const steps = eachInSteps(
         blobsIn({ ...page.blobs, bytes: bufferOf(page.blobs.bytes) }),
         limits,
-        ({ shard, blob }) => take(context, rows, shard, blob, page.kind === 'snapshots'),
+        ({ shard, blob }) => takeBlob(context, rows, shard, blob, page.kind === 'snapshots'),
         ({ blob }) => ITEMS_PER_BLOB + blob.length / ITEM_BYTES
       )
-      taking = Promise.resolve().then(() => inTurns(steps, context))
+      taking = Promise.resolve().then(() => runInSlices(steps, context))
     }
   }
 }
 
-export function forgetRows ({ table, persister }: SpillingContext, shards: Iterable<number>): void {
+export function forgetMetadata ({ table, persister }: SpillingContext, shards: Iterable<number>): void {
   for (const shard of shards) {
     table.rows.delete(shard)
     persister.tails.drop(shard)
   }
 }
 
-/** The row of the shard does not count. */
-export function needsWhole (context: SpillingContext, rows: StartRows, shard: number): void {
+/** Discards the shard's metadata, and marks the shard to be loaded whole. */
+export function needsWhole (context: SpillingContext, rows: StartupMetadata, shard: number): void {
   rows.whole.add(shard)
-  rows.tailed.delete(shard)
-  forgetRows(context, [shard])
+  rows.withDeltas.delete(shard)
+  forgetMetadata(context, [shard])
 }
 
-function take (
+function takeBlob (
   context: SpillingContext,
-  rows: StartRows,
+  rows: StartupMetadata,
   shard: number,
   blob: Uint8Array,
   isSnapshot: boolean
@@ -112,8 +121,8 @@ function take (
   const row = isSnapshot
     ? ofSnapshot(context, rows, shard, blob)
     : ofDelta(context, rows, shard, blob)
-  // The start refuses the last two, as it reads them.
-  if (row === null || !topology.knows(shard) || endInRow(row, incarnation) > 0) {
+  // In the last two cases, loading the shard makes the start fail.
+  if (row === null || !topology.knows(shard) || endInMetadata(row, incarnation) > 0) {
     return needsWhole(context, rows, shard)
   }
   rows.newestStamp = Math.max(rows.newestStamp, row.facts.newestStamp)
@@ -121,10 +130,10 @@ function take (
 
 function ofSnapshot (
   { table, persister, limits }: SpillingContext,
-  rows: StartRows,
+  rows: StartupMetadata,
   shard: number,
   blob: Uint8Array
-): ColdRow | null {
+): ColdMetadata | null {
   let text: string | undefined
   const onRow = (from: number, to: number): void => {
     text = latin1Of({ bytes: bufferOf(blob), from, to })
@@ -134,38 +143,38 @@ function ofSnapshot (
   table.rows.set(shard, snapshot, text)
   persister.tails.snapshot(shard, blob.length + snapshot.blockBytes)
   persister.tails.hasLateBlocks(shard, snapshot.checksums.length - firstLateBlock(snapshot))
-  const pagedBytes = (snapshot.floor.archive.pages?.size ?? 0) * ROW_BYTES
-  rows.bytes += heapOfRow(snapshot, snapshot.blockBytes - pagedBytes)
+  const pagedBytes = (snapshot.horizon.archive.pages?.size ?? 0) * ROW_BYTES
+  rows.bytes += heapOfMetadata(snapshot, snapshot.blockBytes - pagedBytes)
   return snapshot
 }
 
 function ofDelta (
   { table, persister, limits }: SpillingContext,
-  rows: StartRows,
+  rows: StartupMetadata,
   shard: number,
   blob: Uint8Array
-): ColdRow | null {
-  const before = rows.tailed.get(shard) ??
-    (table.isSpilled(shard) ? table.rows.get(shard) : NO_SHARD_ROW)
-  const runs = blob[0] === BURIAL_FORM
-    ? noteBurial(rows, shard, blob)
-    : plainRuns(before.floor, blob, limitsOfStored(limits))
+): ColdMetadata | null {
+  const before = rows.withDeltas.get(shard) ??
+    (table.isSpilled(shard) ? table.rows.get(shard) : EMPTY_METADATA)
+  const runs = blob[0] === PURGE_FORM
+    ? notePurge(rows, shard, blob)
+    : plainRuns(before.horizon, blob, limitsOfStored(limits))
   if (runs === null) return null
   rows.holes.note(shard, before, runs)
-  const row = rowAfter(before, runs, limits)
-  rows.tailed.set(shard, row)
+  const row = metadataAfter(before, runs, limits)
+  rows.withDeltas.set(shard, row)
   persister.tails.delta(shard, blob.length)
-  rows.bytes += heapOfRow(row, blob.length) - (before === NO_SHARD_ROW ? 0 : heapOfRow(before, 0))
+  rows.bytes += heapOfMetadata(row, blob.length) - (before === EMPTY_METADATA ? 0 : heapOfMetadata(before, 0))
   return row
 }
 
-/** @returns no runs; null where this release cannot read it */
-function noteBurial ({ buried }: StartRows, shard: number, burial: Uint8Array): [] | null {
+/** @returns an empty list of runs, or null if this release cannot read the purge */
+function notePurge ({ buried }: StartupMetadata, shard: number, purge: Uint8Array): [] | null {
   const below = buried.get(shard) ?? new Map<number, number>()
   buried.set(shard, below)
   try {
-    for (const [life, clock] of buriedIn(burial)) {
-      below.set(life, Math.max(clock + 1, below.get(life) ?? 0))
+    for (const [incarnation, clock] of purgedIn(purge)) {
+      below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
     }
     return []
   } catch {
@@ -173,23 +182,25 @@ function noteBurial ({ buried }: StartRows, shard: number, burial: Uint8Array): 
   }
 }
 
-/** Behind all deltas, which come in any order. */
-function above (row: ColdRow, below: StateVector | undefined, limits: Limits): ColdRow {
+/** Raises the GC horizon. Call it after all deltas, because they arrive in any order. */
+function withRaisedHorizon (row: ColdMetadata, below: StateVector | undefined, limits: Limits): ColdMetadata {
   if (below === undefined) return row
   return {
     ...row,
-    floor: joinFloors({ ...NO_FLOOR, ...row.floor }, { ...NO_FLOOR, below }, limits)
+    horizon: joinHorizons({ ...NO_HORIZON, ...row.horizon }, { ...NO_HORIZON, below }, limits)
   }
 }
 
-/** As Store.shards gives it, without cursors. @returns undefined where something is damaged */
+/**
+ * Reads a shard as Store.shards returns it, without cursors. @returns undefined if it is damaged
+ */
 export async function readWholeShard (
   { cold, store, limits }: SpillingContext,
   shard: number
 ): Promise<StoredShard | undefined> {
-  const tail = await cold.tail(shard)
-  if (tail === undefined) return undefined
-  const { snapshot, onlyBlock } = tail
+  const deltaLog = await cold.tail(shard)
+  if (deltaLog === undefined) return undefined
+  const { snapshot, onlyBlock } = deltaLog
   const count = (snapshot && decodeSnapshot(snapshot, limits))?.checksums.length ?? 0
   const blocks: Uint8Array[] = []
   while (blocks.length < count) {
@@ -197,6 +208,6 @@ export async function readWholeShard (
     if (block === undefined) return undefined
     blocks.push(block)
   }
-  const deltas = Array.from(blobsIn(tail.deltas), ({ blob }) => blob)
+  const deltas = Array.from(blobsIn(deltaLog.deltas), ({ blob }) => blob)
   return { shard, snapshot, blocks, deltas, cursors: [], damaged: 0 }
 }

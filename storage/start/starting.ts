@@ -9,21 +9,21 @@ import { DamageError } from '../../engine/cold/block-reads.js'
 import { EMPTY_VECTOR } from '../../engine/base/state-vector.js'
 import type { KnownByShard } from '../residency/residency.js'
 import type { Store } from '../store.js'
-import { forgetRows, readStartRows, readWholeShard, needsWhole,
-  type StartRows } from './reading-rows.js'
+import { forgetMetadata, readStartupMetadata, readWholeShard, needsWhole,
+  type StartupMetadata } from './reading-rows.js'
 
-/** Records take about so many times their compressed bytes in memory. */
+/** In memory, records take about this many times their compressed size. */
 const HEAP_PER_FILE_BYTE = 8
 
 /**
- * @param first as readStartRows has given them
- * @param load reads these shards into memory
- * @returns by shard, the entries that the store has of those that were not given to `load`
+ * @param first the result of readStartupMetadata
+ * @param load loads the given shards into memory
+ * @returns the stored entries of each shard that was not passed to `load`
  * @throws StoreError
  */
 export async function readBack (
   { context, cursors, hydrating }: ColdShards,
-  first: StartRows | null,
+  first: StartupMetadata | null,
   load: (store: Pick<Store, 'shards'>) => Promise<void>
 ): Promise<KnownByShard> {
   const { cold, store, table, limits, budget, topology, clock, onEvent } = context
@@ -34,31 +34,31 @@ export async function readBack (
     limits.maxCheckedStoreBytes * HEAP_PER_FILE_BYTE
   )
   if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
-    forgetRows(context, topology.allNumbers())
+    forgetMetadata(context, topology.allNumbers())
     await load(store)
     return new Map()
   }
   const damaged: number[] = []
-  const mend = async (suspect?: number): Promise<void> => {
+  const repair = async (suspect?: number): Promise<void> => {
     for (const damage of await cold.mend(suspect)) {
       onEvent({ type: 'shard-damaged', ...damage })
       damaged.push(damage.shard)
     }
   }
-  rows ??= await mend().then(() => readStartRows(context)) ?? stillDamaged()
+  rows ??= await repair().then(() => readStartupMetadata(context)) ?? stillDamaged()
   for (const shard of rows.whole) {
     const before = damaged.length
     const stored = await readWholeShard(context, shard) ??
-      await mend(shard).then(() => readWholeShard(context, shard)) ?? stillDamaged()
+      await repair(shard).then(() => readWholeShard(context, shard)) ?? stillDamaged()
     await load({ shards: () => [stored] })
-    // The row of such a one says more than its store has now.
+    // The metadata of these shards now describes more than the store has.
     for (const other of damaged.slice(before).filter(each => table.isSpilled(each))) {
       needsWhole(context, rows, other)
     }
   }
-  for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsFold(shard)
+  for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsCompaction(shard)
   for (const shard of rows.buried.keys()) {
-    if (table.isSpilled(shard)) hydrating.withBurials.add(shard)
+    if (table.isSpilled(shard)) hydrating.withPurges.add(shard)
   }
   const known = table.rows.known()
   for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.knows(each))) {

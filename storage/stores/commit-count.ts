@@ -1,14 +1,14 @@
 /**
- * Finds commits that are missing from the end of a store (SPEC S2).
+ * Detects commits that are missing from the end of a store (SPEC S2).
  *
- * SQLite takes a damaged place in its write-ahead log for the end of the log, and a missing log for
- * an empty one. The database then looks whole, only older. So each commit is counted twice: in a
- * setting, as a part of its transaction, and afterwards in a small file beside the database. A
- * database whose count is lower than that of the file has lost commits.
+ * SQLite treats damage in its write-ahead log as the end of the log, and a missing log as an empty
+ * one. The database then looks intact, only older. So each commit is counted twice: in a setting,
+ * as part of its transaction, and afterwards in a small file beside the database. If the count in
+ * the database is lower than that in the file, commits were lost.
  *
- * The file is never flushed, and a failure to write it is ignored: a count that is too low only
- * hides a loss. It must never be too high, so only commits that were flushed are counted. With
- * durability 'async' a power cut may take the last commits, and that is no damage.
+ * The file is never flushed, and a failure to write it is ignored, because a count that is too low
+ * only hides a loss. It must never be too high, so only flushed commits are counted. With
+ * durability 'async' a power cut may lose the last commits, and that is not damage.
  */
 import { closeSync, existsSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { checksum32 } from '../../engine/base/hash.js'
@@ -22,7 +22,10 @@ export const COMMIT_COUNT = 'commits'
 const CHECKSUM_BYTES = 4
 const FILE_BYTES = 12
 
-/** For a file in which each commit is flushed. @returns runs a transaction, and counts it */
+/**
+ * Only for a file in which every commit is flushed.
+ * @returns a function that runs a transaction and counts it
+ */
 export function countingCommits (database: string, sql: Statements): Transaction {
   let count = Math.max(countIn(sql.getMeta.get(COMMIT_COUNT)) ?? 0, countBeside(database))
   return work => {
@@ -42,7 +45,7 @@ function writeCount (path: string, count: number): void {
   bytes.writeDoubleLE(count, CHECKSUM_BYTES)
   bytes.writeUInt32LE(checksum32(bytes.subarray(CHECKSUM_BYTES)))
   try {
-    // In place: a file that is truncated first would be empty after a kill.
+    // Write in place. A file that is truncated first would be empty after a kill.
     const file = openSync(existsSync(path) ? path : privateFile(path), 'r+')
     try {
       writeSync(file, bytes)
@@ -50,7 +53,7 @@ function writeCount (path: string, count: number): void {
       closeSync(file)
     }
   } catch {
-    // The commit is stored all the same.
+    // The commit is stored regardless.
   }
 }
 
@@ -59,7 +62,7 @@ export interface SettingRow {
   readonly checksum: number
 }
 
-/** @param row of the setting COMMIT_COUNT. Damage to it is reported with other settings */
+/** @param row the setting COMMIT_COUNT. Damage to it is reported with the other settings */
 export function missingCommits (database: string, row: SettingRow | undefined): number {
   return Math.max(0, countBeside(database) - (countIn(row) ?? Infinity))
 }
@@ -75,6 +78,6 @@ function countBeside (database: string): number {
     const count = bytes.subarray(CHECKSUM_BYTES, FILE_BYTES)
     return bytes.readUInt32LE() === checksum32(count) ? count.readDoubleLE() : 0
   } catch {
-    return 0 // as after a power cut, or beside a store of an earlier release
+    return 0 // normal after a power cut, or for a store of an earlier release
   }
 }

@@ -13,8 +13,8 @@ import type { Store, StoreBatch, StoredShard } from '../store.js'
 import { wholeShardReads, type WholeShards } from './cold/whole-shard-reads.js'
 
 /**
- * A short one is a text, with a character for each byte. Among thousands of shards most deltas have
- * one record, and an array takes 200 bytes beside its content.
+ * A short delta is kept as a string, one character per byte. With thousands of shards most deltas
+ * have one record, and a typed array has 200 bytes of overhead.
  */
 type KeptDelta = Uint8Array | string
 const MOST_BYTES_AS_TEXT = 1024
@@ -22,7 +22,7 @@ const MOST_BYTES_AS_TEXT = 1024
 interface ShardBlobs {
   snapshot: Uint8Array | null
   blocks: readonly Uint8Array[]
-  /** For the next snapshot. */
+  /** Pending blocks for the next snapshot. */
   readonly given: Uint8Array[]
   deltas: KeptDelta[]
   readonly cursors: LazyMap<string, Uint8Array>
@@ -131,8 +131,7 @@ class MemoryStore implements Store {
     return this.byShard.get(shard)?.blocks[index]?.slice()
   }
 
-  // Nothing in here waits, so a batch is applied whole before any other code runs. Async, so that
-  // an error rejects.
+  // Nothing here awaits, so a batch is applied atomically. It is async so that an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
     this.#assertOpen()
     for (const shard of batch.drops) this.byShard.delete(shard)
@@ -184,7 +183,7 @@ class MemoryStore implements Store {
   }
 }
 
-/** A plain Uint8Array, whatever came in: `slice` of a Buffer would share the caller's memory. */
+/** Always returns a plain Uint8Array. `slice` of a Buffer would share the caller's memory. */
 function copyOf (bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes)
 }

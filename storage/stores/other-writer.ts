@@ -1,16 +1,16 @@
 /**
- * Finds the process that has a store open and has lost its lock (SPEC S1). A POSIX lock ends when
- * its process closes any descriptor of the file, as a backup by the node's own program does. Two
- * writers would then overwrite each other's commits.
+ * Finds a process that has a store open but has lost its lock (SPEC S1). A POSIX lock is released
+ * when its process closes any descriptor of the file, for example in a backup made by the node's
+ * own program. Two writers would then overwrite each other's commits.
  *
- * Only Linux lists open files, and only those of the processes that this one may look into.
+ * This works only on Linux, and only for processes that this one is allowed to inspect.
  */
 import { constants, lstatSync, readdirSync, readlinkSync, statSync } from 'node:fs'
 import { intervals } from '../../engine/timing.js'
 
 /**
- * Call it before SQLite opens the file: its close would remove the log.
- * @returns the id of that process, after as long a wait as SQLite gives a lock
+ * Call this before SQLite opens the file, because closing it would remove the log.
+ * @returns the id of such a process, if it is still there after SQLite's lock timeout
  */
 export function otherWriterOf (path: string): string | undefined {
   if (writerOf(`${path}-wal`) === undefined) return undefined
@@ -18,11 +18,11 @@ export function otherWriterOf (path: string): string | undefined {
   return writerOf(`${path}-wal`)
 }
 
-/** A store that was closed has no log, so most starts look at no process. */
+/** A cleanly closed store has no log, so most starts inspect no process. */
 function writerOf (log: string): string | undefined {
   const wanted = idOf(log)
   if (wanted === undefined) return undefined
-  // The name comes first: a look at any file may wait for a server that is gone.
+  // Check the name first: a stat of an arbitrary file may hang on an unreachable file server.
   const writes = (link: string): boolean =>
     readlinkSync(link).endsWith('-wal') && idOf(link) === wanted &&
     (lstatSync(link).mode & constants.S_IWUSR) !== 0
@@ -40,10 +40,10 @@ function namesInFolder (folder: string): string[] {
   return ifVisible(() => readdirSync(folder)) ?? []
 }
 
-/** Processes end, close their files, and belong to other users. */
-function ifVisible<T> (look: () => T): T | undefined {
+/** Ignores errors, because processes exit, close their files, or belong to other users. */
+function ifVisible<T> (inspect: () => T): T | undefined {
   try {
-    return look()
+    return inspect()
   } catch {
     return undefined
   }

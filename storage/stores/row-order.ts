@@ -1,25 +1,24 @@
 /**
- * SQLite finds a row by the order of the ids. Where a bit rots in an id, or in the tree above it,
- * rows are out of order, and none of our checksums covers that: a reader that goes from row to row
- * would leave some out, or never end. So the order is looked at before a file is read. A table that
- * is out of order is written anew, from its rows as they lie there. So are the snapshots where one
- * has the number of another shard: until it is read, it would pass for that shard's.
+ * SQLite finds a row by the order of the ids. If a bit flips in an id or in the B-tree above it,
+ * rows are out of order, and none of our checksums detects that. A reader that goes from row to row
+ * would skip some, or never end. So the order is checked before a file is read, and a table that is
+ * out of order is rewritten from a scan of its rows. The snapshots are also rewritten if one has
+ * the number of another shard, because until it is read it would pass for that shard's.
  */
 import { ANY_SHARD } from '../store.js'
 import { markDamaged, type Quarantining } from './reading/quarantine.js'
 import type { SqliteFile, Statements } from './sqlite-file.js'
 import { ROWS_PER_STEP, SQL } from './sqlite-statements.js'
 
-/** A table, by what SQLite finds its rows. */
+/** A table, and the ids by which SQLite finds its rows. */
 interface TableInOrder<Id> {
   readonly ids: () => Iterable<Id>
   readonly isAfter: (id: Id, last: Id) => boolean
   readonly isFound: (id: Id) => boolean
-  /** How many rows it has. */
   readonly count: () => number
-  /** Writes it anew. */
+  /** The SQL that rewrites the table. */
   readonly anew: string
-  /** Whether records are lost with a row, which nothing else would show. */
+  /** Whether a lost row means lost records, which nothing else would reveal. */
   readonly hasRecords?: boolean
 }
 
@@ -37,7 +36,7 @@ function* isInOrder<Id> (
   return true
 }
 
-/** A table whose rows have one number each, from 0 up. */
+/** Describes a table whose ids are non-negative integers. */
 function numbered (
   ids: Statements['commitIds'],
   found: Statements['hasCommit'],
@@ -63,36 +62,38 @@ function cursorsOf ({ cursorIds, hasCursor }: Statements): TableInOrder<CursorId
     isFound: ({ shard, consumerGroup }) =>
       shard >= 0 && hasCursor.get(shard, consumerGroup) !== undefined,
     count: () => cursorIds.all().length,
-    anew: SQL.cursorsAnew
+    anew: SQL.rewriteCursors
   }
 }
 
 /**
- * Snapshots and cursors keep their ids, which have the numbers of their shards. Rows are set aside
- * whose checksums say otherwise. Nothing may be written between the steps.
- * @returns how many rows were set aside. A block counts later, with the snapshot that misses it
+ * Rewrites the tables that are out of order. Snapshots and cursors keep their ids, which contain
+ * their shard numbers. Rows whose checksums contradict their ids are quarantined. Nothing may be
+ * written between the steps.
+ * @returns how many rows were quarantined. A block is counted later, with the snapshot that lacks
+ *   it
  */
-export function* mendOrder (
+export function* repairOrder (
   file: SqliteFile,
-  aside: Quarantining
+  inQuarantine: Quarantining
 ): Generator<null, number, undefined> {
   const { sql } = file
-  const commits = numbered(sql.commitIds, sql.hasCommit, SQL.commitsAnew)
-  const snapshots = numbered(sql.snapshotIds, sql.hasSnapshot, SQL.snapshotsAnew)
-  yield* mended(file, numbered(sql.blockIds, sql.blockBytes, SQL.blocksAnew), aside)
-  return (yield* mended(file, { ...commits, hasRecords: true }, aside)) +
-    (yield* mended(file, { ...snapshots, hasRecords: true }, aside)) +
-    (yield* mended(file, cursorsOf(sql), aside))
+  const commits = numbered(sql.commitIds, sql.hasCommit, SQL.rewriteCommits)
+  const snapshots = numbered(sql.snapshotIds, sql.hasSnapshot, SQL.rewriteSnapshots)
+  yield* repaired(file, numbered(sql.blockIds, sql.blockBytes, SQL.rewriteBlocks), inQuarantine)
+  return (yield* repaired(file, { ...commits, hasRecords: true }, inQuarantine)) +
+    (yield* repaired(file, { ...snapshots, hasRecords: true }, inQuarantine)) +
+    (yield* repaired(file, cursorsOf(sql), inQuarantine))
 }
 
-function* mended<Id> (
+function* repaired<Id> (
   { db, sql }: SqliteFile,
   table: TableInOrder<Id>,
-  aside: Quarantining
+  inQuarantine: Quarantining
 ): Generator<null, number, undefined> {
   if (yield* isInOrder(table)) return 0
   const before = table.count()
-  aside(() => {
+  inQuarantine(() => {
     db.exec(table.anew)
     if (table.hasRecords === true && table.count() < before) markDamaged(sql, ANY_SHARD)
   })

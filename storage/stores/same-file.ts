@@ -1,28 +1,28 @@
 /**
- * Whether a path still leads to the file that was opened there. A file that is removed, or replaced
- * by another, can be written for as long as it is open: whoever opens the path later finds nothing
- * of that.
+ * Checks that a path still leads to the file that was opened there. A removed or replaced file can
+ * be written for as long as it is open, but those writes are lost to the next process that opens
+ * the path.
  */
 import { closeSync, ftruncateSync, linkSync, openSync, readFileSync, renameSync, rmSync, statSync,
   writeFileSync } from 'node:fs'
 import { privateFile } from './files/modes.js'
 
-export class SameFile {
+export class OpenFileGuard {
   readonly #path: string
   readonly #mayShrinkToBytes: () => number
   #id: string | undefined
   #lastBytes = 0
   #isCut = false
 
-  /** @param mayShrinkToBytes as far as its own writer may have cut it */
+  /** @param mayShrinkToBytes the smallest size to which the file's own writer may truncate it */
   constructor (path: string, mayShrinkToBytes: () => number) {
     this.#path = path
     this.#mayShrinkToBytes = mayShrinkToBytes
   }
 
   /**
-   * `gone` where the path leads elsewhere than at the first call that found a file there. A file
-   * that was `cut` short stays so. Look before and after each write.
+   * Returns `gone` if the path no longer leads to the file that was first found there. A truncated
+   * file stays `cut` for good. Call this before and after each write.
    */
   look (): 'whole' | 'cut' | 'gone' {
     const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false })
@@ -35,7 +35,7 @@ export class SameFile {
     return this.#isCut ? 'cut' : 'whole'
   }
 
-  /** Its bytes stay at the path, and its writer is left with an empty file. */
+  /** Leaves a copy of the file at its path, and leaves the writer with an empty file. */
   withdraw (): void {
     const [open, copy] = [openSync(this.#path, 'r+'), this.#sparePath()]
     try {
@@ -47,13 +47,13 @@ export class SameFile {
     }
   }
 
-  /** It is at its path afterwards, even if `run` removes it. */
+  /** Ensures that the file is at its path afterwards, even if `run` removes it. */
   keepDuring (run: () => void): void {
     const link = this.#sparePath()
     linkSync(this.#path, link)
     run()
     renameSync(link, this.#path)
-    rmSync(link, { force: true }) // a rename leaves both names of one file
+    rmSync(link, { force: true }) // a rename between two links of one file keeps both
   }
 
   #sparePath (): string {

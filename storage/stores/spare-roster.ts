@@ -1,15 +1,15 @@
 /**
- * The roster, where the database has no room for it. A node that does not know which stores have
- * its data takes itself for complete when it starts again. So a file beside the database has its
- * full size from the start (limits.spareDiskBytes) and is written in place, which works on a full
- * disk as well.
+ * Stores the roster when the database has no space for it. A node that does not know which stores
+ * have its data would consider itself complete after a restart. So a file beside the database is
+ * allocated in full from the start (limits.spareDiskBytes) and is overwritten in place, which also
+ * works on a full disk.
  *
  *   0, 0, ...                    the database has the roster
- *   checksum, length, roster     this file has it
- *   anything else                it could not be written whole, and is lost
+ *   checksum, length, roster     this file has the roster
+ *   anything else                a write was incomplete, and the roster is lost
  *
- * Some file systems want new room also for what is written in place. There the file is given up,
- * and written anew in the room that this leaves.
+ * Some file systems need new space even for a write in place. There the file is truncated, and
+ * written again in the space that this frees.
  */
 import { appendFileSync, closeSync, existsSync, fsyncSync, openSync, readFileSync, rmSync, statSync,
   writeFileSync, writeSync } from 'node:fs'
@@ -30,20 +30,20 @@ export class SpareRoster {
     this.#bytes = bytes
   }
 
-  /** The roster as it was written last: undefined while the database has it, '' for a lost one. */
+  /** The roster last written here: undefined while the database has it, and '' if it is lost. */
   get text (): string | undefined {
     return this.#text
   }
 
-  /** Takes the room, beside a new database. @throws where there is none */
+  /** Allocates the file beside a new database. @throws if there is no space */
   begin (): void {
     writeFileSync(privateFile(this.#path), new Uint8Array(this.#bytes), { flush: true })
   }
 
-  /** Reads what the last life of the node left. @throws StoreError */
+  /** Reads what the previous process left. @throws StoreError */
   load (): void {
     if (existsSync(this.#path)) this.#text = spareRosterIn(this.#read())
-    // The database came without it, as a copy may.
+    // The database came without this file, as a copy may.
     else if (!attempt(() => this.begin())) rmSync(this.#path, { force: true })
   }
 
@@ -59,7 +59,7 @@ export class SpareRoster {
     }
   }
 
-  /** @returns whether there was room for it */
+  /** @returns whether there was space for the roster */
   put (text: string): boolean {
     const bytes = Buffer.from(text)
     const head = Buffer.alloc(HEAD_BYTES)
@@ -73,8 +73,8 @@ export class SpareRoster {
   }
 
   /**
-   * The database has the roster.
-   * @returns false where this failed: what stands here counts, and gets the next one as well
+   * Records that the database has the roster.
+   * @returns false if that failed. This file then stays authoritative, and gets the next roster too
    */
   clear (): boolean {
     attempt(() => {

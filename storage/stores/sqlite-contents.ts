@@ -8,10 +8,10 @@ import type { Limits } from '../../engine/limits.js'
 import { bytesInBatch, type StoreBatch } from '../store.js'
 import { withIds, type BlockLists } from './blocks/block-lists.js'
 import { writeBlocks } from './blocks/block-table.js'
-import { wholePlaces, type CommitRow } from './commits/commit-row.js'
+import { intactDescriptors, type CommitRow } from './commits/commit-row.js'
 import type { LiveDeltas } from './commits/live-deltas.js'
 import type { SqliteFile, Transaction } from './sqlite-file.js'
-import { cursorChecksum, placeChecksum, snapshotChecksum } from './stored-blobs.js'
+import { cursorChecksum, snapshotRowChecksum, snapshotChecksum } from './stored-blobs.js'
 
 export interface FileContents extends Pick<SqliteFile, 'db' | 'sql'> {
   readonly live: LiveDeltas
@@ -19,36 +19,39 @@ export interface FileContents extends Pick<SqliteFile, 'db' | 'sql'> {
   readonly limits: Limits
 }
 
-/** Stands in the checksum of a row without a snapshot. */
+/** Takes the place of the data in the checksum of a row without a snapshot. */
 export const NO_SNAPSHOT = new Uint8Array()
 
-/** @param atomically runs the transaction that has the batch */
+/** @param atomically runs the transaction that writes the batch */
 export function writeBatch (
   contents: FileContents,
   batch: StoreBatch,
   atomically: Transaction = contents.sql.atomically
 ): void {
   try {
-    // Not all that is dead goes at once: SQLite reads every page of a row to delete it.
+    // Dead rows are deleted gradually, because SQLite reads every page of a row to delete it.
     write(contents, batch, bytesInBatch(batch) + contents.limits.maxCommitBytes, atomically)
   } catch (error) {
     if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
-    makeRoom(contents)
+    freeSpace(contents)
     write(contents, batch, Infinity, atomically)
   }
 }
 
-/** Rows are copied after a commit as a rule, and a full file may take none. */
-function makeRoom (contents: FileContents): void {
+/**
+ * Live deltas are normally copied out of wasteful rows after a commit, but a full file may accept
+ * no commit.
+ */
+function freeSpace (contents: FileContents): void {
   const wasteful = contents.live.mostlyDead(contents.limits)
   try {
-    if (wasteful.length > 0) copyRests(contents, wasteful)
+    if (wasteful.length > 0) copyLiveDeltas(contents, wasteful)
   } catch (error) {
     if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
   }
 }
 
-/** @param freeBytes as in writeBlocks, and as many of dead commits */
+/** @param freeBytes see writeBlocks. The same amount of dead commit rows is deleted */
 function write (
   contents: FileContents,
   batch: StoreBatch,
@@ -65,7 +68,7 @@ function write (
   const plan = lists.plan(batch)
   const folded = new Map<number, number>()
   const noteBlocks = atomically(() => {
-    // First: a store that is full has room only for as much as goes.
+    // Delete first: a full store has only the space that this frees.
     for (const id of dead) sql.dropCommit.run(id)
     for (const { shard } of batch.snapshots) sql.dropSnapshot.run(shard)
     const note = writeBlocks(contents, batch, plan, freeBytes)
@@ -94,8 +97,8 @@ function write (
 }
 
 /**
- * @param data as withIds makes them; null for a shard that has no snapshot, or was dropped
- * @returns its number, for LiveDeltas.folded
+ * @param data the result of withIds; null for a shard that has no snapshot, or was dropped
+ * @returns the snapshot's sequence number, for LiveDeltas.folded
  */
 export function putSnapshot (
   { sql, live }: FileContents,
@@ -105,31 +108,31 @@ export function putSnapshot (
   const folded = data === null ? live.nextDropOf(shard) : live.lastOf(shard) + 1
   if (folded === 0) return 0
   const checksum = snapshotChecksum(data ?? NO_SNAPSHOT, shard, folded)
-  sql.putSnapshot.run(shard, folded, checksum, placeChecksum(shard, folded, checksum), data)
+  sql.putSnapshot.run(shard, folded, checksum, snapshotRowChecksum(shard, folded, checksum), data)
   return folded
 }
 
 /** Deletes every dead delta and block, also from rows that are mostly live. */
 export function dropAllDead (contents: FileContents): void {
   const { live, limits } = contents
-  for (let ids; (ids = live.mostlyDead(limits, true)).length > 0;) copyRests(contents, ids)
+  for (let ids; (ids = live.mostlyDead(limits, true)).length > 0;) copyLiveDeltas(contents, ids)
   const nothing = { deltas: [], blocks: [], snapshots: [], cursors: [], drops: [] }
   write(contents, nothing, Infinity, contents.sql.atomically)
 }
 
-/** Copies what is live in these rows of commits into one, and deletes them. */
-export function copyRests ({ sql, live }: FileContents, ids: readonly number[]): void {
+/** Copies the live deltas of these commit rows into one new row, and deletes the old rows. */
+export function copyLiveDeltas ({ sql, live }: FileContents, ids: readonly number[]): void {
   const rows: CommitRow[] = []
   for (const id of ids) {
     const row = sql.readCommit.get(id - 1)
-    const isWhole = row?.id === id && isBytes(row.data) && wholePlaces(row.places) === row.places
+    const isWhole = row?.id === id && isBytes(row.data) && intactDescriptors(row.places) === row.places
     if (isWhole) rows.push(row)
     else live.damaged(id)
   }
   if (rows.length < ids.length) return
   const copy = live.copyOf(rows)
   sql.atomically(() => {
-    for (const id of ids) sql.dropCommit.run(id) // first: the file may be full
+    for (const id of ids) sql.dropCommit.run(id) // delete first, as the file may be full
     sql.putCommit.run(copy.id, copy.places, copy.data)
   })
   live.copied(ids, copy)

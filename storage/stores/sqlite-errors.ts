@@ -1,11 +1,11 @@
 /**
- * The errors of a SQLite store: advice for the person who has to fix them, and whether another
- * attempt can help.
+ * The errors of a SQLite store. They carry advice for the operator, and say whether a retry can
+ * help.
  */
 import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'
 
-/** The way out when a file cannot be trusted any more. */
+/** The advice for a file that cannot be trusted any more. */
 export const START_OVER =
   'Move the file and its -wal file aside, and start the node again. It then fetches its ' +
   'shards from the other replicas. With replicas 1, only a backup can restore them'
@@ -20,7 +20,9 @@ const NO_DIRECTORY =
   'its directory cannot be created. Check the permissions of the parent directory, or give ' +
   'the node another data directory'
 
-/** Advice on errors, by SQLite's result code, whole or primary, or that of the operating system. */
+/**
+ * Advice by error code: SQLite's extended or primary result code, or that of the operating system.
+ */
 const ADVICE: { readonly [code: string]: string } = {
   SQLITE_BUSY:
     'another process has it open, and a store can belong to only one node. Stop the other ' +
@@ -49,12 +51,12 @@ const ADVICE: { readonly [code: string]: string } = {
   EROFS: NO_DIRECTORY,
   ENOSPC: 'there is no space left for its directory. Free or add space'
 }
-/** Failures that pass by themselves, or once there is space; others need a decision. */
-const PASSING = new Set(['SQLITE_BUSY', 'SQLITE_FULL', 'SQLITE_IOERR', 'ENOSPC'])
+/** Failures that end by themselves, or once there is space. All others need an operator. */
+const TRANSIENT = new Set(['SQLITE_BUSY', 'SQLITE_FULL', 'SQLITE_IOERR', 'ENOSPC'])
 
 /**
- * A StoreError that names the operation, the file and the way out. A cause that is a StoreError
- * already stays as it is.
+ * Creates a StoreError that names the operation, the file and the remedy. A cause that is already a
+ * StoreError is returned unchanged.
  */
 export function storeError (doing: string, path: string, cause: unknown): StoreError {
   if (cause instanceof StoreError) return cause
@@ -67,18 +69,20 @@ export function storeError (doing: string, path: string, cause: unknown): StoreE
 }
 
 /**
- * As storeError, for a store that is being opened, its settings and shards being read back
- * included: nothing was changed, and to try again helps only against what passes.
+ * Like storeError, for opening a store and reading its settings and shards. Nothing was changed,
+ * and only transient failures are retryable.
  */
 export function openingError (doing: string, path: string, cause: unknown): StoreError {
   const { message } = storeError(doing, path, cause)
   return new StoreError(message, cause instanceof StoreError ? cause.cause : cause, {
     changed: 'no',
-    retryable: PASSING.has(codeOf(cause))
+    retryable: TRANSIENT.has(codeOf(cause))
   })
 }
 
-/** The code of a cause: unlike the class of an error, it crosses the store thread. */
+/**
+ * Identifies the error by the code of its cause, which unlike a class survives the store thread.
+ */
 const SCHEMA_1 = 'MILLPOND_SCHEMA_1'
 
 /** Only a node migrates a store of the first release (schema-1/migrate.ts). */
@@ -102,8 +106,8 @@ export function closedError (doing: string, path: string): StoreError {
 }
 
 /**
- * The code by which an error is advised on. Of SQLite's it is without details, such as those of
- * SQLITE_IOERR_WRITE, unless there is advice on these.
+ * The key into ADVICE. An extended code such as SQLITE_IOERR_WRITE is reduced to its primary code,
+ * unless it has advice of its own.
  */
 function codeOf (cause: unknown): string {
   const code = errorCodeOf(cause)

@@ -17,7 +17,7 @@ import { openingError, schema1Error } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
-import { blockChecksum, cursorChecksum, placeChecksum, settingChecksum,
+import { blockChecksum, cursorChecksum, snapshotRowChecksum, settingChecksum,
   type BlobRow } from './stored-blobs.js'
 
 const FILE_HEAD_BYTES = 100
@@ -30,14 +30,14 @@ export interface SqliteFile {
 }
 
 /**
- * @param isCutShort whether the file may have fewer pages than its head says: only to copy it
- * @throws StoreError; nothing was changed then
+ * @param isCutShort allows fewer pages than the file's header says. Use it only to copy the file
+ * @throws StoreError. Nothing was changed then
  */
 export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false): SqliteFile {
   const path = resolve(options.path)
   let db: SqlConnection | undefined
   try {
-    sqliteDriver() // without one, no file is left behind
+    sqliteDriver() // fail before any file is created if there is no driver
     makePrivateFolder(dirname(path))
     assertNoLink(path)
     if (isLogAlone(path)) {
@@ -66,7 +66,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   }
 }
 
-/** A bare connection to a file that exists, for tools/tool-file.ts. */
+/** Opens a bare connection to an existing file, for the store tools and the migration. */
 export function connectTo (path: string): SqliteFile['db'] {
   assertNoOtherWriter(path)
   return connectWith(path, { mustExist: true })
@@ -81,13 +81,13 @@ function connectWith (path: string, options: SqlOpening): SqlConnection {
   return db
 }
 
-/** Fails as SQLite does where the lock still holds. */
+/** Fails with the same error as SQLite would if the other process still held its lock. */
 function assertNoOtherWriter (path: string): void {
   const pid = otherWriterOf(path)
   if (pid !== undefined) throw sqliteError(`process ${pid}`, 'SQLITE_BUSY')
 }
 
-/** SQLite keeps the log beside the target of a link, where no check of the log would look. */
+/** SQLite keeps the log beside the target of a link, where our checks of the log would miss it. */
 export function assertNoLink (path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return
   throw new StoreError(
@@ -100,12 +100,17 @@ export function bytesOfLog (path: string): number {
   return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0
 }
 
-/** SQLite would remove such a log, and only an operator knows whether it is still wanted. */
+/**
+ * Whether the log exists without its database. SQLite would remove such a log, and only an operator
+ * knows whether it is still wanted.
+ */
 export function isLogAlone (path: string): boolean {
   return bytesOfLog(path) > 0 && !existsSync(path)
 }
 
-/** The spare roster is made after the head of the file, so a new store is not mistaken for this. */
+/**
+ * The spare roster is created after the file's header, so a new store does not count as emptied.
+ */
 function isEmptied (path: string): boolean {
   const bytes = statSync(path, { throwIfNoEntry: false })?.size ?? Infinity
   return bytes < FILE_HEAD_BYTES && existsSync(`${path}-roster`)
@@ -117,16 +122,16 @@ function padIfEmptied (path: string): void {
   if (bytes < FILE_HEAD_BYTES && bytesOfLog(path) > 0) truncateSync(path, FILE_HEAD_BYTES)
 }
 
-/** The size that the file has once its log is moved into it. */
+/** The size that the file will have once its log is checkpointed. */
 export function bytesOfPages (db: SqliteFile['db']): number {
-  const figure = (name: string): number => Number(db.pragma(name, { simple: true }))
-  return figure('page_count') * figure('page_size')
+  const pragma = (name: string): number => Number(db.pragma(name, { simple: true }))
+  return pragma('page_count') * pragma('page_size')
 }
 
 /**
- * A setting in the file of a store that nobody has open.
- * @returns undefined where there is none, or the file is damaged or another program's
- * @throws StoreError when another process has it open, a backup perhaps, or it is a link
+ * Reads a setting from the file of a store that is not open.
+ * @returns undefined if it is not set, or the file is damaged or belongs to another program
+ * @throws StoreError if the path is a link, or another process, such as a backup, has the file open
  */
 export function settingIn (path: string, name: string): string | undefined {
   assertNoLink(path)
@@ -135,7 +140,7 @@ export function settingIn (path: string, name: string): string | undefined {
     assertNoOtherWriter(path)
     padIfEmptied(path)
     db = connectWith(path, { mustExist: true })
-    db.pragma('locking_mode = EXCLUSIVE') // as the store that may have it open
+    db.pragma('locking_mode = EXCLUSIVE') // the same mode as a store that may have it open
     if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) return undefined
     return db.prepare<[string], { value: string }>(SQL.getMeta).get(name)?.value
   } catch (cause) {
@@ -157,12 +162,12 @@ function prepareFile (
   // Exclusive before the first access: SQLite then needs no shared memory file, and the lock is
   // taken with that access.
   db.pragma('locking_mode = EXCLUSIVE')
-  db.pragma(`page_size = ${pageBytesOf(options)}`) // a file that has pages keeps their size
-  // Before anything that changes the file: that of another program stays as it is.
+  db.pragma(`page_size = ${pageBytesOf(options)}`) // an existing file keeps its page size
+  // Check before anything changes the file, so that another program's file stays untouched.
   const isNew = db.transaction(() => assertOurs(db, path)).exclusive()
   db.pragma('journal_mode = WAL')
   db.pragma(`synchronous = ${options.durability === 'sync' ? 'FULL' : 'NORMAL'}`)
-  // Only where the checkpoints of SqliteStore cannot keep up.
+  // This only takes effect if the checkpoints of SqliteStore cannot keep up.
   db.pragma(`wal_autocheckpoint = ${limits.maxWalPages * 8}`)
   db.pragma(`cache_size = ${-Math.ceil(limits.maxStoreCacheBytes / 1024)}`)
   db.pragma(`journal_size_limit = ${limits.maxIdleWalBytes}`)
@@ -174,7 +179,7 @@ function prepareFile (
     spare.load()
     return
   }
-  spare.begin() // before there are tables: no store is without it
+  spare.begin() // before the tables, so that no store lacks it
   db.transaction(() => {
     db.exec(SCHEMA)
     if (wasEmptied) {
@@ -185,7 +190,10 @@ function prepareFile (
   }).exclusive()
 }
 
-/** @returns whether the file is new. @throws StoreError when it is not of this program's version */
+/**
+ * @returns whether the file is new
+ * @throws StoreError if it belongs to another program, or has an unsupported schema version
+ */
 function assertOurs (db: SqlConnection, path: string): boolean {
   const applicationId = db.pragma('application_id', { simple: true })
   const version = Number(db.pragma('user_version', { simple: true }))
@@ -207,13 +215,16 @@ function assertOurs (db: SqlConnection, path: string): boolean {
   return false
 }
 
-/** For statements that tell the rows of a shard from those that only have its number. */
+/**
+ * Registers SQL functions that verify checksums, to tell a shard's rows from corrupt rows with its
+ * number.
+ */
 function addChecks (db: SqlConnection): void {
   db.function(
     'is_placed',
     { deterministic: true },
     (shard: number, folded: number, checksum: number, place: number) =>
-      Number(place === placeChecksum(shard, folded, checksum))
+      Number(place === snapshotRowChecksum(shard, folded, checksum))
   )
   db.function(
     'is_block',
@@ -229,8 +240,8 @@ function addChecks (db: SqlConnection): void {
   )
 }
 
-/** Up to which delta a shard is folded, and whether it has no snapshot. */
-export interface FoldedRow {
+/** The sequence number up to which a shard is compacted. `isGone` is 1 if it has no snapshot. */
+export interface SnapshotSeqRow {
   readonly shard: number
   readonly folded: number
   readonly checksum: number
@@ -247,7 +258,7 @@ export type Transaction = <T>(work: () => T) => T
 
 /** The statements of sqlite-statements.ts, with the types of their parameters and rows. */
 export interface Statements {
-  /** One transaction. The driver would make four functions for each. */
+  /** Runs one transaction. It is shared, because the driver creates four functions per wrapper. */
   readonly atomically: Transaction
   readonly getMeta: SqlStatement<[string], { value: string, checksum: number }>
   readonly allMeta: SqlStatement<[], { name: string, value: string, checksum: number }>
@@ -265,7 +276,7 @@ export interface Statements {
   readonly keepBlock: SqlStatement<[number]>
   readonly cursorIds: SqlStatement<[], { shard: number, consumerGroup: string }>
   readonly hasCursor: SqlStatement<[number, string], number>
-  readonly folded: SqlStatement<[number], FoldedRow>
+  readonly folded: SqlStatement<[number], SnapshotSeqRow>
   readonly places: SqlStatement<[], Pick<CommitRow, 'id' | 'places'>>
   readonly readCommit: SqlStatement<[number], CommitRow>
   readonly shardsOfCursors: SqlStatement<[], number>

@@ -1,12 +1,12 @@
-/** The options of a SQLite store, and the checks on them. */
+/** The options of a SQLite store, and their validation. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { assertBounds } from '../../engine/checks/bounds.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
 
-/** Runs a piece of work when the event loop has time for it, and then resolves. */
-export type Pacer = (piece: () => void) => Promise<void>
+/** Runs a chunk of work when the event loop has time for it, and then resolves. */
+export type Pacer = (chunk: () => void) => Promise<void>
 
 export interface SqliteStoreOptions {
   /**
@@ -43,17 +43,17 @@ export interface SqliteStoreOptions {
   readonly pace?: Pacer
 }
 
-export async function inLaterTurn (piece: () => void): Promise<void> {
+export async function runSoon (chunk: () => void): Promise<void> {
   await sleep(1)
-  piece()
+  chunk()
 }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'durability',
+const KNOWN_OPTIONS: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'durability',
   'maxFileBytes', 'shards', 'limits', 'pace'])
 
-/** @throws TypeError naming the option that cannot be */
+/** @throws TypeError that names the invalid option */
 export function checkSqliteOptions (options: SqliteStoreOptions): void {
-  assertKnown(options, KNOWN, 'openSqliteStore')
+  assertKnown(options, KNOWN_OPTIONS, 'openSqliteStore')
   const { path, durability = 'sync', maxFileBytes = Infinity, shards = 1, limits, pace } = options
   const parts: Array<[name: string, value: unknown, isRight: boolean, must: string]> = [
     ['path', path, typeof path === 'string' && path !== '', 'the path of a file'],
@@ -72,16 +72,16 @@ export function checkSqliteOptions (options: SqliteStoreOptions): void {
     'maxStoreCacheBytes'])
 }
 
-/** The block of a small shard is less than a page, and its fold writes whole ones. */
+/** The block of a small shard is smaller than a page, but its compaction writes whole pages. */
 export function pageBytesOf ({ shards = 1 }: SqliteStoreOptions): number {
   return shards < 1024 ? 4096 : 2048
 }
 
 /**
- * The options of a store on a thread that has no turns to keep short. Upkeep follows its commit at
- * once. Checkpoints are rarer and longer, which saves bytes and CPU.
+ * Adapts the options for the store thread, where blocking does no harm. Maintenance follows its
+ * commit at once. Checkpoints are rarer and longer, which saves disk writes and CPU.
  */
-export function asOnThread (options: Omit<SqliteStoreOptions, 'pace'>): SqliteStoreOptions {
+export function optionsForThread (options: Omit<SqliteStoreOptions, 'pace'>): SqliteStoreOptions {
   const limits = { ...options.limits, maxWalPages: options.limits.maxWalPages * 4 }
-  return { ...options, limits, pace: async piece => piece() }
+  return { ...options, limits, pace: async chunk => chunk() }
 }

@@ -12,13 +12,16 @@
  * (reading/quarantine.ts). Blocks stay compressed there.
  */
 
-/** Raised with every change of the tables, or of the form of their blobs. */
+/** Increase this with every change of the tables, or of the format of their blobs. */
 export const SCHEMA_VERSION = 11
 
-/** Tells our files from other programs' SQLite files ('mill' in ASCII). */
+/** Distinguishes our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c
 
-/** A table that is out of order is made anew (row-order.ts). */
+/**
+ * The column definitions are separate, because a table that is out of order is recreated
+ * (row-order.ts).
+ */
 export const COMMITS = '(id INTEGER PRIMARY KEY, places BLOB NOT NULL, data BLOB NOT NULL) STRICT'
 export const SNAPSHOTS = `(
     shard INTEGER PRIMARY KEY, folded INTEGER NOT NULL, checksum INTEGER NOT NULL,
@@ -35,15 +38,16 @@ export const CURSORS = `(
     PRIMARY KEY (shard, consumer_group)
   ) STRICT, WITHOUT ROWID`
 
-/** A note that is lost or damaged only costs time. */
+/** Notes are only hints: a lost or damaged one only costs time. */
 const NOTES = `CREATE TABLE notes (
     id INTEGER PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL
   ) STRICT`
 
 /**
- * By version, the statements that make a file one of the next version (SPEC S23). The release with
- * schema 10 leaves a file at version 9 until its first commit. For version 1, see schema-1/.
- * Version 11 has the same tables, but snapshots that the release before would take for damaged.
+ * For each version, the statements that upgrade a file to the next one (SPEC S23). The release with
+ * schema 10 leaves a file at version 9 until its first commit. For version 1, see
+ * schema-1/migrate.ts. Version 11 has the same tables, but snapshots that the previous release
+ * would take for damaged.
  */
 export const MIGRATIONS: ReadonlyMap<number, string> = new Map([[9, NOTES], [10, '']])
 

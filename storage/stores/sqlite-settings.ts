@@ -9,12 +9,12 @@ export class SqliteSettings {
   readonly #file: SqliteFile
   readonly #isSynced: boolean
   readonly #atomically: Transaction
-  /** All were found intact. */
+  /** Whether all settings were verified. */
   #areIntact = false
 
   /**
    * @param isSynced whether each commit of the file gets an fsync
-   * @param atomically runs the transaction that has a setting
+   * @param atomically runs the transaction that writes a setting
    */
   constructor (file: SqliteFile, isSynced: boolean, atomically: Transaction) {
     this.#atomically = atomically
@@ -22,14 +22,16 @@ export class SqliteSettings {
     this.#isSynced = isSynced
   }
 
-  /** @throws StoreError when any of them is damaged */
+  /** @throws StoreError if any setting is damaged */
   get (name: string): string | undefined {
     this.#assertIntact()
     const { spare, sql } = this.#file
     return (name === ROSTER ? spare.text : undefined) ?? sql.getMeta.get(name)?.value
   }
 
-  /** Looks at all, once: where the name of one has rotted, that and others would pass for unset. */
+  /**
+   * Verifies all settings once. If one name is corrupt, that setting and others would seem unset.
+   */
   #assertIntact (): void {
     if (this.#areIntact) return
     let last = ''
@@ -52,7 +54,7 @@ export class SqliteSettings {
 
   #setRoster (text: string): void {
     const { spare } = this.#file
-    // An older one that stands there would count, were the process killed in between.
+    // An older roster in the spare file would win if the process were killed in between.
     const isSpared = spare.text !== undefined && spare.put(text)
     try {
       this.#write(ROSTER, text)
@@ -70,8 +72,8 @@ export class SqliteSettings {
 
   #write (name: string, value: string): void {
     const { db, sql } = this.#file
-    // All later commits rely on the settings, and after a power cut a node must know which stores
-    // to wait for: the roster is as good as the fsync. So each gets one, whatever the durability.
+    // All later commits rely on the settings, and after a power cut a node must know from its
+    // roster which stores to wait for. So each setting gets an fsync, whatever the durability.
     if (!this.#isSynced) db.pragma('synchronous = FULL')
     try {
       this.#atomically(() => sql.setMeta.run(name, value, settingChecksum(name, value)))

@@ -1,12 +1,9 @@
-/**
- * Every statement of the SQLite store, as text that both drivers take (drivers/connection.ts).
- * The tables are in sqlite-schema.ts.
- */
+/** The statements of the SQLite store, as text that both drivers accept. */
 import { BLOCK_COLUMNS, COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
 
 /**
- * Rows that are read before other work may have a turn. Each lies on a page of the file of its own.
- * Where the system had not cached the file, 256 of them took 570 ms.
+ * Rows that are read before yielding to other work. Each lies on a page of its own, and 256 of them
+ * take 570 ms if the system has not cached the file.
  */
 export const ROWS_PER_STEP = 8
 
@@ -18,7 +15,7 @@ export const SQL = {
 
   commitIds: 'SELECT id FROM commits',
   hasCommit: 'SELECT 1 FROM commits WHERE id = ?',
-  commitsAnew: `
+  rewriteCommits: `
     CREATE TABLE anew ${COMMITS};
     INSERT INTO anew (places, data)
       SELECT places, data FROM commits WHERE TYPEOF(places) = 'blob' AND TYPEOF(data) = 'blob';
@@ -27,11 +24,11 @@ export const SQL = {
         WHERE TYPEOF(places) != 'blob' OR TYPEOF(data) != 'blob';
     DROP TABLE commits;
     ALTER TABLE anew RENAME TO commits`,
-  // A number that is not that of the row is none.
+  // A shard number that fails the row's checksum is returned as -1.
   snapshotIds:
     'SELECT IIF(is_placed(shard, folded, checksum, row_checksum), shard, -1) FROM snapshots',
   hasSnapshot: 'SELECT 1 FROM snapshots WHERE shard = ?',
-  snapshotsAnew: `
+  rewriteSnapshots: `
     CREATE TABLE anew ${SNAPSHOTS};
     INSERT OR IGNORE INTO anew SELECT shard, folded, checksum, row_checksum, data FROM snapshots
       WHERE is_placed(shard, folded, checksum, row_checksum) AND TYPEOF(data) IN ('blob', 'null');
@@ -47,7 +44,7 @@ export const SQL = {
 
   blockIds: 'SELECT id FROM blocks',
   blockBytes: 'SELECT IFNULL(LENGTH(data), 0) FROM blocks WHERE id = ?',
-  blocksAnew: `
+  rewriteBlocks: `
     CREATE TABLE anew ${BLOCK_COLUMNS};
     INSERT OR IGNORE INTO anew SELECT id, shard, checksum, data FROM blocks
       WHERE is_block(id, shard, data, checksum);
@@ -59,7 +56,7 @@ export const SQL = {
 
   cursorIds: 'SELECT shard, consumer_group AS consumerGroup FROM cursors',
   hasCursor: 'SELECT 1 FROM cursors WHERE shard = ? AND consumer_group = ?',
-  cursorsAnew: `
+  rewriteCursors: `
     CREATE TABLE anew ${CURSORS};
     INSERT OR IGNORE INTO anew SELECT shard, consumer_group, data, checksum FROM cursors
       WHERE is_cursor(shard, consumer_group, data, checksum);
@@ -69,15 +66,15 @@ export const SQL = {
     DROP TABLE cursors;
     ALTER TABLE anew RENAME TO cursors`,
 
-  // Without AS a column is named as in the stored schema, where one bit changes a letter's case.
+  // Without AS, a column is named as in the stored schema, where a flipped bit can change its case.
   folded: `
     SELECT shard AS shard, folded AS folded, checksum AS checksum, data IS NULL AS isGone
       FROM snapshots
       WHERE shard > ? AND is_placed(shard, folded, checksum, row_checksum)
       ORDER BY shard LIMIT ${ROWS_PER_STEP}`,
   countSnapshots: 'SELECT COUNT(*) FROM snapshots',
-  // Many rows as two values: the driver takes 5 µs for a row with a blob (cold/read-rows.ts).
-  // The reader checks their order, and the checksums show that both values have the same.
+  // Returns many rows as two values, because the driver takes 5 µs for each row with a blob. The
+  // reader checks the order, and the checksums show that both values have the same order.
   someSnapshots: `
     SELECT GROUP_CONCAT(shard || ',' || folded || ',' || checksum || ',' || IFNULL(bytes, 0)),
         UNHEX(GROUP_CONCAT(HEX(IIF(bytes <= :mostBytes, data, NULL)), ''))
@@ -115,7 +112,7 @@ export const SQL = {
   keepSnapshot: `
     INSERT INTO quarantine (kind, shard, data, checksum)
       SELECT 'snapshot', shard, data, checksum FROM snapshots WHERE shard = ?`,
-  // These two are of blocks whose snapshots have no row.
+  // These two statements handle blocks whose snapshot has no row.
   orphans: 'SELECT DISTINCT shard FROM blocks WHERE shard NOT IN (SELECT shard FROM snapshots)',
   keepOrphans: `
     INSERT INTO quarantine (kind, shard)

@@ -6,7 +6,7 @@
  *            survives the power failure and pays one fsync per commit.
  *            Commits that the log has lost are damage (commit-count.ts).
  *   shards   reading/read-shards.ts, which also sets damage aside. Before that, a file with a
- *            malformed page is made anew (reading/rebuild.ts).
+ *            malformed page is made again (reading/rebuild.ts).
  *   locking  exclusive from open to close; the operating system releases it when the process dies.
  *
  * Free pages are reused by later commits. Only `erase` gives them back to the file system.
@@ -18,16 +18,16 @@ import { bytesOfPages, isLogAlone, type SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
 import { extendTrail, removeTrail } from './files/page-trail.js'
-import { SameFile } from './same-file.js'
+import { OpenFileGuard } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
-import { checkSqliteOptions, inLaterTurn, type SqliteStoreOptions } from './sqlite-options.js'
+import { checkSqliteOptions, runSoon, type SqliteStoreOptions } from './sqlite-options.js'
 import { readBlockRow } from './blocks/block-table.js'
 import { COMMIT_COUNT, countingCommits, missingCommits } from './commit-count.js'
 import { markDamaged, readQuarantine } from './reading/quarantine.js'
-import { openSoundFile, isCheckedAtOpen, isCorruption, isSound, rebuilt,
+import { openCheckedFile, isCheckedAtOpen, isCorruption, isSound, rebuilt,
   removeReplacedFiles } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
-import { copyRests, dropAllDead, writeBatch, type FileContents } from './sqlite-contents.js'
+import { copyLiveDeltas, dropAllDead, writeBatch, type FileContents } from './sqlite-contents.js'
 import { ANY_SHARD, type QuarantinePage, type Store, type StoreBatch,
   type StoredShard } from '../store.js'
 import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
@@ -41,7 +41,7 @@ import { migrate } from './reading/migrations.js'
  */
 export function openSqliteStore (options: SqliteStoreOptions): Store {
   checkSqliteOptions(options)
-  const file = openSoundFile(options)
+  const file = openCheckedFile(options)
   try {
     markMissingCommits(file)
     return new SqliteStore(file, options)
@@ -51,7 +51,7 @@ export function openSqliteStore (options: SqliteStoreOptions): Store {
   }
 }
 
-/** The mark is counted as well, so the same loss is found only once. */
+/** Marking the damage counts as a commit, so the same loss is reported only once. */
 function markMissingCommits ({ path, sql }: SqliteFile): void {
   try {
     if (missingCommits(path, sql.getMeta.get(COMMIT_COUNT)) === 0) return
@@ -61,7 +61,7 @@ function markMissingCommits ({ path, sql }: SqliteFile): void {
   }
 }
 
-/** An open file, and the parts that belong to it. A rebuild makes all of them anew. */
+/** An open file and the objects that depend on it. A rebuild recreates all of them. */
 function partsOf (file: SqliteFile, options: SqliteStoreOptions) {
   const [{ sql, path }, { durability }] = [file, options]
   const atomically = durability === 'sync' ? countingCommits(path, sql) : sql.atomically
@@ -74,9 +74,9 @@ function partsOf (file: SqliteFile, options: SqliteStoreOptions) {
 }
 
 function filesOf ({ db, path }: SqliteFile, { limits }: SqliteStoreOptions) {
-  // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
-  return [new SameFile(path, () => bytesOfPages(db)),
-    new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
+  // After a damaged log, the file may have surplus pages, which a checkpoint truncates.
+  return [new OpenFileGuard(path, () => bytesOfPages(db)),
+    new OpenFileGuard(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
 }
 
 class SqliteStore implements Store {
@@ -87,7 +87,7 @@ class SqliteStore implements Store {
   #parts: ReturnType<typeof partsOf>
   #known: FileContents | undefined
   #isMigrated = false
-  /** Pages written since the last checkpoint, about. */
+  /** An estimate of the pages written since the last checkpoint. */
   #walPages = 0
 
   constructor (file: SqliteFile, options: SqliteStoreOptions) {
@@ -114,9 +114,9 @@ class SqliteStore implements Store {
     return this.#parts.file.db
   }
 
-  /** Makes the file anew where a page is malformed. */
+  /** Rebuilds the file if a page is malformed. */
   #checkPages (): void {
-    this.#db.pragma('shrink_memory') // or pages that were cached would vouch for the disk
+    this.#db.pragma('shrink_memory') // otherwise cached pages would hide damage on disk
     if (isSound(this.#file)) return
     this.#assertThere('mend')
     const { db, sql } =
@@ -148,7 +148,7 @@ class SqliteStore implements Store {
       }
       this.cold.isSuspect = false
     } finally {
-      steps.return() // or a reader that gives up would leave a table open
+      steps.return() // otherwise an abandoned iteration would leave a table open
     }
   }
 
@@ -171,20 +171,20 @@ class SqliteStore implements Store {
     return this.#guard('read', () => readQuarantine(this.#file.sql, after, this.#limits))
   }
 
-  // The driver is synchronous, and that also keeps commits in the order of the calls. Async, so
-  // that an error rejects.
+  // The driver is synchronous, which also keeps commits in call order. The method is async so that
+  // an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
     this.cold.search(false)
     this.#change(() =>
-      this.cold.keepingStrays(
+      this.cold.quarantiningLateDeltas(
         batch,
         () => writeBatch(this.#contents, batch, this.#parts.atomically)
       )
     )
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
-    if (wasteful.length > 0) await this.#upkeep(() => copyRests(this.#contents, wasteful))
-    if (this.#walPages >= this.#limits.maxWalPages) await this.#upkeep(() => this.#checkpoint())
+    if (wasteful.length > 0) await this.#maintenance(() => copyLiveDeltas(this.#contents, wasteful))
+    if (this.#walPages >= this.#limits.maxWalPages) await this.#maintenance(() => this.#checkpoint())
   }
 
   /** VACUUM is the only way to clear the free space within pages too. */
@@ -205,13 +205,13 @@ class SqliteStore implements Store {
     })
   }
 
-  async #upkeep (piece: () => void): Promise<void> {
+  async #maintenance (task: () => void): Promise<void> {
     try {
-      await (this.#options.pace ?? inLaterTurn)(() => {
-        if (this.#db.open) this.#write('write to', piece)
+      await (this.#options.pace ?? runSoon)(() => {
+        if (this.#db.open) this.#write('write to', task)
       })
     } catch {
-      // The commit itself is stored. The rest is as it was, and a later commit comes back to it.
+      // The commit itself is stored. Nothing else has changed, and a later commit tries again.
     }
   }
 
@@ -221,7 +221,7 @@ class SqliteStore implements Store {
     extendTrail(this.#path, this.#db.pragma('wal_checkpoint(PASSIVE)'), this.#limits)
   }
 
-  /** A write of something that an earlier release may not read. */
+  /** Runs a write that an earlier release may be unable to read, and migrates the file first. */
   #change (run: () => void): void {
     this.#write('write to', () => {
       if (!this.#isMigrated) migrate(this.#file)
@@ -230,7 +230,10 @@ class SqliteStore implements Store {
     })
   }
 
-  /** A write would fill a cut with zeros. The look behind it notes how far the files have grown. */
+  /**
+   * Checks the files before the write, which would fill a truncated file with zeros. The check
+   * after it records how far the files have grown.
+   */
   #write (doing: string, run: () => void): void {
     this.#guard(doing, () => {
       this.#assertThere(doing)
@@ -239,7 +242,7 @@ class SqliteStore implements Store {
     })
   }
 
-  /** @throws StoreError when what was written cannot be found at the path any more */
+  /** @throws StoreError if the written data can no longer be found at the path */
   #assertThere (doing: string): void {
     if (this.#parts.files.some(file => file.look() !== 'whole')) throw this.#lostError(doing)
   }
@@ -260,8 +263,8 @@ class SqliteStore implements Store {
       const [file, log] = this.#parts.files
       const [ofFile, ofLog] = [file.look(), log.look()]
       const lacksPages = ofFile === 'cut' || isLogAlone(this.#path)
-      // The driver closes with a checkpoint, and removes the log. A cut log would give the file
-      // half a commit. A whole one may have the pages that were cut off the file.
+      // On close, the driver checkpoints and removes the log. A truncated log would put half a
+      // commit into the file. An intact log may have the pages that a truncated file has lost.
       if (ofLog === 'cut') log.withdraw()
       else if (lacksPages && ofLog === 'whole') log.keepDuring(() => this.#db.close())
       if (lacksPages || ofLog === 'cut') throw this.#lostError('close')
@@ -273,7 +276,7 @@ class SqliteStore implements Store {
     }
   }
 
-  /** Settings and shards are read while a node opens. */
+  /** Guards reads of settings and shards, which happen while a node opens. */
   #opening<T> (doing: string, run: () => T): T {
     return this.#guard(doing, run, openingError)
   }

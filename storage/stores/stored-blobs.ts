@@ -1,10 +1,10 @@
 /**
- * Checksums of the blobs on a disk, and which blobs can still be used when some fail. Pure: rows
- * in, verdict out.
+ * The checksums of stored blobs, and which blobs of a shard can still be used if some are damaged.
+ * All functions are pure.
  *
- * A checksum covers the bytes and where they belong (shard, number in the tail, consumer group), so
- * a row whose key rotted, or whose bytes were swapped with another row's, fails like one whose
- * bytes changed.
+ * A checksum covers the bytes and their position (shard, sequence number, consumer group). So a row
+ * whose key is corrupt, or whose bytes were swapped with another row's, fails like one whose bytes
+ * have changed.
  */
 
 import { checksum32 } from '../../engine/base/hash.js'
@@ -21,10 +21,10 @@ export interface DeltaRow extends BlobRow {
 
 export interface ShardRows {
   readonly shard: number
-  /** The number of the snapshot, or of the drop of the shard. Default: 0. */
+  /** The sequence number of the shard's snapshot or drop. Default: 0. */
   readonly folded?: number
   readonly snapshot: BlobRow | undefined
-  /** Of the snapshot; undefined for one that is missing or damaged. */
+  /** The blocks of the snapshot. A missing or damaged one is undefined. */
   readonly blocks: ReadonlyArray<Uint8Array | undefined>
   /** In ascending order of `seq`. */
   readonly deltas: readonly DeltaRow[]
@@ -35,7 +35,7 @@ export interface Inspection {
   readonly stored: StoredShard
   /** The snapshot or one of its blocks is damaged; all deltas are lost with it. */
   readonly snapshotLost: boolean
-  /** Deltas that are intact and have nothing missing before them; those behind are lost. */
+  /** How many deltas are intact and have no gap before them. The later ones are lost. */
   readonly deltasKept: number
   /** Consumer groups whose cursors are damaged. */
   readonly consumerGroupsLost: readonly string[]
@@ -43,17 +43,17 @@ export interface Inspection {
 
 const utf8 = new TextEncoder()
 
-/** `seq` is the number of a delta. */
+/** @param seq the sequence number of a delta */
 export function blobChecksum (bytes: Uint8Array, shard: number, seq: number): number {
   return (checksum32(bytes) ^ Math.imul(shard + 1, 0x9e3779b1) ^ Math.imul(seq, 0x85ebca6b)) >>> 0
 }
 
-/** @param folded its number */
+/** @param folded the sequence number of the snapshot */
 export function snapshotChecksum (bytes: Uint8Array, shard: number, folded: number): number {
   return blobChecksum(bytes, shard, -2 - folded)
 }
 
-/** @param id of its row */
+/** @param id the id of the block's row */
 export function blockChecksum (bytes: Uint8Array, shard: number, id: number): number {
   return blobChecksum(bytes, -2 - shard, id)
 }
@@ -67,11 +67,11 @@ export function settingChecksum (name: string, value: string): number {
 }
 
 /**
- * Covers the row of a snapshot without its data: which deltas of which shard nobody needs any more
- * is decided before a snapshot is read.
- * @param checksum that of the snapshot
+ * Covers the row of a snapshot without its data, because the store decides which deltas are dead
+ * before it reads any snapshot.
+ * @param checksum the checksum of the snapshot
  */
-export function placeChecksum (shard: number, folded: number, checksum: number): number {
+export function snapshotRowChecksum (shard: number, folded: number, checksum: number): number {
   return checksumOf(shard, folded, checksum)
 }
 
@@ -80,24 +80,24 @@ function checksumOf (...values: readonly unknown[]): number {
 }
 
 /**
- * The blobs of a shard's rows that may be handed out: a prefix of snapshot and deltas, and every
- * intact cursor.
+ * Selects the usable blobs of a shard: the intact prefix of snapshot and deltas, and every intact
+ * cursor.
  */
 export function inspectShard (
   { shard, folded = 0, snapshot, blocks, deltas, cursors }: ShardRows
 ): Inspection {
   const intactBlocks = blocks.filter(block => block !== undefined)
-  const isRotten = snapshot !== undefined &&
+  const isCorrupt = snapshot !== undefined &&
     snapshot.checksum !== snapshotChecksum(snapshot.data, shard, folded)
-  let damaged = (isRotten ? 1 : 0) + blocks.length - intactBlocks.length
+  let damaged = (isCorrupt ? 1 : 0) + blocks.length - intactBlocks.length
   const snapshotLost = damaged > 0
 
   const intact: Uint8Array[] = []
   let whole = !snapshotLost
   for (const { seq, data, checksum } of deltas) {
     const matches = checksum === blobChecksum(data, shard, seq)
-    // A missing number counts as one damaged blob; behind a hole there is nothing more to be said
-    // about the numbers.
+    // A missing sequence number counts as one damaged blob. After the first gap, the numbers are no
+    // longer checked.
     if (!matches || (whole && seq !== folded + intact.length + 1)) {
       damaged++
       whole = false
@@ -126,7 +126,7 @@ export function inspectShard (
   }
 }
 
-/** The driver returns Buffers, whose `slice` shares memory where that of a Uint8Array copies. */
+/** The driver returns Buffers, whose `slice` shares memory, while that of a Uint8Array copies. */
 export function plainBytes (data: Uint8Array): Uint8Array {
   return new Uint8Array(data.buffer, data.byteOffset, data.byteLength)
 }

@@ -1,12 +1,12 @@
-/** How much a commit adds to the write-ahead log of SQLite: then comes the next checkpoint. */
+/** Estimates how much a commit adds to SQLite's write-ahead log, to time the next checkpoint. */
 import { bytesInBatch, type StoreBatch } from '../store.js'
 
-/** The unit of limits.maxWalPages, also where the pages of the file are smaller. */
+/** The unit of limits.maxWalPages, even if the pages of the file are smaller. */
 const PAGE_BYTES = 4096
 
 /**
- * At most about: the deltas, the count of commits, and each snapshot and cursor lie on a page of
- * their own, large ones on several.
+ * A rough upper bound. The deltas, the commit count, and each snapshot and cursor lie on a page of
+ * their own, and large ones on several.
  */
 export function pagesOf (batch: StoreBatch): number {
   const { snapshots, cursors } = batch

@@ -1,18 +1,16 @@
 /**
- * Commits a queue to a store, one commit at a time: once per interval, or at once when a caller
- * waits or too much has gathered.
+ * Commits a queue to a store, one commit at a time: once per interval, or at once if a caller waits
+ * or too much has accumulated.
  *
  *   queue --timer, synced, full--> one commit at a time --> Store
  *     ^                                    |
- *     +-- after a failure, in front -------+
- *         again after a growing pause
+ *     +-- after a failure: back to the front of the queue, and retried with backoff
  *
  * Invariants:
  * - synced() covers everything that was queued before the call. All callers that wait for the same
- *   commit share it. When it fails they are told, the data stays queued, and callers that came
- *   while it ran get the next attempt.
- * - After a failure no caller is served faster than the pause between attempts: a full disk is not
- *   hammered on.
+ *   commit share it. If it fails, they get the error and the data stays queued. Callers that
+ *   arrived while it ran get the next attempt.
+ * - After a failure no caller bypasses the backoff, so a full disk is not hammered.
  */
 
 import { messageOf } from '../../engine/base/thrown.js'
@@ -21,15 +19,15 @@ import { ClosedError, StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { storeRetryMs } from '../../engine/timing.js'
-import type { Turns } from '../../engine/turns.js'
+import type { TimeSlicer } from '../../engine/turns.js'
 import type { Store } from '../store.js'
-import { Unstored } from './unstored.js'
+import { PendingWrites } from './unstored.js'
 
 export type PersisterEvent =
   | { readonly type: 'store-committed', readonly bytes: number }
   /**
-   * `failures`: in a row, this one included. `retryMs`: null when it is not tried again because the
-   * persister closes.
+   * `failures` counts consecutive failures, including this one. `retryMs` is null if there is no
+   * retry because the persister is closing.
    */
   | {
     readonly type: 'store-commit-failed',
@@ -43,23 +41,23 @@ export type PersisterEvent =
 export interface CommitLoopOptions {
   readonly store: Pick<Store, 'commit'>
   readonly timers: Timers
-  /** A store may keep the event loop waiting while it commits. */
-  readonly turns: Turns
+  /** Commits are scheduled in time slices, because a store may block the event loop. */
+  readonly turns: TimeSlicer
   readonly limits: Limits
   /**
-   * The longest that something waits to be stored when no caller asks for it, in milliseconds: what
-   * a killed process may lose.
+   * The longest time that a change waits to be stored if no caller asks for it, in milliseconds.
+   * This is what a killed process may lose.
    */
   readonly storeIntervalMs: number
   readonly onEvent: (event: PersisterEvent) => void
   readonly meter?: Meter | undefined
 }
 
-/** A caller who has waited for a commit is likely to be followed by others for so many. */
+/** After a caller has waited for a commit, others are expected to wait for this many more. */
 const AWAITED_COMMITS = 4
 
 interface Commit {
-  readonly queue: Unstored
+  readonly queue: PendingWrites
   readonly bytes: number
   waiters: Waiters | undefined
 }
@@ -73,16 +71,16 @@ export class CommitLoop {
   /** How often a caller has waited for a commit. */
   waits = 0
   readonly #options: CommitLoopOptions
-  #queue = new Unstored()
+  #queue = new PendingWrites()
   /** Callers that wait for everything that is in the queue now. */
   #waiters: Waiters | undefined
   #running: Commit | undefined
-  /** Of the running commit; never rejects. */
+  /** The outcome of the running commit. It never rejects. */
   #ended: Promise<StoreError | undefined> | undefined
   #timer: { readonly delayMs: number, readonly timer: Timer } | undefined
-  /** Commits that did not fail. */
+  /** The number of successful commits. */
   #commits = 0
-  /** Commits that failed since the last one that did not. */
+  /** The number of failed commits since the last successful one. */
   #failures = 0
   /** Up to this number of commits, callers are expected to wait for the next one. */
   #awaitedUntil = -1
@@ -99,7 +97,7 @@ export class CommitLoop {
   }
 
   /** Lets `change` add something to the next commit. @throws ClosedError */
-  protected enqueue (change: (next: Unstored) => void): void {
+  protected enqueue (change: (next: PendingWrites) => void): void {
     if (this.#closed) throw new ClosedError('the store')
     change(this.#queue)
     this.#plan()
@@ -110,12 +108,12 @@ export class CommitLoop {
     return this.#queue.bytes + (this.#running?.bytes ?? 0)
   }
 
-  /** All that is not known to be durable, the oldest first. */
-  protected get unstored (): Unstored[] {
+  /** Everything that is not known to be durable, oldest first. */
+  protected get unstored (): PendingWrites[] {
     return this.#running === undefined ? [this.#queue] : [this.#running.queue, this.#queue]
   }
 
-  /** Resolves when the running commit has ended, in whatever way. Undefined if none runs. */
+  /** Resolves when the running commit has succeeded or failed. Undefined if none is running. */
   get committing (): Promise<unknown> | undefined {
     return this.#running === undefined ? undefined : this.#ended
   }
@@ -125,33 +123,36 @@ export class CommitLoop {
     return this.#failures > 0
   }
 
-  /** The error of the last commit while the next one has to wait, for seconds maybe. */
+  /**
+   * The error of the last commit, during the backoff before the next one. That may last seconds.
+   */
   get failure (): StoreError | undefined {
     return this.#running === undefined ? this.#lastError : undefined
   }
 
-  /** The number of the commit that brings all that is queued now to disk: for isDurable. */
+  /** The number of the commit that will make everything queued so far durable. See isDurable. */
   get lastCommit (): number {
     return this.#commits + (this.#running === undefined ? 0 : 1) + (this.#queue.isEmpty ? 0 : 1)
   }
 
-  /** @param commit a `lastCommit` of before */
+  /** @param commit an earlier value of `lastCommit` */
   isDurable (commit: number): boolean {
     return this.#commits >= commit || (this.#queue.isEmpty && this.#running === undefined)
   }
 
   /**
-   * More than limits.maxUnstoredBytes is waiting: a caller that can wait before it hands in more
-   * awaits synced() first. While commits fail, waiting would be of no use: snapshots take the place
-   * of deltas then, and what waits is bounded by what the shards hold.
+   * Whether more than limits.maxUnstoredBytes is queued. A caller that can wait should then await
+   * synced() before it adds more. While commits fail, waiting would not help: snapshots replace the
+   * queued deltas then, so the queue is bounded by the size of the shards.
    */
   get backlogged (): boolean {
     return this.#failures === 0 && this.unstoredBytes > this.#options.limits.maxUnstoredBytes
   }
 
   /**
-   * Whether a fold may hand in more. While commits fail it must: its snapshot makes room. While
-   * callers wait for commits, these have about one block each, so that none waits long behind them.
+   * Whether a compaction may add more blocks. While commits fail it must, because its snapshot
+   * frees space. While callers wait for commits, each commit has about one block, so that they are
+   * not delayed for long.
    */
   get takesBlocks (): boolean {
     if (this.#failures > 0) return true
@@ -161,26 +162,23 @@ export class CommitLoop {
     return this.unstoredBytes < maxFoldAheadBytes && (!isAwaited || blockBytes < maxBlockBytes / 2)
   }
 
-  /**
-   * Sees to it that the queue gets its commit. The end of a running commit, or the pause after a
-   * failure, comes first.
-   */
+  /** Schedules the next commit. A running commit, or the backoff after a failure, comes first. */
   #plan (): void {
     if (this.#closed || this.#running !== undefined || this.#queue.isEmpty) return
     if (this.#failures > 0) {
       this.#arm(storeRetryMs(this.#failures))
       return
     }
-    // An urgent commit still waits for the end of this turn of the event loop: everything that is
-    // handed in until then shares it.
-    const foldWaits = this.#queue.blockBytes > 0 && !this.takesBlocks
-    const isUrgent = this.#waiters !== undefined || foldWaits || this.backlogged
+    // Even an urgent commit waits for the end of this event loop iteration, so that everything
+    // added until then shares it.
+    const compactionWaits = this.#queue.blockBytes > 0 && !this.takesBlocks
+    const isUrgent = this.#waiters !== undefined || compactionWaits || this.backlogged
     this.#arm(isUrgent ? 0 : this.#options.storeIntervalMs)
   }
 
   /**
    * Resolves when everything that was queued before the call is durable.
-   * @throws StoreError when an attempt to store it failed; it stays queued and is tried again
+   * @throws StoreError if an attempt to store it failed. The data stays queued and is retried
    */
   async synced (): Promise<void> {
     this.waits++
@@ -197,8 +195,8 @@ export class CommitLoop {
   }
 
   /**
-   * Takes nothing more, and stores the queue. The store stays open.
-   * @throws StoreError when that failed; calling it again tries again
+   * Stops accepting changes, and commits the queue. The store stays open.
+   * @throws StoreError if that failed. Calling it again retries
    */
   close (): Promise<void> {
     this.#closing ??= this.#close().catch((error: unknown) => {
@@ -232,15 +230,15 @@ export class CommitLoop {
   #start (): Promise<StoreError | undefined> {
     const queue = this.#queue
     const commit: Commit = { queue, bytes: queue.bytes, waiters: this.#waiters }
-    this.#queue = new Unstored()
+    this.#queue = new PendingWrites()
     this.#waiters = undefined
     this.#running = commit
     this.#ended = this.#run(queue, commit)
     return this.#ended
   }
 
-  /** Never rejects: a failure is told to the callers that wait, and to onEvent. */
-  async #run (queue: Unstored, commit: Commit): Promise<StoreError | undefined> {
+  /** Never rejects. A failure is reported to the waiting callers and to onEvent. */
+  async #run (queue: PendingWrites, commit: Commit): Promise<StoreError | undefined> {
     const { store, limits, turns, meter } = this.#options
     const begunMs = meter?.begin() ?? 0
     const batches = queue.toBatches(limits)
@@ -248,11 +246,11 @@ export class CommitLoop {
     let error: StoreError | undefined
     try {
       for (const batch of batches) {
-        await turns.runAhead(() => store.commit(batch))
+        await turns.runWithPriority(() => store.commit(batch))
         stored++
       }
     } catch (cause) {
-      error = toldAs(cause)
+      error = errorForCallers(cause)
     }
     meter?.end(begunMs)
     this.#running = undefined
@@ -261,7 +259,7 @@ export class CommitLoop {
     this.#lastError = error
     if (error === undefined) this.#commits++
     else {
-      const again = Unstored.fromBatches(batches.slice(stored))
+      const again = PendingWrites.fromBatches(batches.slice(stored))
       again.append(this.#queue)
       this.#queue = again
     }
@@ -298,10 +296,10 @@ function createWaiters (): Waiters {
 }
 
 /**
- * The error of a failed commit as callers are told it. Their writes stand in memory, and are stored
- * later: whatever the store says of the batch, something may have changed.
+ * Converts the error of a failed commit for callers. Their writes remain in memory and are stored
+ * later, so something may have changed, whatever the store says about the batch.
  */
-function toldAs (cause: unknown): StoreError {
+function errorForCallers (cause: unknown): StoreError {
   if (!(cause instanceof StoreError)) {
     return new StoreError(`the store failed in an unexpected way: ${messageOf(cause)}`, cause)
   }

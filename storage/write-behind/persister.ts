@@ -4,7 +4,7 @@
  *
  *   delta, block, snapshot, cursor, drop --> Unstored --> commits --> Store
  *                 |
- *                 +--> TailSizes: when does a shard's next snapshot pay?
+ *                 +--> DeltaLogSizes: when does a shard's next snapshot pay?
  *
  * Per shard, things are stored in the order they were handed in. A delta or cursor that a later
  * snapshot, cursor or drop makes unnecessary before its commit is never written.
@@ -18,34 +18,34 @@
 
 import type { StoredShard } from '../store.js'
 import { CommitLoop, type CommitLoopOptions } from './commit-loop.js'
-import { TailSizes } from './tail-sizes.js'
-import type { Unstored } from './unstored.js'
+import { DeltaLogSizes } from './tail-sizes.js'
+import type { PendingWrites } from './unstored.js'
 import { UPDATE_FORM } from '../../engine/log/update.js'
 import { isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 
 export type { PersisterEvent } from './commit-loop.js'
 
 export class Persister extends CommitLoop {
-  readonly tails: TailSizes
+  readonly tails: DeltaLogSizes
   readonly isReadBack: boolean
 
   constructor (options: CommitLoopOptions & { readonly isReadBack?: boolean }) {
     super(options)
-    this.tails = new TailSizes(options.limits)
+    this.tails = new DeltaLogSizes(options.limits)
     this.isReadBack = options.isReadBack ?? true
   }
 
-  protected override enqueue (change: (next: Unstored) => void): void {
+  protected override enqueue (change: (next: PendingWrites) => void): void {
     super.enqueue(this.isReadBack ? change : () => {})
   }
 
-  /** Takes note of the blobs that the store already has of a shard, as read at the start. */
+  /** Records the sizes of a shard's stored blobs, as read at startup. */
   restored (stored: StoredShard): void {
     this.tails.drop(stored.shard)
     stored.blocks.forEach(({ length }, index) => this.tails.block(stored.shard, index, length))
     if (stored.snapshot !== null) this.tails.snapshot(stored.shard, stored.snapshot.length)
     if (stored.snapshot !== null && !isCurrentSnapshot(stored.snapshot)) {
-      this.tails.needsFold(stored.shard)
+      this.tails.needsCompaction(stored.shard)
     }
     for (const delta of stored.deltas) this.#noteDelta(stored.shard, delta)
   }
@@ -57,10 +57,10 @@ export class Persister extends CommitLoop {
 
   #noteDelta (shard: number, delta: Uint8Array): void {
     this.tails.delta(shard, delta.length)
-    if (delta[0] !== UPDATE_FORM) this.tails.needsFold(shard)
+    if (delta[0] !== UPDATE_FORM) this.tails.needsCompaction(shard)
   }
 
-  /** The end of a shard's tail that the store may lack. */
+  /** The last deltas of a shard, which the store may still lack. */
   unstoredDeltas (shard: number): Uint8Array[] {
     return this.unstored.flatMap(queue => queue.deltasOf(shard))
   }
@@ -75,7 +75,7 @@ export class Persister extends CommitLoop {
     return this.unstored.some(queue => queue.replaces(shard))
   }
 
-  /** A block for the next snapshot of the shard. Their indexes are 0, 1, 2, ... for each. */
+  /** Queues a block for the shard's next snapshot. Indexes count from 0 for each snapshot. */
   block (shard: number, index: number, block: Uint8Array): void {
     this.enqueue(unstored => unstored.block({ shard, index, block }))
     this.tails.block(shard, index, block.length)
@@ -95,22 +95,22 @@ export class Persister extends CommitLoop {
     this.tails.drop(shard)
   }
 
-  /** The shards that are cheap to fold together with this one. */
-  neighboursToFold (shard: number): number[] {
-    return this.tails.neighboursToFold(shard)
+  /** The shards that are cheap to compact together with this one. */
+  neighboursToCompact (shard: number): number[] {
+    return this.tails.neighboursToCompact(shard)
   }
 
-  /** As TailSizes.bytesOf. */
+  /** See DeltaLogSizes.bytesOf. */
   bytesOf (shard: number): number {
     return this.tails.bytesOf(shard)
   }
 
-  /** As TailSizes.mayGrow. */
+  /** See DeltaLogSizes.mayGrow. */
   mayGrow (shard: number): boolean {
     return this.tails.mayGrow(shard)
   }
 
-  /** Whether the shard's deltas, stored and queued, are worth folding into a new snapshot. */
+  /** Whether the shard's stored and queued deltas are worth compacting into a new snapshot. */
   wantsSnapshot (shard: number): boolean {
     return this.tails.wantsSnapshot(shard)
   }

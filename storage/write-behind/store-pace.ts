@@ -1,12 +1,15 @@
-/** A fetch waits for the store: writes wait behind what is not stored, and a network is faster. */
+/**
+ * Backpressure for fetches. The network is faster than the disk, and writes would have to wait
+ * behind fetched data that is not stored yet.
+ */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { Persister } from './persister.js'
 
-export class StorePace {
-  /** A store that has failed is not waited for again. */
+export class StoreBackpressure {
+  /** Once the store has failed or timed out, the fetch does not wait for it again. */
   #keepsUp = true
 
   constructor (

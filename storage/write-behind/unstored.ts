@@ -1,16 +1,16 @@
 /**
- * Deltas, snapshots and cursors that wait to be stored, by shard. Blobs that a later one would
- * overwrite are not kept.
+ * The deltas, snapshots and cursors that wait to be stored, by shard. Blobs that a later one would
+ * overwrite are discarded.
  *
- *   drop      forgets everything queued for the shard
- *   snapshot  forgets the shard's queued deltas and its older snapshot, with the blocks of that
- *   block     waits for the next snapshot; the one of index 0 forgets the others that do
- *   delta     goes behind everything queued for the shard
+ *   drop      discards everything queued for the shard
+ *   snapshot  discards the shard's queued deltas, and its older snapshot with its blocks
+ *   block     waits for the next snapshot; index 0 discards the other blocks that wait
+ *   delta     goes after everything queued for the shard
  *   cursor    replaces the one of the same shard and consumer group
  *
- * In a StoreBatch a snapshot also replaces the deltas of its own batch. So deltas that came after a
- * queued snapshot go into a later batch, and cursors come last: a cursor is never stored before the
- * data it has seen.
+ * In a StoreBatch, a snapshot also replaces the deltas of its own batch. So deltas that came after
+ * a queued snapshot go into a later batch. Cursors come last, so that a cursor is never stored
+ * before the data it has seen.
  */
 
 import { LazyMap } from '../../engine/lazy-collections.js'
@@ -23,25 +23,27 @@ const NOTHING = new Uint8Array(0)
 
 type Mutable<Items extends readonly unknown[]> = Array<Items[number]>
 
-type GivenBlock = StoreBatch['blocks'][number]
+type PendingBlock = StoreBatch['blocks'][number]
 
 interface ShardQueue {
   drop: boolean
-  /** The last ones of the snapshot: the store has the others. */
-  blocks: GivenBlock[]
-  /** Of a snapshot that is still to come. */
-  nextBlocks: GivenBlock[]
+  /** The last blocks of the queued snapshot. The store already has the others. */
+  blocks: PendingBlock[]
+  /** The blocks of a snapshot that is still to come. */
+  nextBlocks: PendingBlock[]
   snapshot: Uint8Array | undefined
-  /** Behind the snapshot, if there is one. */
+  /** The deltas after the snapshot, if there is one. */
   deltas: Uint8Array[]
-  /** Null for one to be deleted. */
+  /** Null deletes the cursor. */
   readonly cursors: LazyMap<string, Uint8Array | null>
 }
 
-export class Unstored {
-  /** Batches of an earlier toBatches() that were not stored, to be tried again. */
-  static fromBatches (batches: readonly StoreBatch[]): Unstored {
-    const unstored = new Unstored()
+export class PendingWrites {
+  /**
+   * Rebuilds a queue from the batches of an earlier toBatches() that were not stored, for a retry.
+   */
+  static fromBatches (batches: readonly StoreBatch[]): PendingWrites {
+    const unstored = new PendingWrites()
     for (const { drops, deltas, blocks, snapshots, cursors } of batches) {
       for (const shard of drops) unstored.drop(shard)
       for (const { shard, delta } of deltas) unstored.delta(shard, delta)
@@ -56,7 +58,7 @@ export class Unstored {
 
   readonly #shards = new Map<number, ShardQueue>()
   #bytes = 0
-  /** Of all blocks that folds have handed in. */
+  /** The total size of all blocks that compactions have added. */
   blockBytes = 0
 
   get bytes (): number {
@@ -72,7 +74,7 @@ export class Unstored {
     this.#bytes += delta.length
   }
 
-  block (given: GivenBlock): void {
+  block (given: PendingBlock): void {
     const { nextBlocks } = this.#queue(given.shard)
     if (given.index === 0) this.#bytes -= sizeOfBlocks(nextBlocks.splice(0))
     nextBlocks.push(given)
@@ -110,14 +112,14 @@ export class Unstored {
     return this.#shards.get(shard)?.deltas ?? []
   }
 
-  /** Whether it has a snapshot or a drop of the shard. */
+  /** Whether a snapshot or a drop of the shard is queued. */
   replaces (shard: number): boolean {
     const queue = this.#shards.get(shard)
     return queue !== undefined && (queue.drop || queue.snapshot !== undefined)
   }
 
-  /** Puts `later`, which came after all of this, behind it. `later` must not be used any more. */
-  append (later: Unstored): void {
+  /** Appends the changes of a later queue. `later` must not be used afterwards. */
+  append (later: PendingWrites): void {
     for (const [shard, { drop, blocks, snapshot, nextBlocks, deltas, cursors }] of later.#shards) {
       if (drop) this.drop(shard)
       for (const block of blocks) this.block(block)
@@ -129,8 +131,8 @@ export class Unstored {
   }
 
   /**
-   * All of it, in batches that must be stored one after the other. A blob of more than
-   * limits.maxCommitBytes is a batch of its own.
+   * Returns the whole queue as batches that must be stored in order. A blob larger than
+   * limits.maxCommitBytes gets a batch of its own.
    */
   toBatches (limits: CommitLimits): StoreBatch[] {
     if (this.isEmpty) return []
@@ -139,7 +141,7 @@ export class Unstored {
     for (const [shard, { drop }] of queues) if (drop) batches.last.drops.push(shard)
     for (const [shard, { blocks, snapshot, deltas }] of queues) {
       batches.addBlocks(blocks)
-      if (snapshot !== undefined) batches.roomFor(snapshot).snapshots.push({ shard, snapshot })
+      if (snapshot !== undefined) batches.batchFor(snapshot).snapshots.push({ shard, snapshot })
       else batches.addDeltas(shard, deltas)
     }
     const behind = queues.filter(([, { snapshot, deltas, nextBlocks }]) =>
@@ -149,7 +151,7 @@ export class Unstored {
     for (const [shard, { deltas }] of behind) batches.addDeltas(shard, deltas)
     for (const [shard, { cursors }] of queues) {
       for (const [consumerGroup, cursor] of cursors) {
-        batches.roomFor(cursor).cursors.push({ shard, consumerGroup, cursor })
+        batches.batchFor(cursor).cursors.push({ shard, consumerGroup, cursor })
       }
     }
     for (const [, { nextBlocks }] of queues) batches.addBlocks(nextBlocks)
@@ -177,7 +179,7 @@ export class Unstored {
 
 type MutableBatch = { readonly [Part in keyof StoreBatch]: Mutable<StoreBatch[Part]> }
 
-/** Batches as they fill up. */
+/** Fills batches up to the commit limits. */
 class Batches {
   readonly all: MutableBatch[] = []
   readonly #limits: CommitLimits
@@ -198,31 +200,31 @@ class Batches {
   }
 
   /**
-   * Deltas of one shard are cut apart only where they take more than a batch. One may be what the
-   * shard wrote because of the one before: after a restart between them nobody would write it.
+   * The deltas of one shard are separated only if they exceed a batch. One delta may be a
+   * consequence of the previous one, and after a restart between the two it would never be written.
    */
   addDeltas (shard: number, deltas: readonly Uint8Array[]): void {
-    this.#makeRoom(sizeOf(deltas), 0)
+    this.#makeSpace(sizeOf(deltas), 0)
     for (const delta of deltas) this.#take(delta, 0).deltas.push({ shard, delta })
   }
 
-  addBlocks (blocks: readonly GivenBlock[]): void {
+  addBlocks (blocks: readonly PendingBlock[]): void {
     for (const given of blocks) this.#take(given.block, 0).blocks.push(given)
   }
 
   /** The last batch, or a new one if this blob would make it too large. */
-  roomFor (blob: Uint8Array | null): MutableBatch {
+  batchFor (blob: Uint8Array | null): MutableBatch {
     return this.#take(blob ?? NOTHING, 1)
   }
 
   #take ({ length }: Uint8Array, blobs: number): MutableBatch {
-    this.#makeRoom(length, blobs)
+    this.#makeSpace(length, blobs)
     this.#bytes += length
     this.#blobs += blobs
     return this.last
   }
 
-  #makeRoom (bytes: number, blobs: number): void {
+  #makeSpace (bytes: number, blobs: number): void {
     const { maxCommitBytes, maxCommitBlobs } = this.#limits
     const fits = this.#bytes + bytes <= maxCommitBytes && this.#blobs + blobs <= maxCommitBlobs
     if (!fits && this.#bytes + this.#blobs > 0) this.begin()
@@ -235,6 +237,6 @@ function sizeOf (blobs: Iterable<Uint8Array | null>): number {
   return bytes
 }
 
-function sizeOfBlocks (blocks: readonly GivenBlock[]): number {
+function sizeOfBlocks (blocks: readonly PendingBlock[]): number {
   return sizeOf(blocks.map(({ block }) => block))
 }

@@ -47,7 +47,7 @@ test('the trace of a process has its collections, at the times of the meter', as
   const work = collectorWorkOf(await traceOf('gc(); exitTraced()'))
   const toMs = now()
   t.not(work.length, 0)
-  t.true(work.every(piece => piece.fromMs > fromMs && piece.toMs < toMs))
+  t.true(work.every(chunk => chunk.fromMs > fromMs && chunk.toMs < toMs))
 })
 
 test('no thread sweeps while a traced process writes out its trace', async t => {

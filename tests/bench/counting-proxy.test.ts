@@ -11,18 +11,18 @@ const subjects = subjectsOf('c')
 const message = (head: string, payload: string): string =>
   `${head} ${payload.length}\r\n${payload}\r\n`
 
-const BEAT = message(`PUB ${subjects.heartbeat('a')}`, 'PING\r\nPUB x 1\r\n')
-const QUESTION = message(`PUB ${subjects.peer('b', 'a')} inbox.7`, 'MP..bopediffs')
+const HEARTBEAT = message(`PUB ${subjects.heartbeat('a')}`, 'PING\r\nPUB x 1\r\n')
+const REQUEST = message(`PUB ${subjects.peer('b', 'a')} inbox.7`, 'MP..bopediffs')
 const ANSWER = message('HMSG inbox.7 1 12', 'NATS/1.0\r\n\r\nthe diffs')
 const OTHER_REPLY = message('MSG inbox.8 1', 'taken')
 const DELTA = message(`MSG ${subjects.deltas('offers', 'b', 'a')} 2`, 'a delta')
 
 test('frames are the same wherever the stream is cut', t => {
-  const stream = Buffer.from(['PING\r\n', BEAT, QUESTION, ANSWER].join(''))
+  const stream = Buffer.from(['PING\r\n', HEARTBEAT, REQUEST, ANSWER].join(''))
   for (let cut = 0; cut < stream.length; cut++) {
     const frames = new NatsFrames()
     const all = [stream.subarray(0, cut), stream.subarray(cut)].flatMap(some => frames.add(some))
-    t.deepEqual(all.map(({ bytes }) => String(bytes)), ['PING\r\n', BEAT, QUESTION, ANSWER])
+    t.deepEqual(all.map(({ bytes }) => String(bytes)), ['PING\r\n', HEARTBEAT, REQUEST, ANSWER])
     t.deepEqual(all.map(({ replyTo }) => replyTo), [undefined, undefined, 'inbox.7', undefined])
     t.is(String(all[3]?.payload), 'the diffs')
   }
@@ -44,13 +44,13 @@ async function joined (t: ExecutionContext) {
 test('each byte is counted once, by direction and kind, and an answer by its question', async t => {
   const { proxy, node, far, got } = await joined(t)
   const traffic = proxy.watch()
-  node.write(BEAT + QUESTION)
-  await waitFor(() => got.far === BEAT + QUESTION, 'the question')
+  node.write(HEARTBEAT + REQUEST)
+  await waitFor(() => got.far === HEARTBEAT + REQUEST, 'the question')
   far.write(ANSWER + ANSWER + OTHER_REPLY + DELTA)
   await waitFor(() => got.node.endsWith(DELTA), 'the delta')
   t.deepEqual(traffic.tallies.map(tally => Object.values(tally)), [
-    ['sent', 'heartbeats', '', BEAT.length, 1],
-    ['sent', 'questions', 'diffs', QUESTION.length, 1],
+    ['sent', 'heartbeats', '', HEARTBEAT.length, 1],
+    ['sent', 'questions', 'diffs', REQUEST.length, 1],
     ['received', 'answers', 'diffs', 2 * ANSWER.length, 2],
     ['received', 'rest', '', OTHER_REPLY.length, 1],
     ['received', 'deltas', '', DELTA.length, 1]

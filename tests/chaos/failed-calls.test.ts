@@ -1,15 +1,15 @@
 /** A code that no fault explains is told with the call that shows it. */
 import test from 'ava'
 import { FailedCalls } from '../../chaos/failed-calls.js'
-import { Truth } from '../../chaos/work/truth.js'
+import { LoadOracle } from '../../chaos/work/truth.js'
 import { LimitError } from '../../engine/errors.js'
 
 test('an unexpected code is told with its first call, and counted over all processes', async t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   await truth.write('r1', 'put 3', 2, Promise.reject(new LimitError('too large')))
-  const ofCrew = new FailedCalls()
-  for (const key of ['a', 'b']) ofCrew.note(`put ${key}`, new LimitError('too long'))
-  truth.take({ done: 0, failed: ofCrew.all, p99Ms: 0, wrong: [] })
+  const ofLoadGenerator = new FailedCalls()
+  for (const key of ['a', 'b']) ofLoadGenerator.note(`put ${key}`, new LimitError('too long'))
+  truth.take({ done: 0, failed: ofLoadGenerator.all, p99Ms: 0, wrong: [] })
   t.regex(
     truth.failed.unexcused([]).join(),
     /^calls were refused as LIMIT_EXCEEDED, 3 in all\n +\d+ r1 put 3 \(ack 2, .*\): too large$/

@@ -1,28 +1,28 @@
 /** A failure of the machine is not blamed on the build. */
 import test from 'ava'
-import { Mishap, runTool, watchRoom } from '../../chaos/mishap.js'
-import { judge } from '../../chaos/scenario.js'
-import { alone } from '../../chaos/scenarios/storm.js'
+import { HarnessError, runTool, watchFreeSpace } from '../../chaos/mishap.js'
+import { runScenario } from '../../chaos/scenario.js'
+import { singleFault } from '../../chaos/scenarios/storm.js'
 import { waitFor } from '../../testing/wait-for.js'
 
 test('a tool that ends with a bad status is a mishap', async t => {
   const args = ['-c', 'echo mended; exit 1']
-  await t.throwsAsync(runTool('sh', args), { instanceOf: Mishap, message: /sh, which failed/ })
+  await t.throwsAsync(runTool('sh', args), { instanceOf: HarnessError, message: /sh, which failed/ })
   t.is(await runTool('sh', args, { goodStatus: 1 }), 'mended\n')
 })
 
 test('a disk that had no room for a moment is a mishap that names the fix', async t => {
   const looks = [1000, 1000, 0]
-  const assertRoom = watchRoom(t, () => looks.shift() ?? 1000)
-  t.notThrows(assertRoom)
+  const assertCapacity = watchFreeSpace(t, () => looks.shift() ?? 1000)
+  t.notThrows(assertCapacity)
   await waitFor(() => looks.length === 0, 'the next look')
-  t.throws(assertRoom, { instanceOf: Mishap, message: /had 0 MiB free.*set TMPDIR/ })
+  t.throws(assertCapacity, { instanceOf: HarnessError, message: /had 0 MiB free.*set TMPDIR/ })
 })
 
 test('a fault whose tool is missing ends the run without a verdict', async t => {
   t.timeout(120_000)
   const fault = { name: 'toolless', shows: 'nothing', run: () => runTool('no-such-tool', []) }
-  await t.throwsAsync(judge(t, alone(fault, { nodes: 2 }), 1), {
+  await t.throwsAsync(runScenario(t, singleFault(fault, { nodes: 2 }), 1), {
     message: 'the suite needs no-such-tool, which is not on the PATH'
   })
 })

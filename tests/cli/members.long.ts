@@ -14,7 +14,7 @@ import { waitFor } from '../../testing/wait-for.js'
 import { startMillpond, startNode } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'
 
-const [SHARDS, MEMBERS, PATIENCE_MS] = [24, 6, 60_000]
+const [SHARDS, MEMBERS, TIMEOUT_MS] = [24, 6, 60_000]
 const NODES = ['a', 'b', 'c']
 
 test('members read all, while nodes and members are killed (SPEC C24, C27)', async t => {
@@ -54,7 +54,7 @@ test('members read all, while nodes and members are killed (SPEC C24, C27)', asy
         return all.length === MEMBERS && all.every(({ shards }) => shards === SHARDS / MEMBERS)
       },
       'even shares',
-      PATIENCE_MS
+      TIMEOUT_MS
     )
 
   // Each key is written once, so no later write makes up for a lost delivery.
@@ -64,7 +64,7 @@ test('members read all, while nodes and members are killed (SPEC C24, C27)', asy
       { length: 50 },
       (_, i) => [`${prefix}${from + i}`, { state: i }] as const
     )
-    await cache.putMany(puts, { ack: { durable: 2 }, timeoutMs: PATIENCE_MS })
+    await cache.putMany(puts, { ack: { durable: 2 }, timeoutMs: TIMEOUT_MS })
     for (const [key, fields] of puts) written.set(key, fields)
   }
   const writer = { isOn: true }
@@ -86,9 +86,9 @@ test('members read all, while nodes and members are killed (SPEC C24, C27)', asy
   const monitor = startMillpond(t, ['groups', 'monitor', ...where, '--every', '100',
     '--metrics-port', '0'])
   const untilRead = () =>
-    waitFor(() => copy.wrong(written.keys(), written).length === 0, 'all records', PATIENCE_MS)
+    waitFor(() => copy.wrong(written.keys(), written).length === 0, 'all records', TIMEOUT_MS)
   await untilRead()
-  await waitFor(() => monitor.stdout.includes('"keys":0'), 'no lag', PATIENCE_MS)
+  await waitFor(() => monitor.stdout.includes('"keys":0'), 'no lag', TIMEOUT_MS)
   const metrics = await (await fetch(/http:\S+/.exec(monitor.stderr)?.[0] ?? '')).text()
   t.regex(metrics, /^millpond_group_lag_keys{cache="offers",consumer_group="g"} 0$/m)
   t.like(await monitor.end(), { status: 0 })

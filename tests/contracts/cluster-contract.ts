@@ -105,9 +105,9 @@ export async function settled (nodes: readonly MillpondNode[]): Promise<void> {
       }
     }
     return groups.size === 8 &&
-      [...groups.values()].every(holders =>
-        holders.length === Math.min(2, nodes.length) &&
-        holders.every(held => held === holders[0] && held.startsWith('ready'))
+      [...groups.values()].every(replicas =>
+        replicas.length === Math.min(2, nodes.length) &&
+        replicas.every(held => held === replicas[0] && held.startsWith('ready'))
       )
   }, 'the cluster to settle')
 }

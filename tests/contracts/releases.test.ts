@@ -7,20 +7,20 @@
 import test from 'ava'
 import { digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeFloor, floorOf, forgottenOf, graveOf } from '../../engine/garbage/floor.js'
+import { encodeHorizon, horizonOf, forgottenOf, purgedVersionOf } from '../../engine/garbage/floor.js'
 import { purgedRemovalOf } from '../../engine/garbage/removals.js'
-import { decodeSchema10Floor } from '../../engine/garbage/schema-10-floor.js'
+import { decodeSchema10Horizon } from '../../engine/garbage/schema-10-floor.js'
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
-import { foldWhole } from '../../engine/blocks/fold.js'
-import { hashOfShown } from '../../engine/scrub/tally.js'
+import { compactWhole } from '../../engine/blocks/fold.js'
+import { hashOfContents } from '../../engine/scrub/tally.js'
 import { intervals } from '../../engine/timing.js'
-import { enteredAs } from '../../engine/write/write.js'
+import { writeIdentityOf } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
 import type { CacheAccess } from '../../replication/contexts.js'
 import { rosterFrom, rosterText } from '../../replication/roster/roster-text.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { Strangers } from '../../replication/membership/strangers.js'
+import { UndiscoveredPeers } from '../../replication/membership/strangers.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
 import { GroupDigests, rootOf } from '../../storage/group-digests.js'
@@ -35,7 +35,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 const SEEN = new Map([[7, 5], [300, 2]])
 
 test('an id of an operation stands for the same writer and number for ever (SPEC R11)', t => {
-  t.deepEqual(enteredAs('order 7'), { writer: 3039422992, sequence: 7288582589067294 })
+  t.deepEqual(writeIdentityOf('order 7'), { writer: 3039422992, sequence: 7288582589067294 })
 })
 
 test('a removal takes back repeated adds of one id for equally long in every release', t => {
@@ -55,7 +55,7 @@ test('equal shards, groups and cursors have the same digests in every release (S
     ofCursors: shards => cursors.digest(shards)
   })
   const noCursors = digests.cursorRoot(1)
-  const cursor = { ...startOf(3), seen: SEEN, witness: SEEN }
+  const cursor = { ...startOf(3), seen: SEEN, readDependency: SEEN }
   cursors.commit('billing', cursor)
   digests.cursorMoved(3)
   t.deepEqual({
@@ -81,14 +81,14 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   const shard = openShard(7)
   shard.write(put('k', 1000, { price: 2.5 }))
   shard.write(put('k', 1001, { stock: 3 }))
-  const { snapshot, blocks } = foldWhole(shard, { ...limits, maxBlockBytes: 64 })
+  const { snapshot, blocks } = compactWhole(shard, { ...limits, maxBlockBytes: 64 })
   t.deepEqual({
-    floor: hex(encodeFloor(floorOf(deletes))),
-    stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
+    horizon: hex(encodeHorizon(horizonOf(deletes))),
+    stamped: hex(encodeHorizon(horizonOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
     snapshot: hex(snapshot),
     blocks: blocks.map(hex)
   }, {
-    floor: '0602ac02020705e80763' +
+    horizon: '0602ac02020705e80763' +
       '03f5c6a6c2e2526c408c200000000000408c200000000000000000016cd6886a02' +
       '4047570e346c395a408c200000000000408c200000000000000000016cd6886a02' +
       'c3d31922c50b1b63408f400000000000408f40000000000000000001ea505c240200',
@@ -114,20 +114,20 @@ test('a snapshot of form 3 is still read, and its count of records is a bound (S
 })
 
 test('the floors and snapshots of schema 10 are still read (SPEC S23)', t => {
-  const floorIn = (text: string) => decodeSchema10Floor(Buffer.from(text, 'hex'), limits)
-  const floor = floorIn(
+  const horizonIn = (text: string) => decodeSchema10Horizon(Buffer.from(text, 'hex'), limits)
+  const horizon = horizonIn(
     '0602ac02020705e80754' +
       '03f5c6a6c2e2526c408c200000000000408c20000000000000000001' +
       '4047570e346c395a408c200000000000408c20000000000000000001' +
       'c3d31922c50b1b63408f400000000000408f4000000000000000000100'
   )
   t.deepEqual(
-    [graveOf(floor, 'k'), graveOf(floor, 'other', 'price'), graveOf(floor, 'other')],
+    [purgedVersionOf(horizon, 'k'), purgedVersionOf(horizon, 'other', 'price'), purgedVersionOf(horizon, 'other')],
     [1000, 900, -1]
   )
-  const sketched = floorIn('0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807')
+  const sketched = horizonIn('0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807')
   t.is(forgottenOf(sketched, 'k', 'price'), 1000)
-  const { archive } = floorIn(
+  const { archive } = horizonIn(
     '03010705091c1b4bbcea3bdec75440220000000000004022000000000000000000010001e7c5cbdbfaefeb070309'
   )
   const add = {
@@ -150,9 +150,9 @@ test('the grave of a removal has the same bytes for ever', t => {
   const claims = [
     { kind: 'remove', field: 'tags', epoch: 9, element: 'x', writer: 5, sequence: 3 } as const
   ]
-  const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, claims })
+  const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, fieldStates: claims })
   t.is(
-    hex(encodeFloor(floorOf([removal]))),
+    hex(encodeHorizon(horizonOf([removal]))),
     '030107050942000faf7fab72e2e74008000000000000402200000000000000000001ea505c2402' +
       '1b4bbcea3bdec7544022000000000000402200000000000000000001ea505c240200'
   )
@@ -167,9 +167,9 @@ test('the scrub has the same hash of an entry for ever: another one raises alarm
     writer: 5,
     sequence: 3
   } as const
-  const extra = { expires: 70, late: 0, claims: [add] }
+  const extra = { expires: 70, late: 0, fieldStates: [add] }
   const entry = new Entry('k', 9, 10, rowOf({ price: 2.5 }), false, 7, 4, extra)
-  t.is(hashOfShown(entry).toString(16), '5e2f739b9a0520cc')
+  t.is(hashOfContents(entry).toString(16), '5e2f739b9a0520cc')
 })
 
 test('a node finds the settings of its store again under their names', async t => {
@@ -213,7 +213,7 @@ test('a node finds the settings of its store again under their names', async t =
 
 test('nodes listen on the same subjects for whether they are there (SPEC R20)', t => {
   const subjects: string[] = []
-  const strangers = new Strangers({
+  const strangers = new UndiscoveredPeers({
     cache: 'offers',
     subjects: subjectsOf('c'),
     messenger: {

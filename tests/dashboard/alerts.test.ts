@@ -301,7 +301,7 @@ test('a node has the heat of all 30,000 shards, and names the hottest key (SPEC 
   await cluster.untilSettled()
   const [topology, cache] = [new Topology(shape), await cluster.client('client')]
   const keys = Array.from({ length: 100 }, (_, n) => `k${n}`)
-  const hot = keys.find(key => !cluster.holders(topology.groupOfKey(key)).includes('a')) as string
+  const hot = keys.find(key => !cluster.replicas(topology.groupOfKey(key)).includes('a')) as string
   await cluster.time.wait(cache.putMany(keys.map(key => [key, { n: 0 }])))
   const { monitor } = watch(cluster)
   const read = () => monitor.heatOf(CACHE, monitor.caches.get(CACHE) as LiveCache)

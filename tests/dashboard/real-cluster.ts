@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SmallDisk } from '../../chaos/machines/small-disk.js'
 import { NatsCluster } from '../../chaos/network/nats-cluster.js'
-import { removeInTheEnd, type Scope } from '../../chaos/scope.js'
+import { removeOnTeardown, type Scope } from '../../chaos/scope.js'
 import { connect, type Cache } from '../../index.js'
 import { startNode, type MillpondProcess } from '../support/millpond-process.js'
 import '../support/nats-server.js'
@@ -21,7 +21,7 @@ type Name = 'a' | 'b' | 'c'
 
 export async function startRealCluster (scope: Scope) {
   const folder = mkdtempSync(join(tmpdir(), 'millpond-dashboard-'))
-  removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
+  removeOnTeardown(scope, () => rmSync(folder, { recursive: true, force: true }))
   const [nats, diskOfC] = await Promise.all([NatsCluster.start(scope, 2),
     SmallDisk.make(scope, 32)])
   const [first = '', second = ''] = nats.urls

@@ -1,6 +1,6 @@
-/** Claims about counters, maxima and minima, for tests that build entries by hand. */
+/** Field states about counters, maxima and minima, for tests that build entries by hand. */
 import { aggregateOf, headOf, type AggregateName } from '../../engine/fields/aggregate-claims.js'
-import type { Claim } from '../../engine/fields/kinds.js'
+import type { FieldState } from '../../engine/fields/kinds.js'
 import { plainRow } from '../../engine/fields/operation-rows.js'
 
 /** One operation of incarnation 1. It gets its clock with its entry, unless one is given. */
@@ -12,5 +12,5 @@ export function batchOf (
 ) {
   const identity = id !== undefined && { identity: 'id', writer: 1, sequence: id } as const
   const head = { ...headOf(kind, field, 1), clock }
-  return aggregateOf(head, [{ ...plainRow(epoch, value), ...identity }]) as Claim
+  return aggregateOf(head, [{ ...plainRow(epoch, value), ...identity }]) as FieldState
 }

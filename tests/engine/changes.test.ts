@@ -57,7 +57,7 @@ class Consumer {
       this.versions.set(change.key, change.version)
     }
     this.t.true(
-      covers(cursor.seen, this.cursor.seen) && covers(cursor.witness, this.cursor.witness),
+      covers(cursor.seen, this.cursor.seen) && covers(cursor.readDependency, this.cursor.readDependency),
       'the cursor went back'
     )
     // As over the wire: a cursor must survive being written and read.
@@ -412,7 +412,7 @@ test('when a shard is read to its end, seen and witness are the same', t => {
   const shard = openShard(1)
   fill(shard, 5)
   const { cursor } = poll(t, shard, startOf(0))
-  t.true(sameVector(cursor.seen, cursor.witness))
+  t.true(sameVector(cursor.seen, cursor.readDependency))
   t.true(sameVector(cursor.seen, shard.stateVector))
 })
 

@@ -10,7 +10,7 @@ import { runsWithinBudget } from '../support/properties.js'
 function after (cursor: Cursor, replica: number, term: number): Cursor {
   const seen = new Map(cursor.seen).set(replica, (cursor.seen.get(replica) ?? 0) + 1)
   const ancestry = withMember(cursor.ancestry, replica, term)
-  return decodeCursor(encodeCursor({ ...cursor, seen, witness: seen, term, ancestry }), 0, limits)
+  return decodeCursor(encodeCursor({ ...cursor, seen, readDependency: seen, term, ancestry }), 0, limits)
 }
 
 const isSame = (a: Cursor, b: Cursor): boolean =>

@@ -122,9 +122,9 @@ test('the cursor of an earlier build, with a vector of its own in the round, goe
   const reader = new SlowReader()
   reader.writeEach('k', 20)
   reader.read(4)
-  const { round, witness } = reader.cursor
+  const { round, readDependency } = reader.cursor
   if (round === undefined) throw new Error('no round is under way')
-  reader.cursor = { ...reader.cursor, round: { ...round, rotation: witness } }
+  reader.cursor = { ...reader.cursor, round: { ...round, rotation: readDependency } }
   while (reader.read(4));
   t.is(new Set(reader.given).size, 20)
 })

@@ -13,7 +13,7 @@ import { runsWithinBudget } from '../support/properties.js'
 
 function cursor (
   seen: readonly (readonly [number, number])[],
-  witness = seen,
+  readDependency = seen,
   shard = 3,
   generation = 0
 ): Cursor {
@@ -21,8 +21,8 @@ function cursor (
     shard,
     generation,
     seen: new Map(seen),
-    witness: new Map(witness),
-    floor: new Map(),
+    readDependency: new Map(readDependency),
+    horizon: new Map(),
     retired: new Map()
   }
 }
@@ -40,7 +40,7 @@ const ON_THE_WAY = {
 
 function sameCursor (a: Cursor, b: Cursor): boolean {
   return a.shard === b.shard && a.generation === b.generation && sameVector(a.seen, b.seen) &&
-    sameVector(a.witness, b.witness) && sameVector(a.floor, b.floor) &&
+    sameVector(a.readDependency, b.readDependency) && sameVector(a.horizon, b.horizon) &&
     sameVector(a.retired, b.retired) && isDeepStrictEqual(a.round, b.round) &&
     a.isForgotten === b.isForgotten && isDeepStrictEqual(a.origin, b.origin)
 }
@@ -50,7 +50,7 @@ test('a cursor reads back as it was written', t => {
     const one of [SAMPLE, ON_THE_WAY, { ...SAMPLE, origin: ORIGIN }, {
       ...ON_THE_WAY,
       origin: ORIGIN
-    }, { ...SAMPLE, round: { since: new Map(), until: SAMPLE.witness, rotation: new Map() } },
+    }, { ...SAMPLE, round: { since: new Map(), until: SAMPLE.readDependency, rotation: new Map() } },
       startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
   ) {
     t.true(sameCursor(decodeCursor(encodeCursor(one), 3, limits), one))
@@ -121,28 +121,28 @@ const vectors = fc.dictionary(
 ).map(clocks =>
   new Map(Object.entries(clocks).map(([incarnation, clock]) => [Number(incarnation), clock]))
 )
-// who has read nothing has no floor
+// who has read nothing has no GC horizon
 const cursors = fc.record({
   shard: fc.constant(3),
   generation: fc.nat(1),
   seen: vectors,
   more: vectors,
   round: fc.option(fc.record({ since: vectors, until: vectors, rotation: vectors })),
-  floor: vectors,
+  horizon: vectors,
   origin: fc.option(fc.tuple(vectors, vectors).map(([began, skipped]) => ({ began, skipped }))),
   retired: vectors.map(vector =>
     new Map([...vector].map(([incarnation, clock]) => [incarnation + 10, clock]))
   )
-}).map(({ more, floor, ...one }) => ({
+}).map(({ more, horizon, ...one }) => ({
   more,
   ...one,
-  floor: one.seen.size === 0 ? new Map<number, number>() : floor
+  horizon: one.seen.size === 0 ? new Map<number, number>() : horizon
 }))
   .map(({ more, round, origin, ...one }): Cursor => ({
     ...one,
     ...origin === null || one.seen.size === 0 ? {} : { origin },
     ...round === null ? {} : { round },
-    witness: joinCursors({ ...one, witness: one.seen }, { ...one, witness: more }).witness
+    readDependency: joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more }).readDependency
   })).map(one =>
     // The mark of a forgotten group stands for any cursor.
     one.retired.size === 2 ? forgottenAt(one.shard, one.generation + 1) : one
@@ -169,8 +169,8 @@ test('joining ignores order and repetition, and never goes back (SPEC C3)', asyn
           t.true(sameCursor(joinCursors(joined, one), joined))
           if (one.generation === joined.generation) {
             t.true(
-              comparePositions(joined, one) >= 0 && covers(joined.witness, one.witness) &&
-                covers(joined.witness, joined.seen)
+              comparePositions(joined, one) >= 0 && covers(joined.readDependency, one.readDependency) &&
+                covers(joined.readDependency, joined.seen)
             )
           }
         }
@@ -194,7 +194,7 @@ test('a reader that reads on stands further on than before (SPEC C3)', async t =
   await fc.assert(fc.property(cursors, vectors, (one, more) => {
     const later = {
       ...one,
-      seen: joinCursors({ ...one, witness: one.seen }, { ...one, witness: more }).witness
+      seen: joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more }).readDependency
     }
     t.is(comparePositions(later, one) > 0, !sameVector(later.seen, one.seen))
     t.is(Math.sign(comparePositions(one, later)) + Math.sign(comparePositions(later, one)), 0)
@@ -227,7 +227,7 @@ test('pieces two readers saw do not make a whole, though each knew of the other 
     Cursor,
     Cursor
   ]
-  t.true(covers(one.witness, two.seen) && covers(two.witness, one.seen))
+  t.true(covers(one.readDependency, two.seen) && covers(two.readDependency, one.seen))
   read(shards[0], joinCursors(one, two), shown)
   t.true(shown.includes(stateOf('k', { f0: 1, f1: 1 })))
 })
@@ -268,7 +268,7 @@ test('a change below a joined cursor was shown, whatever was lost (SPEC C1, C8)'
           case 7: {
             // Goes on from what one replica has committed, reads at another, and commits there or
             // at the first one.
-            if (!covers(replica.shard.stateVector, other.committed.witness)) break
+            if (!covers(replica.shard.stateVector, other.committed.readDependency)) break
             const taker = field === 0 ? other : replica
             taker.committed = joinCursors(
               taker.committed,
@@ -291,7 +291,7 @@ test('a change below a joined cursor was shown, whatever was lost (SPEC C1, C8)'
       for (const other of replicas.slice(1)) shard.merge(other.shard.encode(shard.stateVector))
       const joined = replicas.map(({ committed }) => committed).reduce(joinCursors)
       // it names what is lost: the shard is read again from the start
-      if (!covers(shard.stateVector, joined.witness)) return
+      if (!covers(shard.stateVector, joined.readDependency)) return
       continued++
       read(shard, joined, shown)
       for (const [record, fields] of Object.entries(dump(shard))) {

@@ -1,7 +1,7 @@
 /**
- * Histories as data: what some replicas write, flush, hear, mend, compact and restart, in an order
- * that fast-check draws and shrinks. To add a kind of write, add a line to OPERATIONS and say in
- * log-oracle.ts what its entry means; every property then covers it.
+ * Histories as data: what some replicas write, flush, hear, repair, compact and restart, in an
+ * order that fast-check draws and shrinks. To add a kind of write, add a line to OPERATIONS and say
+ * in log-oracle.ts what its entry means; every property then covers it.
  *
  * Versions are few, so that they collide and lie behind what is there. A stamp belongs to one write
  * and its retries, unless a history is played with stamps that collide, as those of two writers
@@ -228,10 +228,10 @@ export interface Outcome {
 export function play (steps: readonly Step[], stampsCollide = false): Outcome {
   const oracle = new LogOracle()
   const deltas: Uint8Array[] = []
-  let lives = 0
+  let incarnations = 0
   let now = START
   const open = (): TestShard =>
-    openShardWithClock((++lives * 0x9e3779b1) >>> 0, () => now, smallChunks)
+    openShardWithClock((++incarnations * 0x9e3779b1) >>> 0, () => now, smallChunks)
   const shards = Array.from({ length: REPLICAS }, open)
   const shardAt = (at: number): TestShard => shards[at] as TestShard
   /** Takes what a shard emitted, and holds what it reads against the oracle. */

@@ -1,18 +1,18 @@
-/** Shards that many processes have written to, and the upkeep that a node does on them. */
-import { takeOver } from '../../engine/blocks/takeover.js'
+/** Shards that many processes have written to, and the maintenance that a node does on them. */
+import { compactWriters } from '../../engine/blocks/takeover.js'
 import { changesSince } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor, type Cursor } from '../../engine/cursor.js'
 import { limits as usual, limitsWith } from '../../engine/limits.js'
-import { nextEra } from '../../engine/merge/closing-eras.js'
+import { nextWriterSummary } from '../../engine/merge/closing-eras.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Write } from '../../engine/write/write.js'
 import { NO_ROW } from '../../engine/row/row.js'
 import { openShardWithClock, type TestShard } from './shards.js'
 
-export const FEW_LIVES = limitsWith({ maxEndedIncarnations: 1, membersPerEra: 2, maxEras: 8 })
+export const FEW_INCARNATIONS = limitsWith({ maxEndedIncarnations: 1, membersPerEra: 2, maxEras: 8 })
 
-export function openWithFewLives (incarnation: number): TestShard {
-  return openShardWithClock(incarnation, () => 0, FEW_LIVES)
+export function openWithFewIncarnations (incarnation: number): TestShard {
+  return openShardWithClock(incarnation, () => 0, FEW_INCARNATIONS)
 }
 
 export function plus (key: string, version: number, by: number): Write {
@@ -21,24 +21,27 @@ export function plus (key: string, version: number, by: number): Write {
 }
 
 /** A process that makes these writes, of which these shards hear. */
-export function lifeOf (id: number, writes: readonly Write[], ...hearing: Shard[]): TestShard {
-  const life = openWithFewLives(id)
-  for (const write of writes) life.write(write)
-  for (const shard of hearing) shard.merge(life.encode())
-  return life
+export function incarnationOf (id: number, writes: readonly Write[], ...hearing: Shard[]): TestShard {
+  const incarnation = openWithFewIncarnations(id)
+  for (const write of writes) incarnation.write(write)
+  for (const shard of hearing) shard.merge(incarnation.encode())
+  return incarnation
 }
 
 /** @returns the deltas, which the shard has merged */
-export function inherit (shard: Shard, draw: () => number, limits = FEW_LIVES): Uint8Array[] {
+export function inherit (shard: Shard, draw: () => number, limits = FEW_INCARNATIONS): Uint8Array[] {
   const options = { drawIncarnation: draw, limits }
-  return Array.from(takeOver(shard, shard.known, options), ({ delta }) => merged(shard, delta))
+  return Array.from(compactWriters(shard, shard.known, options), ({ delta }) => merged(shard, delta))
 }
 
-/** Retires all that own nothing. @returns the deltas of the eras, which the shard has merged */
-export function closeEras (shard: Shard, limits = FEW_LIVES): Uint8Array[] {
+/**
+ * Retires all that own nothing. @returns the deltas of the writer summaries, which the shard has
+ * merged
+ */
+export function closeWriterSummaries (shard: Shard, limits = FEW_INCARNATIONS): Uint8Array[] {
   shard.retire(shard.known, new Set())
-  const era = nextEra(shard.floor, shard.stateVector, limits)
-  return era === null ? [] : [merged(shard, era), ...closeEras(shard, limits)]
+  const writerSummary = nextWriterSummary(shard.horizon, shard.stateVector, limits)
+  return writerSummary === null ? [] : [merged(shard, writerSummary), ...closeWriterSummaries(shard, limits)]
 }
 
 function merged (shard: Shard, delta: Uint8Array): Uint8Array {

@@ -1,5 +1,5 @@
 /**
- * Updates of a newer release, made from those of this one: a kind of claim that is known here
+ * Updates of a newer release, made from those of this one: a kind of field state that is known here
  * stands in them under a code that is not.
  */
 import { decodeCbor, encodeCbor } from '../../engine/bytes/cbor.js'
@@ -20,11 +20,11 @@ export function withUnknownKind (update: Uint8Array): Uint8Array {
 }
 
 function renumbered (extra: Uint8Array): Uint8Array {
-  const [expires, late, claims] = decodeCbor(extra) as [number, number, unknown[][]]
+  const [expires, late, fieldStates] = decodeCbor(extra) as [number, number, unknown[][]]
   return encodeCbor([
     expires,
     late,
-    claims.map(([code, ...rest]) => [
+    fieldStates.map(([code, ...rest]) => [
       code === KINDS.sequenced.codes.sequenced[0] ? UNKNOWN_CODE : code,
       ...rest
     ])

@@ -5,7 +5,7 @@
 import type { Entry } from '../../engine/record/entry.js'
 import { limits as usual, limitsWith } from '../../engine/limits.js'
 import type { EngineEvent } from '../../engine/events.js'
-import { claimsOf, entriesOf } from '../../engine/record/record.js'
+import { fieldStatesOf, entriesOf } from '../../engine/record/record.js'
 import { Shard } from '../../engine/shard.js'
 import type { Write } from '../../engine/write/write.js'
 import { differenceToYjs } from '../../sim/checkers/plain-yjs.js'
@@ -95,7 +95,7 @@ export function recordProblems (key: string, head: Entry): string[] {
       byName.set(name, entry)
     }
     const isHidden = (older: Entry): boolean =>
-      older.hasClaims || (mayStay(older) && older.shape.set === 0)
+      older.hasFieldStates || (mayStay(older) && older.shape.set === 0)
     const before = entries[i - 1]
     if (before !== undefined && !entry.isLaterThan(before)) {
       problems.push(`${key}: entries out of order`)
@@ -106,7 +106,7 @@ export function recordProblems (key: string, head: Entry): string[] {
     if (entry.key !== key) problems.push(`${key}: holds an entry of ${entry.key}`)
     if (!entry.live) problems.push(`${key}: holds a dead entry`)
     if (
-      entry.shape.names.length === 0 && claimsOf(entry).length === 0 && !entry.clears
+      entry.shape.names.length === 0 && fieldStatesOf(entry).length === 0 && !entry.clears
     ) problems.push(`${key}: holds an entry that wins nothing`)
   })
   return problems

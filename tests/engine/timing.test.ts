@@ -3,7 +3,7 @@ import test from 'ava'
 import * as v from '../../engine/checks/schema.js'
 import * as timing from '../../engine/timing.js'
 
-const { boundedPace, intervals, paceFloor, TimingConfig } = timing
+const { boundedPace, intervals, minimumPace, TimingConfig } = timing
 const configured = (given: v.InferInput<typeof TimingConfig>) => v.parse(TimingConfig, given)
 const timingOf = (given: v.InferInput<typeof TimingConfig>) => timing.timingOf(configured(given))
 
@@ -23,15 +23,15 @@ test('an interval that is left out follows from the heartbeat', t => {
 
 test('at the default heartbeat derived intervals are as they always were', t => {
   const set = timingOf({})
-  t.is(timing.beatSoonMs(set), 50)
+  t.is(timing.heartbeatSoonMs(set), 50)
   t.is(timing.sweepIntervalMs(set), 500)
   t.is(timing.joinWaitMs(set, set), 700)
-  t.is(timing.gapPatienceMs(set), 20)
+  t.is(timing.gapTimeoutMs(set), 20)
   t.is(timing.hintCheckIntervalMs(set), 1000)
-  t.is(timing.behindPatienceMs(set), 9000)
-  t.is(timing.namedNodePatienceMs(set), 3000)
+  t.is(timing.behindTimeoutMs(set), 9000)
+  t.is(timing.namedNodeTimeoutMs(set), 3000)
   t.is(timing.ingestTimeoutMs(set), 20_000)
-  t.is(timing.commitPatienceMs(set), 10_000)
+  t.is(timing.commitTimeoutMs(set), 10_000)
 })
 
 test('intervals that contradict each other are refused, quoting both', t => {
@@ -46,12 +46,12 @@ test('intervals that contradict each other are refused, quoting both', t => {
 })
 
 test('a client insists only on what it set', t => {
-  t.deepEqual(paceFloor(configured({})), { heartbeatMs: 0, failureTimeoutMs: 0 })
-  t.deepEqual(paceFloor(configured({ heartbeatMs: 100 })), {
+  t.deepEqual(minimumPace(configured({})), { heartbeatMs: 0, failureTimeoutMs: 0 })
+  t.deepEqual(minimumPace(configured({ heartbeatMs: 100 })), {
     heartbeatMs: 100,
     failureTimeoutMs: 600
   })
-  t.deepEqual(paceFloor(configured({ failureTimeoutMs: 9000 })), {
+  t.deepEqual(minimumPace(configured({ failureTimeoutMs: 9000 })), {
     heartbeatMs: 0,
     failureTimeoutMs: 9000
   })
@@ -74,7 +74,7 @@ test('a node that joins a slower cluster listens longer than it was set to', t =
 
 test('a hello is answered well before a client or a newcomer stops waiting for it', t => {
   for (const theirs of [10, 500, 60_000]) {
-    const answerMs = timing.beatSoonMs(timingOf({ heartbeatMs: theirs }))
+    const answerMs = timing.heartbeatSoonMs(timingOf({ heartbeatMs: theirs }))
     t.true(answerMs * 3 <= intervals.connectTimeoutMs)
     for (const own of [10, 500, 60_000]) {
       t.true(answerMs * 3 <= timingOf({ heartbeatMs: own }).joinWaitMs)
@@ -86,7 +86,7 @@ test('pauses double, and end at their longest', t => {
   t.deepEqual([1, 2, 6, 7, 99].map(timing.writeRetryMs), [10, 20, 320, 500, 500])
   t.deepEqual([1, 2, 6, 7, 99].map(timing.readRetryMs), [10, 20, 320, 500, 500])
   t.deepEqual([1, 2, 6, 7, 99].map(timing.storeRetryMs), [100, 200, 3200, 5000, 5000])
-  t.deepEqual([0, 1, 4, 100].map(timing.flushRestMs), [0, 10, 40, 50])
+  t.deepEqual([0, 1, 4, 100].map(timing.flushPauseMs), [0, 10, 40, 50])
   t.deepEqual([0, 20, 2000, 50_000].map(timing.rosterSaveMs), [100, 300, 3000, 3000])
 })
 

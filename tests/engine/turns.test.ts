@@ -1,6 +1,6 @@
 import test from 'ava'
 import { intervals } from '../../engine/timing.js'
-import { Turns, turnsOf } from '../../engine/turns.js'
+import { TimeSlicer, timeSlicerOf } from '../../engine/turns.js'
 import type { Ports, Random } from '../../engine/ports.js'
 import { VirtualTime } from '../support/virtual-time.js'
 
@@ -36,7 +36,7 @@ const settled = (): Promise<void> =>
 
 test('a turn is over once its work has taken the budget, and then begins anew (SPEC B6)', t => {
   const { ports, work, turn, timers } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   work(1000) // of others, before anything asked
   t.false(turns.isOver())
   work(intervals.turnBudgetMs - 1)
@@ -50,7 +50,7 @@ test('a turn is over once its work has taken the budget, and then begins anew (S
 
 test('a turn is over when a timer that must not be late is due (SPEC B6)', t => {
   const { ports, work } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   const dueMs = intervals.turnBudgetMs / 2
   t.false(turns.isOver(dueMs))
   work(dueMs)
@@ -60,8 +60,8 @@ test('a turn is over when a timer that must not be late is due (SPEC B6)', t => 
 
 test('small pieces look at the clock now and then, and see that the turn is over', t => {
   const { ports, work } = loop()
-  const turns = new Turns(ports)
-  const ask = () => Array.from({ length: 100 }, () => turns.isOverAtLast()).filter(Boolean).length
+  const turns = new TimeSlicer(ports)
+  const ask = () => Array.from({ length: 100 }, () => turns.isOverSampled()).filter(Boolean).length
   t.is(ask(), 0)
   work(intervals.turnBudgetMs)
   t.true(ask() > 0)
@@ -69,9 +69,9 @@ test('small pieces look at the clock now and then, and see that the turn is over
 
 test('those that wait go on in their order, as many in one turn as there is room for', async t => {
   const { ports, work, turn } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   const done: number[] = []
-  const pieces = Array.from({ length: 5 }, (_, i) =>
+  const chunks = Array.from({ length: 5 }, (_, i) =>
     turns.run(() => {
       work(intervals.turnBudgetMs / 2)
       done.push(i)
@@ -82,24 +82,24 @@ test('those that wait go on in their order, as many in one turn as there is room
   await settled()
   t.deepEqual(done, [0, 1, 2, 3])
   turn()
-  await Promise.all(pieces)
+  await Promise.all(chunks)
   t.deepEqual(done, [0, 1, 2, 3, 4])
 })
 
-/** The order in which six pieces that wait, and three of one work that goes ahead, are done. */
+/** The order in which six chunks that wait, and three of one work that goes ahead, are done. */
 async function orderOf (aheadMs: number): Promise<string> {
   const { ports, work, turn } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   let order = ''
-  const piece = (name: string, ms: number) => (): void => {
+  const chunk = (name: string, ms: number) => (): void => {
     work(ms)
     order += name
   }
   const all = ['a', 'b', 'c', 'd', 'e', 'f'].map(name =>
-    turns.run(piece(name, intervals.turnBudgetMs))
+    turns.run(chunk(name, intervals.turnBudgetMs))
   )
   const ahead = async (): Promise<void> => {
-    for (const name of ['1', '2', '3']) await turns.runAhead(piece(name, aheadMs))
+    for (const name of ['1', '2', '3']) await turns.runWithPriority(chunk(name, aheadMs))
   }
   all.push(ahead())
   while (order.length < 9) {
@@ -121,20 +121,20 @@ test('work that goes ahead and fills its turns leaves every other one to the que
 /** The milliseconds that endless work gets in the turn after each of these times of messages. */
 async function sharesBeside (
   messagesMs: readonly number[],
-  way: 'run' | 'runAhead',
+  way: 'run' | 'runWithPriority',
   followUpMs = 0
 ) {
   const { ports, work, turn } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   const shares: number[] = []
   let doneMs = 0
-  const piece = (): void => {
+  const chunk = (): void => {
     work(1)
     doneMs++
   }
   void (async () => {
     for (;;) {
-      await turns[way](piece)
+      await turns[way](chunk)
       work(followUpMs)
     }
   })()
@@ -151,18 +151,18 @@ async function sharesBeside (
 
 test('after a long turn work goes ahead for half as long, and only then (SPEC B6)', async t => {
   const messagesMs = [10, 120, 120, 5000, 10, 10]
-  t.deepEqual(await sharesBeside(messagesMs, 'runAhead'), [5, 60, 60, 100, 5, 5])
+  t.deepEqual(await sharesBeside(messagesMs, 'runWithPriority'), [5, 60, 60, 100, 5, 5])
   t.deepEqual(await sharesBeside(messagesMs, 'run'), [5, 5, 5, 5, 5, 5])
 })
 
 test('what follows from its own pieces earns work no credit (SPEC B6)', async t => {
-  t.deepEqual(await sharesBeside([5000, 0, 0], 'runAhead', 9), [10, 1, 1])
+  t.deepEqual(await sharesBeside([5000, 0, 0], 'runWithPriority', 9), [10, 1, 1])
 })
 
 test('all work of one event loop shares its turns', t => {
   const { ports } = loop()
-  t.is(turnsOf(ports), turnsOf(ports))
-  t.not(turnsOf(ports), turnsOf(loop().ports))
+  t.is(timeSlicerOf(ports), timeSlicerOf(ports))
+  t.not(timeSlicerOf(ports), timeSlicerOf(loop().ports))
 })
 
 test('on simulated time timers fire between pieces of a long loop (SPEC B6)', async t => {
@@ -173,23 +173,23 @@ test('on simulated time timers fire between pieces of a long loop (SPEC B6)', as
     clock: { ...ports.clock, monotonicMs: () => time.nowMs + workMs },
     timers: ports.timers
   }
-  const turns = turnsOf(busy)
-  let beats = 0
-  const beat = (): void => {
-    beats++
-    ports.timers.after(0, beat)
+  const turns = timeSlicerOf(busy)
+  let heartbeats = 0
+  const heartbeat = (): void => {
+    heartbeats++
+    ports.timers.after(0, heartbeat)
   }
-  beat()
+  heartbeat()
   const long = (async () => {
     for (let i = 0; i < 1000; i++) await turns.run(() => workMs++)
   })()
   await time.wait(long)
-  t.true(beats >= 1000 / intervals.turnBudgetMs - 1, `${beats} beats`)
+  t.true(heartbeats >= 1000 / intervals.turnBudgetMs - 1, `${heartbeats} beats`)
 })
 
 test('a small call that waits behind many goes on when half its time is up (SPEC K1)', async t => {
   const { ports, work, turn } = loop()
-  const turns = new Turns(ports)
+  const turns = new TimeSlicer(ports)
   const done: Array<number | 'urgent'> = []
   const call = async (name: number | 'urgent', timeoutMs: number): Promise<void> => {
     await turns.nextForCall(timeoutMs)

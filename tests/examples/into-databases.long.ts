@@ -16,7 +16,7 @@ import { startPostgres } from './postgres-server.js'
 
 const RECORDS = 3000
 const KILLS = 5
-const PATIENCE_MS = 60_000
+const TIMEOUT_MS = 60_000
 
 interface Target {
   readonly address: string
@@ -79,7 +79,7 @@ for (const [name, open] of Object.entries(TARGETS)) {
     const start = () => startExample(t, name, [server.url, address])
     const count = (table: string) =>
       numbers(`SELECT count(*) FROM ${table}`).then(([rows = 0]) => rows, () => 0)
-    const until = (holds: () => Promise<boolean>) => waitFor(holds, 'the example', PATIENCE_MS)
+    const until = (holds: () => Promise<boolean>) => waitFor(holds, 'the example', TIMEOUT_MS)
     const price = (base: number) =>
       offers.putMany(Array.from({ length: RECORDS }, (_, i) => [`k${i}`, { price: base + i }]))
     const assertRounds = async (rounds: number) => {

@@ -12,7 +12,7 @@ import { natsServerPath } from '../support/nats-server.js'
 import { scriptOf } from '../support/script.js'
 import { startPostgres } from './postgres-server.js'
 
-const PATIENCE_MS = 240_000
+const TIMEOUT_MS = 240_000
 const KILLED = ['member-1', 'member-2', 'nats-server', 'node-1', 'node-2', 'node-3', 'prices',
   'stock']
 
@@ -34,7 +34,7 @@ function processesOf (folder: string): string[] {
 }
 
 function startExample (t: ExecutionContext, ...args: string[]) {
-  t.timeout(PATIENCE_MS)
+  t.timeout(TIMEOUT_MS)
   const TMPDIR = temporaryFolder(t)
   const PATH = [process.env['PATH'], dirname(natsServerPath())].join(delimiter)
   const child = spawn(process.execPath, [...scriptOf('examples/pipeline/run.js'), ...args], {
@@ -52,7 +52,7 @@ function startExample (t: ExecutionContext, ...args: string[]) {
     child,
     processes: () => processesOf(TMPDIR),
     says: (text: string) =>
-      waitFor(() => said.includes(text) || child.exitCode !== null, text, PATIENCE_MS),
+      waitFor(() => said.includes(text) || child.exitCode !== null, text, TIMEOUT_MS),
     /** Asserts its status, and that it has left nothing behind. @returns its output */
     async ends (status: number): Promise<string> {
       await closed
@@ -97,7 +97,7 @@ test.serial('so does that into PostgreSQL, whose connections are cut too (SPEC P
   await example.says('SIGKILL to stock')
   const cut = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE application_name = 'pipeline-member' AND backend_xid IS NOT NULL`
-  await waitFor(async () => (await db.query(cut)).length > 0, 'a transaction', PATIENCE_MS)
+  await waitFor(async () => (await db.query(cut)).length > 0, 'a transaction', TIMEOUT_MS)
   const said = await example.ends(0)
   t.notRegex(said, /^member-\d has failed: .*(?:connection|ECONNRESET|EPIPE)/im)
   await assertRight(t, said, address)

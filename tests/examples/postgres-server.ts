@@ -5,7 +5,7 @@ import { chownSync, mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { removeInTheEnd, type Scope } from '../../chaos/scope.js'
+import { removeOnTeardown, type Scope } from '../../chaos/scope.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { freePort } from '../support/nats-server.js'
 
@@ -32,7 +32,7 @@ export async function startRestartablePostgres (
   const { stdout } = await run(process.execPath, ['scripts/ensure-server.mjs', 'postgres'])
   const programs = dirname(realpathSync(stdout.trim().split('\n').at(-1) ?? ''))
   const cwd = mkdtempSync(join(tmpdir(), 'millpond-postgres-'))
-  removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true, maxRetries: 5 }))
+  removeOnTeardown(scope, () => rmSync(cwd, { recursive: true, force: true, maxRetries: 5 }))
   const isRoot = process.getuid?.() === 0
   if (isRoot) chownSync(cwd, NOBODY, NOBODY)
   const as = { cwd, ...isRoot && { uid: NOBODY, gid: NOBODY } }

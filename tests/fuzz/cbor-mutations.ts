@@ -187,20 +187,20 @@ export const cborMutations: readonly Mutation[] = [
   }),
   inside('with forged claims', material => {
     const { random, writers } = material
-    const piece = (plain: unknown): Uint8Array =>
+    const chunk = (plain: unknown): Uint8Array =>
       random.chance(0.1) ? hostile(random) : value(plain)
-    const claim = (): Uint8Array =>
-      whole([piece(random.int(0, 7)), piece(random.pick(['n', 's', 'x'])), piece(random.int(0, 40)),
+    const fieldState = (): Uint8Array =>
+      whole([chunk(random.int(0, 7)), chunk(random.pick(['n', 's', 'x'])), chunk(random.int(0, 40)),
         ...Array.from(
           { length: random.int(1, 3) },
-          () => piece(random.pick<unknown>([0, 1, -1, 0.5, 'red', true, null, ...writers]))
+          () => chunk(random.pick<unknown>([0, 1, -1, 0.5, 'red', true, null, ...writers]))
         )])
-    const claims = Array.from({ length: random.pick([0, 1, 1, 2, 5, 200]) }, claim)
+    const fieldStates = Array.from({ length: random.pick([0, 1, 1, 2, 5, 200]) }, fieldState)
     const extra = join(
       head(4, 3),
       value(random.chance(0.8) ? 0 : 5),
       value(random.chance(0.8) ? 0 : 3),
-      join(head(4, claims.length), ...claims)
+      join(head(4, fieldStates.length), ...fieldStates)
     )
     return placed(material, withExtra(random, extra))
   }),

@@ -11,11 +11,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
 import { fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
-import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
+import { compactWhole, type CompactedShard } from '../../engine/blocks/fold.js'
 import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
-import { eraOf } from '../../engine/garbage/eras.js'
-import { decodeFloor, encodeFloor, NO_FLOOR } from '../../engine/garbage/floor.js'
-import { withPremise } from '../../engine/log/premise.js'
+import { writerSummaryOf } from '../../engine/garbage/eras.js'
+import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../engine/garbage/floor.js'
+import { withDependency } from '../../engine/log/premise.js'
 import { decodeEntries } from '../../engine/log/update.js'
 import { openShard } from '../engine/shards.js'
 import { decodeCursor, encodeCursor } from '../../engine/cursor.js'
@@ -24,18 +24,18 @@ import { checksum32 } from '../../engine/base/hash.js'
 import { decodeStateVector, encodeStateVector, join } from '../../engine/base/state-vector.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
-import { decodeWrites, encodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
+import { decodeWrites, encodeWrites, type DecodedWrite } from '../../engine/write/write-bytes.js'
 import type { Write } from '../../engine/write/write.js'
 import { decodeChanges, encodeChanges } from '../../pubsub/requests/change-bytes.js'
 import { Assembler } from '../../replication/messages/assembler.js'
 import { decodePart, encodeParts, MESSAGE_KINDS,
   type MessageKind } from '../../replication/messages/envelope.js'
 import { PROBE_BYTES } from '../../engine/sketch/probes.js'
-import { noSymbols, PRIME, type Symbols } from '../../engine/sketch/symbols.js'
+import { emptySymbols, PRIME, type Symbols } from '../../engine/sketch/symbols.js'
 import { packDiffs, packVectors, unpackDiffs,
   unpackVectors } from '../../replication/peers/packed-diffs.js'
-import { decodeRoundAnswer, decodeRoundQuestion, encodeRoundAnswer, encodeRoundQuestion,
-  type Finding } from '../../replication/sketch/round-bytes.js'
+import { decodeRoundAnswer, decodeRoundRequest, encodeRoundAnswer, encodeRoundRequest,
+  type RoundResult } from '../../replication/sketch/round-bytes.js'
 import type { SimRandom } from '../../sim/random.js'
 import { heartbeatDecoders } from './heartbeats.js'
 import { byteMutations } from './byte-mutations.js'
@@ -61,7 +61,7 @@ const drawVector = (random: SimRandom): Map<number, number> =>
     Array.from({ length: random.int(0, 5) }, () => [drawIncarnation(random), near(random, 5) + 1])
   )
 /** Whether all of it was understood, so that it can be written down. */
-const isWhole = (write: ArrivedWrite): write is Write =>
+const isWhole = (write: DecodedWrite): write is Write =>
   write.row !== null && write.operations !== null
 const withChecksum = (body: Uint8Array): Uint8Array => {
   const writer = ByteWriter.begin()
@@ -96,20 +96,20 @@ function attempt<T> (
   return 'understood'
 }
 
-function drawFolded (random: SimRandom): FoldedShard {
+function drawFolded (random: SimRandom): CompactedShard {
   const shard = openShard(1)
   for (const update of drawUpdates(random, [3, 2])) shard.merge(update)
-  return foldWhole(shard, { ...limits, maxBlockBytes: 1024 })
+  return compactWhole(shard, { ...limits, maxBlockBytes: 1024 })
 }
 
 const drawSymbols = (random: SimRandom, count: number): Symbols =>
-  noSymbols(count).map(() => random.int(0, PRIME - 1))
+  emptySymbols(count).map(() => random.int(0, PRIME - 1))
 const ASKED = [[3, encodeStateVector(new Map([[7, 2], [9, 1]]))]] as const
 
 /** A node packs only its own vectors, and these are in range. */
 function ownVector (random: SimRandom): Uint8Array {
-  const lives = [7, 9, 2 ** 32 - 1].slice(random.int(0, 3))
-  return encodeStateVector(new Map(lives.map(life => [life, random.pick([1, 2, 300, 2 ** 31])])))
+  const incarnations = [7, 9, 2 ** 32 - 1].slice(random.int(0, 3))
+  return encodeStateVector(new Map(incarnations.map(incarnation => [incarnation, random.pick([1, 2, 300, 2 ** 31])])))
 }
 
 export const decoders: readonly Decoder[] = [
@@ -117,7 +117,7 @@ export const decoders: readonly Decoder[] = [
   {
     name: 'the question of a round',
     sample: random =>
-      encodeRoundQuestion({
+      encodeRoundRequest({
         groups: [1, 200, 3],
         first: drawSymbols(random, 1),
         probes: random.pick([null, new Uint8Array(PROBE_BYTES)]),
@@ -125,8 +125,8 @@ export const decoders: readonly Decoder[] = [
         wantsValues: false
       }),
     take (bytes) {
-      const decode = (some = bytes) => decodeRoundQuestion(Uint8Array.from(some), limits)
-      return attempt(decode, encodeRoundQuestion, decode, RangeError)
+      const decode = (some = bytes) => decodeRoundRequest(Uint8Array.from(some), limits)
+      return attempt(decode, encodeRoundRequest, decode, RangeError)
     }
   },
   {
@@ -134,7 +134,7 @@ export const decoders: readonly Decoder[] = [
     sample: random =>
       encodeRoundAnswer({
         facts: [null, { sequence: near(random, 300), isProven: true }],
-        finding: random.pick<Finding>([
+        finding: random.pick<RoundResult>([
           { kind: 'same' },
           { kind: 'one', shard: 5, update: Uint8Array.of(1, 2, 3) },
           { kind: 'symbols', from: 0, symbols: drawSymbols(random, 5) },
@@ -235,20 +235,20 @@ export const decoders: readonly Decoder[] = [
   },
   {
     name: 'a floor with an era',
-    sample: random => encodeFloor({ ...NO_FLOOR, eras: [eraOf(drawVector(random))] }),
+    sample: random => encodeHorizon({ ...NO_HORIZON, eras: [writerSummaryOf(drawVector(random))] }),
     take: bytes =>
       attempt(
-        () => decodeFloor(bytes, limits),
-        encodeFloor,
-        it => decodeFloor(it, limits),
+        () => decodeHorizon(bytes, limits),
+        encodeHorizon,
+        it => decodeHorizon(it, limits),
         RangeError
       )
   },
   {
     name: 'a delta with a premise',
     sample: random =>
-      withPremise({
-        premise: drawVector(random),
+      withDependency({
+        dependency: drawVector(random),
         update: random.pick([null, ...drawUpdates(random, [3, 2])])
       }),
     take: bytes => openShard(1).merge(bytes).outcome === 'refused' ? 'refused' : 'understood'
@@ -261,8 +261,8 @@ export const decoders: readonly Decoder[] = [
         shard: 3,
         generation: random.int(0, 2),
         seen,
-        witness: random.chance(0.5) ? seen : join(seen, drawVector(random)),
-        floor: random.chance(0.5) ? new Map() : drawVector(random),
+        readDependency: random.chance(0.5) ? seen : join(seen, drawVector(random)),
+        horizon: random.chance(0.5) ? new Map() : drawVector(random),
         retired: new Map()
       })
     },

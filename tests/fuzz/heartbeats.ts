@@ -6,9 +6,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
-import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
-import { BeatWriter } from '../../replication/membership/beats/beat-writer.js'
-import { encodeBeat } from '../../replication/membership/beats/compact-beat.js'
+import { HeartbeatReader } from '../../replication/membership/beats/beat-reader.js'
+import { HeartbeatWriter } from '../../replication/membership/beats/beat-writer.js'
+import { encodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
 import { decodeHeld, encodeHeld } from '../../replication/membership/beats/held-bytes.js'
 import { heartbeatSchema, memberOf, type CacheState,
   type Heartbeat } from '../../replication/membership/heartbeat.js'
@@ -26,7 +26,7 @@ function drawHeld (random: SimRandom): CacheState['held'] {
   )
 }
 
-const drawBeat = (random: SimRandom, count: number): Heartbeat => ({
+const drawHeartbeat = (random: SimRandom, count: number): Heartbeat => ({
   incarnation: 7,
   count,
   beganMs: 900,
@@ -45,10 +45,10 @@ const drawBeat = (random: SimRandom, count: number): Heartbeat => ({
     })
   }
 })
-const BASE = drawBeat(new SimRandom(1), 1)
+const BASE = drawHeartbeat(new SimRandom(1), 1)
 
-function takeBeat (value: unknown): string {
-  const reader = new BeatReader(limits)
+function takeHeartbeat (value: unknown): string {
+  const reader = new HeartbeatReader(limits)
   reader.read('a', encodeWhole(BASE), 0)
   const reading = reader.read('a', value, 0)
   if (reading.is !== 'read') return 'refused'
@@ -65,10 +65,10 @@ export const heartbeatDecoders = [
   {
     name: 'a compact heartbeat',
     sample (random: SimRandom): Uint8Array {
-      const writer = new BeatWriter()
+      const writer = new HeartbeatWriter()
       writer.write(BASE, true, 0, 1)
-      const beat = writer.write(drawBeat(random, 2), random.chance(0.3), 1, 1)
-      return Uint8Array.from(encodeCbor(encodeBeat(beat)))
+      const heartbeat = writer.write(drawHeartbeat(random, 2), random.chance(0.3), 1, 1)
+      return Uint8Array.from(encodeCbor(encodeHeartbeat(heartbeat)))
     },
     take (bytes: Uint8Array): string {
       let value: unknown
@@ -78,14 +78,14 @@ export const heartbeatDecoders = [
       } catch {
         return 'refused' // by the messenger
       }
-      return takeBeat(value)
+      return takeHeartbeat(value)
     }
   },
   {
     name: 'the placement groups of a heartbeat',
     sample: (random: SimRandom): Uint8Array => encodeHeld(drawHeld(random)),
     take (bytes: Uint8Array, random: SimRandom): string {
-      const outcome = takeBeat([7, 2, 1, random.pick([null, 5]), null, [], [['c', [], bytes]]])
+      const outcome = takeHeartbeat([7, 2, 1, random.pick([null, 5]), null, [], [['c', [], bytes]]])
       if (outcome === 'refused') return outcome
       const groups = decodeHeld(bytes, limits.maxGroups)
       demand(

@@ -98,11 +98,11 @@ test('a client is checked alike', t => {
 })
 
 test('a client may set only the least failure timeout: it sends no heartbeats', t => {
-  const { timing, paceFloor } = checkClient({
+  const { timing, minimumPace } = checkClient({
     cluster: 'a',
     timing: { failureTimeoutMs: 1000 }
   })
-  t.deepEqual(paceFloor, { heartbeatMs: 0, failureTimeoutMs: 1000 })
+  t.deepEqual(minimumPace, { heartbeatMs: 0, failureTimeoutMs: 1000 })
   t.like(timing, { heartbeatMs: 500, failureTimeoutMs: 3000 })
   t.like(checkClient({ cluster: 'a', timing: { failureTimeoutMs: 9000 } }).timing, {
     heartbeatMs: 500,
@@ -111,7 +111,7 @@ test('a client may set only the least failure timeout: it sends no heartbeats', 
 })
 
 const words: ReadonlyArray<readonly [config: object | undefined, message: string]> = [
-  [{ timing: { heartBeatMs: 100 } },
+  [{ timing: { heartHeartbeatMs: 100 } },
     'timing.heartBeatMs is not a setting; valid names are heartbeatMs, flushIntervalMs, ' +
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, shardIdleMs, ' +

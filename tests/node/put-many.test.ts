@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { KindError, TimeoutError, WriteConcernError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { NO_ROW } from '../../engine/row/row.js'
-import { WriteAccount } from '../../node/cache/write-account.js'
+import { FlushEpoch } from '../../node/cache/write-account.js'
 import { WriteCall } from '../../node/cache/write-call.js'
 import { CACHE, startCluster } from '../support/cluster.js'
 
@@ -65,7 +65,7 @@ test('a putMany that finds no room for all waits for it (SPEC K10)', async t => 
 
 test('a call says that its writes stand only where all of them do (SPEC K10)', async t => {
   const context = { name: CACHE, turns: { giveWay: async () => {} }, onWriteFailed: () => {} }
-  const call = new WriteCall(context, new WriteAccount(limits))
+  const call = new WriteCall(context, new FlushEpoch(limits))
   const errors = [new WriteConcernError('2', 1, 2, 1), new KindError(''), new TimeoutError('', 1)]
   errors.forEach(() => call.begun())
   for (const error of errors) call.failed({ key: 'k', version: 1, stamp: 1, row: NO_ROW }, error)

@@ -1,5 +1,5 @@
 /**
- * The clock and timers of the system: the wall clock is read anew each time, and a delay longer
+ * The clock and timers of the system: the wall clock is read again each time, and a delay longer
  * than setTimeout takes does not end at once.
  */
 import { syncBuiltinESMExports } from 'node:module'

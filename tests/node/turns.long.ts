@@ -12,7 +12,7 @@ import type { CacheReplica } from '../../node/replica/cache-replica.js'
 import { StoreError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import { guardedPorts } from '../../node/guards/guarded-ports.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
@@ -40,7 +40,7 @@ interface Watched {
   readonly node: MillpondNode
   readonly disk: MemoryDisk
   /** Heartbeats sent and commits stored so far. */
-  readonly counts: { beats: number, commits: number }
+  readonly counts: { heartbeats: number, commits: number }
   /** Batches of deltas flushed so far. A node without peers sends none, but numbers them. */
   readonly batches: () => number
 }
@@ -51,7 +51,7 @@ async function watched (
   openStore: () => Store = () => disk.open(),
   sent: string[] = []
 ): Promise<Watched> {
-  const counts = { beats: 0, commits: 0 }
+  const counts = { heartbeats: 0, commits: 0 }
   let replicas: Inside['replicas'] = new Map()
   const inner = new InProcessNetwork({ limits, ...systemPorts })
   const network = {
@@ -60,7 +60,7 @@ async function watched (
       const publish = transport.publish.bind(transport)
       transport.publish = (subject, bytes, replyTo) => {
         sent.push(subject)
-        if (subject.includes('.hb.')) counts.beats++
+        if (subject.includes('.hb.')) counts.heartbeats++
         return publish(subject, bytes, replyTo)
       }
       return transport
@@ -93,7 +93,7 @@ test('awaited puts let flushes, commits and heartbeats have their turns (SPEC B6
   const cache = node.cache('c')
   const before = { ...counts, batches: batches() }
   const had = () =>
-    counts.beats - before.beats >= 3 && batches() - before.batches >= 3 &&
+    counts.heartbeats - before.heartbeats >= 3 && batches() - before.batches >= 3 &&
     counts.commits - before.commits >= 3
   let puts = 0
   for (; puts < IN_VAIN && !had(); puts++) await cache.put(`k${puts % 100}`, { puts }, BUFFERED)
@@ -157,10 +157,10 @@ for (
       (_, i) => node.cache('c').put(`k${i}`, { i }, BUFFERED)
     )
     await Promise.all(writes)
-    const { beats } = counts
+    const { heartbeats } = counts
     let rounds = 0
-    for (; rounds < READS_IN_VAIN && counts.beats - beats < 3; rounds++) await round(node)
-    t.true(counts.beats - beats >= 3, `${rounds} rounds`)
+    for (; rounds < READS_IN_VAIN && counts.heartbeats - heartbeats < 3; rounds++) await round(node)
+    t.true(counts.heartbeats - heartbeats >= 3, `${rounds} rounds`)
   })
 }
 
@@ -168,12 +168,12 @@ test('commits that are refused in a loop let heartbeats have their turns (SPEC B
   const { node, counts } = await watched(t)
   await node.cache('c').put('k', { i: 1 })
   for await (const batch of node.cache('c').consume({ group: 'g' })) {
-    const { beats } = counts
+    const { heartbeats } = counts
     let rounds = 0
-    for (; rounds < READS_IN_VAIN && counts.beats - beats < 3; rounds++) {
+    for (; rounds < READS_IN_VAIN && counts.heartbeats - heartbeats < 3; rounds++) {
       await refused(batch.commit(ABORTED))
     }
-    t.true(counts.beats - beats >= 3, `${rounds} rounds`)
+    t.true(counts.heartbeats - heartbeats >= 3, `${rounds} rounds`)
     break
   }
 })
@@ -257,7 +257,7 @@ async function paced (t: ExecutionContext, shape: NodeConfig['caches'][string] =
   t.teardown(() => node.close())
   await node.whenReady()
   await node.cache('c').put('k', { i: 1 })
-  return { cache: node.cache('c'), work, turns: turnsOf(guardedPorts(ports)) }
+  return { cache: node.cache('c'), work, turns: timeSlicerOf(guardedPorts(ports)) }
 }
 
 /** Counts something in all, and in the turn of the event loop that has most of it. */

@@ -16,7 +16,7 @@ import { commandIn } from './tarball.js'
 export const NAMES = ['a', 'b', 'c']
 const KEYS = 200
 /** Far above what a hand-over takes on a busy machine. */
-const PATIENCE_MS = 60_000
+const TIMEOUT_MS = 60_000
 
 export class RollingCluster {
   readonly #t: ExecutionContext
@@ -71,7 +71,7 @@ export async function untilIdentical (client: Millpond.MillpondClient): Promise<
         groupsThatDiffer(caches).length === 0
     },
     'identical replicas',
-    PATIENCE_MS
+    TIMEOUT_MS
   )
 }
 
@@ -90,7 +90,7 @@ export class RollingLoad {
     const written = Promise.all([work().finally(() => writing.abort()),
       this.#write(cache, writing.signal)])
     const heard = written.then(() =>
-      waitFor(() => this.#isConsumed(), 'the consumer to have all writes', PATIENCE_MS)
+      waitFor(() => this.#isConsumed(), 'the consumer to have all writes', TIMEOUT_MS)
     ).finally(() => reading.abort())
     await Promise.all([heard, consuming])
   }
@@ -98,7 +98,7 @@ export class RollingLoad {
   /** So that writes meet the cluster as it is now. */
   async someRounds (): Promise<void> {
     const until = this.rounds + 20
-    await waitFor(() => this.rounds >= until, 'further writes', PATIENCE_MS)
+    await waitFor(() => this.rounds >= until, 'further writes', TIMEOUT_MS)
   }
 
   #isConsumed (): boolean {
@@ -107,7 +107,7 @@ export class RollingLoad {
   }
 
   async #write (cache: Millpond.Cache, signal: AbortSignal): Promise<void> {
-    const options = { ack: 'durable', timeoutMs: PATIENCE_MS } as const
+    const options = { ack: 'durable', timeoutMs: TIMEOUT_MS } as const
     while (!signal.aborted) {
       const round = this.rounds + 1
       const key = `k${round % KEYS}`
@@ -135,7 +135,7 @@ export class RollingLoad {
         if (deleted) this.consumed.delete(key)
         else this.consumed.set(key, fields)
       }
-      await batch.commit({ timeoutMs: PATIENCE_MS })
+      await batch.commit({ timeoutMs: TIMEOUT_MS })
     }
   }
 }

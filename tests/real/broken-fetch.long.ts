@@ -1,5 +1,5 @@
 /**
- * A node joins, and cannot finish its fetch: the only holder stands still, NATS is away, or the
+ * A node joins, and cannot finish its fetch: the only replica stands still, NATS is away, or the
  * fetch is held (support/fetch-gate.ts). Meanwhile the node is not ready, answers no read, takes no
  * operation, and keeps no majority waiting.
  */
@@ -21,17 +21,17 @@ const GATE = new URL(`support/fetch-gate${extname(import.meta.filename)}`, impor
 const TEMPTED_MS = 2500
 const BRIEF = { timeoutMs: 500 } as const
 
-/** Holders of counters that were deleted once and are 1, and a joiner with a part of them. */
+/** Replicas of counters that were deleted once and are 1, and a joiner with a part of them. */
 async function midFetch (t: ExecutionContext, nodes: readonly string[] = ['a']) {
   const cluster = await Cluster.start(t, { nodes, clients: [] })
   const client = await patientClient(t, cluster)
   const cache = client.cache(CHAOS_CACHE)
   const count = (id: string, options: WriteOptions = PATIENT): Promise<unknown> =>
     Promise.all(KEYS.map(key => cache.increment(key, 'n', 1, { ...options, id })))
-  const atHolders = { ...PATIENT, ack: nodes.length }
-  await count('ended', atHolders)
-  await Promise.all(KEYS.map(key => cache.delete(key, atHolders)))
-  await count('first', atHolders)
+  const atReplicas = { ...PATIENT, ack: nodes.length }
+  await count('ended', atReplicas)
+  await Promise.all(KEYS.map(key => cache.delete(key, atReplicas)))
+  await count('first', atReplicas)
 
   const port = await freePort()
   const settings = { name: 'joiner', cache: CHAOS_CACHE, servers: cluster.nats.urls, replicas: 2 }
@@ -83,12 +83,12 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
     const { members } = await patientStatus(client, 'joiner')
     return !members.includes('a') && !client.nodes.includes('a')
   }, 'the holder to be taken for gone')
-  // Only the joiner can be asked now. These go on asking until the holder is back.
+  // Only the joiner can be asked now. These go on asking until the replica is back.
   const counted = count('meanwhile')
   await sleep(TEMPTED_MS)
   const { held = [] } = (await patientStatus(client, 'joiner')).caches[CHAOS_CACHE] ?? {}
   t.true(held.filter(({ phase }) => phase === 'syncing').length > held.length / 2)
-  // A group of the first piece may be proven, and answer.
+  // A group of the first chunk may be proven, and answer.
   const reads = await Promise.all(KEYS.map(key => outcomeOf(cache.get(key, BRIEF))))
   t.deepEqual(unrefused(reads).filter(({ value }) => value === undefined), [], 'not found')
   // Copies of the increments that are under way: they count once.
@@ -110,12 +110,12 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
 test.serial('a joiner that loses NATS during its fetch is not ready (SPEC R20, R24)', async t => {
   const { cluster, client, cache, count, probe, until, goOn, isNotReady, endsWith } =
     await midFetch(t)
-  // The holder stays away for longer than the server: the joiner is healthy, and lacks the rest.
+  // The replica stays away for longer than the server: the joiner is healthy, and lacks the rest.
   cluster.signal('a', 'SIGSTOP')
   goOn()
   await cluster.killServer(0)
   await until(async () => await probe('healthz') === 503, 'the joiner to miss its server')
-  await sleep(client.timing.failureTimeoutMs + TEMPTED_MS) // the holder is taken for gone first
+  await sleep(client.timing.failureTimeoutMs + TEMPTED_MS) // the replica is taken for gone first
   await isNotReady()
   const reads = Promise.all(KEYS.map(key => cache.get(key, PATIENT)))
   const counted = count('meanwhile')

@@ -1,5 +1,5 @@
 /**
- * Calls end when their connection or their holder is gone, when their time is up, and with their
+ * Calls end when their connection or their replica is gone, when their time is up, and with their
  * signal. No duration is measured: every other time is longer than a test may take, so a call that
  * does not keep its bound hangs.
  */
@@ -22,7 +22,7 @@ test.serial('calls in flight go on when the connection drops (SPEC K2, R11)', as
   const link = await Link.to(t, cluster.nats.ports[0] as number)
   const config = { nats: { servers: link.url }, timing: ONLY_OWN_BOUNDS }
   const cache = (await patientClient(t, cluster, config)).cache(CHAOS_CACHE)
-  const witness = (await patientClient(t, cluster)).cache(CHAOS_CACHE)
+  const readDependency = (await patientClient(t, cluster)).cache(CHAOS_CACHE)
   await cache.put('read', { price: 1 }, PATIENT)
 
   link.silence(['back'])
@@ -30,7 +30,7 @@ test.serial('calls in flight go on when the connection drops (SPEC K2, R11)', as
   const repeated = Promise.all([cache.put('put', { price: 2 }, ENDLESS),
     cache.increment('with id', 'n', 1, { ...ENDLESS, id: 'once' }),
     cache.increment('without', 'n', 1, ENDLESS)])
-  const written = () => witness.getMany(['put', 'with id', 'without'], PATIENT)
+  const written = () => readDependency.getMany(['put', 'with id', 'without'], PATIENT)
   await waitFor(async () => !(await written()).includes(undefined), 'the writes', PATIENT.timeoutMs)
   link.cut()
   link.mend()

@@ -1,5 +1,5 @@
 /**
- * An owner stands still with operations in its socket. Another holder takes them, they are taken
+ * An owner stands still with operations in its socket. Another replica takes them, they are taken
  * back, and then the owner goes on and reads its copies: nothing comes back.
  */
 import test from 'ava'
@@ -42,7 +42,7 @@ for (const [how, timing] of [['is taken for gone', {}], ['stays in view', NEVER_
       await b.ask('get', MAXIMA, PATIENT.timeoutMs),
       MAXIMA.map(() => ({ code: 'done', value: { top: 7 } }))
     )
-    // At the other holder itself: no copy of these lies behind the operations in the socket.
+    // At the other replica itself: no copy of these lies behind the operations in the socket.
     const takenBack = [...await b.ask('delete', MAXIMA, BUFFERED),
       ...await b.ask('remove', SETS, 'goes', BUFFERED)]
     t.deepEqual(codesOf(takenBack), ['done'])

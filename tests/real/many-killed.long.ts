@@ -1,12 +1,12 @@
 /**
- * More nodes are killed at once than there are replicas. Records without a holder are refused until
- * their loss is declared, the loss is told, and every placement group becomes ready again.
+ * More nodes are killed at once than there are replicas. Records without a replica are refused
+ * until their loss is declared, the loss is told, and every placement group becomes ready again.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import { CHAOS_CACHE, Cluster } from '../../chaos/machines/cluster.js'
 import type { Cache } from '../../index.js'
-import { usualSettings } from '../../node/config.js'
+import { defaultSettings } from '../../node/config.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { outcomeOf, unrefused } from './support/outcome.js'
@@ -15,7 +15,9 @@ import { settled, startPrograms, type Program } from './support/programs.js'
 
 const KEYS = keysOf(300)
 const RECORD = { price: 1 }
-/** A node that is only slow must not be taken for gone: placement groups would get more holders. */
+/**
+ * A node that is only slow must not be taken for gone: placement groups would get more replicas.
+ */
 const FORGIVING = { failureTimeoutMs: 8000 } as const
 const READ_MS = 500
 /** Of reads: twice as long as a node asks whether others are there (timing.settleMs). */
@@ -41,7 +43,7 @@ async function filled (cache: Cache, all: readonly Program[], staying: readonly 
   await Promise.all(KEYS.map(key => cache.put(key, RECORD, EVERYWHERE)))
   await settled(all)
   const kept = new Set<string>()
-  const unheld = new Set(Array(usualSettings.shards).keys())
+  const unheld = new Set(Array(defaultSettings.shards).keys())
   for (const program of staying) {
     for await (const { key } of cache.scan({ ...PATIENT, node: program.name })) kept.add(key)
     for (const { group } of (await statusAt(program)).held) unheld.delete(group)
@@ -116,7 +118,7 @@ test.serial('no group stays syncing after all peers expire at once (SPEC R20, R2
   await settled([a])
 
   const phases = (await statusAt(a)).held.map(({ phase }) => phase)
-  t.deepEqual(phases, Array(usualSettings.shards).fill('ready'))
+  t.deepEqual(phases, Array(defaultSettings.shards).fill('ready'))
   // While it stood still they may have taken writes of any group, also of those it holds (R19).
   const all = new Set(phases.keys())
   t.deepEqual(await lossesAt([a]), [all, all])

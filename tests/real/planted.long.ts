@@ -1,7 +1,7 @@
 /** Bugs that are planted in the nodes of a real cluster: the chaos suite finds them. */
 import { extname } from 'node:path'
 import test from 'ava'
-import { judge } from '../../chaos/scenario.js'
+import { runScenario } from '../../chaos/scenario.js'
 import { schedule } from '../../chaos/scenarios/storm.js'
 
 /** The bug, and the words in which the verdict tells of it. */
@@ -14,7 +14,7 @@ for (const [bug, told] of BUGS) {
   test.serial(`${bug} is found in a cluster of real processes`, async t => {
     const module = new URL(`../support/plant${extname(import.meta.filename)}`, import.meta.url)
     module.searchParams.set('bug', bug)
-    const { problems } = await judge(t, { ...schedule, imports: [module.href] }, 1)
+    const { problems } = await runScenario(t, { ...schedule, imports: [module.href] }, 1)
     t.true(problems.some(({ what }) => told.test(what)), JSON.stringify(problems.slice(0, 5)))
   })
 }

@@ -1,13 +1,13 @@
-/** Repair, hand-over and upkeep of shards that are in the store only (SPEC S5). */
+/** Repair, hand-over and maintenance of shards that are in the store only (SPEC S5). */
 import test, { type ExecutionContext } from 'ava'
 import { decodeStateVector, digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { limits } from '../../engine/limits.js'
 import { isLeavingOrStray } from '../../replication/membership/phase-names.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import { ColdShardError } from '../../storage/residency/residency.js'
-import { noSymbols } from '../../engine/sketch/symbols.js'
+import { emptySymbols } from '../../engine/sketch/symbols.js'
 import { packVectors } from '../../replication/peers/packed-diffs.js'
-import { encodeRoundQuestion } from '../../replication/sketch/round-bytes.js'
+import { encodeRoundRequest } from '../../replication/sketch/round-bytes.js'
 import { coldRow, cool } from '../support/cold-shard.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { openReplica, type Replica } from '../support/replica.js'
@@ -30,8 +30,8 @@ async function open (t: ExecutionContext) {
   return { time, a, join }
 }
 
-const ask = ({ replicator, incarnation }: Replica, question: object): Promise<unknown> =>
-  replicator.peerServer.answer({ cache: 'prices', to: incarnation, ...question })
+const ask = ({ replicator, incarnation }: Replica, request: object): Promise<unknown> =>
+  replicator.peerServer.answer({ cache: 'prices', to: incarnation, ...request })
 
 const coldFailures = ({ events }: Replica) =>
   events.filter(event => event.type === 'upkeep-failed' && event.error instanceof ColdShardError)
@@ -85,12 +85,12 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
   const { shards, topology } = a.replicator
   const shard = topology.shardOf('k1')
   const group = topology.groupOf(shard)
-  const questions = [
+  const requests = [
     {
       op: 'round',
-      q: encodeRoundQuestion({
+      q: encodeRoundRequest({
         groups: [group],
-        first: noSymbols(1).fill(1),
+        first: emptySymbols(1).fill(1),
         probes: null,
         had: null,
         wantsValues: true
@@ -105,9 +105,9 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
     },
     { op: 'pull', packed: packVectors([[shard, encodeStateVector(shards.known(shard))]]) }
   ]
-  const inMemory = await time.wait(Promise.all(questions.map(question => ask(a, question))))
+  const inMemory = await time.wait(Promise.all(requests.map(request => ask(a, request))))
   const row = cool(shards, shard)
-  const cold = await time.wait(Promise.all(questions.map(question => ask(a, question))))
+  const cold = await time.wait(Promise.all(requests.map(request => ask(a, request))))
   t.deepEqual(cold, inMemory)
   t.deepEqual(
     decodeStateVector((cold[1] as Array<[number, Uint8Array]>)[0]?.[1] as Uint8Array, limits),

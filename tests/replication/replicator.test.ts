@@ -106,7 +106,7 @@ test('a delta that is logged outside of a flush is published by a flush of its o
     { key: 'k', version: 1, stamp: 1, row: rowOf({ n: 7 }) },
     false
   )
-  await time.advance(500) // before the upkeep looks at the shard, which logs it
+  await time.advance(500) // before the maintenance looks at the shard, which logs it
   t.is(flushes(), 0) // nothing asked for one: the shard was written to behind the cache's back
   a.replicator.shards.open(shard).flush()
   await time.advance(100)
@@ -222,8 +222,8 @@ test('a flood of lost batches costs few questions', async t => {
   await write(a, 200)
   network.setFaults({ loss: 0 })
   await untilAlike()
-  const questions = b.sent.filter(subject => subject.includes('.ae.')).length
-  t.true(questions < 250, `${questions} questions for 200 writes`)
+  const requests = b.sent.filter(subject => subject.includes('.ae.')).length
+  t.true(requests < 250, `${requests} questions for 200 writes`)
 })
 
 test('a repair that fails is reported and tried again', async t => {

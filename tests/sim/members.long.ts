@@ -2,11 +2,11 @@
 import test from 'ava'
 import type { Change } from '../../engine/changes.js'
 import { Coordinator } from '../../pubsub/groups/coordinator.js'
-import { ServedGroups } from '../../pubsub/groups/served-groups.js'
+import { CoordinatedGroups } from '../../pubsub/groups/served-groups.js'
 import { KeyedWork } from '../../pubsub/handling/keyed-work.js'
 import { OpenBatches } from '../../pubsub/handling/open-batches.js'
 import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
-import type { Asked } from '../../pubsub/requests/request-protocol.js'
+import type { RequestBody } from '../../pubsub/requests/request-protocol.js'
 import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
 import { patch, type Undo } from '../../sim/patch.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
@@ -72,7 +72,7 @@ function watchTerms (tell: (problem: string) => void): Undo {
     original =>
       function (this: RequestServer, value, isLocal) {
         const answer = original.call(this, value, isLocal)
-        const { op, terms = [] } = value as Partial<Asked<'commit'>> & { readonly op: string }
+        const { op, terms = [] } = value as Partial<RequestBody<'commit'>> & { readonly op: string }
         const seen = latest.get(this) ?? new Map<number, number>()
         latest.set(this, seen)
         const isStale = terms.some(([slice, term]) => term < (seen.get(slice) ?? 0))
@@ -110,8 +110,8 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
       Coordinator.prototype,
       'answer',
       original =>
-        function (this: Coordinator, beat, sentMs) {
-          const answer = original.call(this, beat, sentMs)
+        function (this: Coordinator, heartbeat, sentMs) {
+          const answer = original.call(this, heartbeat, sentMs)
           return { ...answer, slices: answer.slices.filter(([slice]) => slice !== 3) }
         }
     )],
@@ -142,11 +142,11 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
     )],
   'a coordinator for each member': [/came twice/, () =>
     patch(
-      ServedGroups.prototype,
+      CoordinatedGroups.prototype,
       'answer',
       original =>
-        function (this: ServedGroups, group, beat) {
-          return original.call(this, `${group} ${beat.name}`, beat)
+        function (this: CoordinatedGroups, group, heartbeat) {
+          return original.call(this, `${group} ${heartbeat.name}`, heartbeat)
         }
     )]
 }

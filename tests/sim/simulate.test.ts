@@ -23,13 +23,13 @@ const briefly = (options: Partial<SimulationOptions>): Promise<void> =>
 
 test.serial('every seed kills each program after it has begun', async t => {
   for (let from = 1; from <= 4; from++) {
-    const lives = { a: new Set<number>(), b: new Set<number>() }
+    const incarnations = { a: new Set<number>(), b: new Set<number>() }
     const noting = (seen: Set<number>) => (process: SimulatedProcess) => {
       seen.add(process.life)
       return writer(process)
     }
-    await briefly({ from, programs: { a: noting(lives.a), b: noting(lives.b) } })
-    t.true(lives.a.size > 1 && lives.b.size > 1, `seed ${from}`)
+    await briefly({ from, programs: { a: noting(incarnations.a), b: noting(incarnations.b) } })
+    t.true(incarnations.a.size > 1 && incarnations.b.size > 1, `seed ${from}`)
   }
 })
 

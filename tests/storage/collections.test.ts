@@ -1,5 +1,5 @@
 import test from 'ava'
-import { encodeFloor, NO_FLOOR } from '../../engine/garbage/floor.js'
+import { encodeHorizon, NO_HORIZON } from '../../engine/garbage/floor.js'
 import { limitsWith } from '../../engine/limits.js'
 import { finish } from '../../engine/steps.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
@@ -16,10 +16,10 @@ async function withDeletes (records: number, deletes: number) {
     do {
       a.shards.flush()
       await a.time.wait(a.persister.synced())
-    } while (a.shards.isFolding)
+    } while (a.shards.isCompacting)
   }
   for (let i = 0; i < records; i++) a.put(`k${i}`, { text: 'x'.repeat(100) })
-  a.shards.reset(0, a.shards.open(0).encode(), NO_FLOOR) // a snapshot: the deletes start no fold
+  a.shards.reset(0, a.shards.open(0).encode(), NO_HORIZON) // a snapshot: the deletes start no fold
   await store()
   for (let i = 0; i < deletes; i++) a.put(`k${i}`, null)
   await store()
@@ -55,7 +55,7 @@ test('a restart after any step finds the shard as it was (SPEC S13)', async t =>
     const steps = a.shards.collecting(0, options)
     for (let i = 0; i < count; i++) steps.next()
     const [was, is] = [a.shards.open(0), await restarted()]
-    t.deepEqual([is.encode(), encodeFloor(is.floor)], [was.encode(), encodeFloor(was.floor)])
+    t.deepEqual([is.encode(), encodeHorizon(is.horizon)], [was.encode(), encodeHorizon(was.horizon)])
     left.add(is.liveEntries)
   }
   t.deepEqual([...left], [100, 96, 92, 88])

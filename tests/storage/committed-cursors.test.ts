@@ -9,7 +9,7 @@ const at = (shard: number, seen: Record<number, number>, generation = 0): Cursor
   const vector = new Map(
     Object.entries(seen).map(([incarnation, clock]) => [Number(incarnation), clock])
   )
-  return { shard, generation, seen: vector, witness: vector, floor: new Map(), retired: new Map() }
+  return { shard, generation, seen: vector, readDependency: vector, horizon: new Map(), retired: new Map() }
 }
 
 const open = (
@@ -26,7 +26,7 @@ test('a commit answers with the joined cursor if it moved, and with null if not 
   // as seen.
   t.deepEqual(
     cursors.commit('g', at(1, { 7: 2 })),
-    encodeCursor({ ...at(1, { 5: 3, 6: 1 }), witness: at(1, { 5: 3, 6: 1, 7: 2 }).seen })
+    encodeCursor({ ...at(1, { 5: 3, 6: 1 }), readDependency: at(1, { 5: 3, 6: 1, 7: 2 }).seen })
   )
   t.is(cursors.get(1, 'other'), undefined)
   t.is(cursors.get(2, 'g'), undefined)

@@ -47,14 +47,14 @@ function folding (store: Store = new MemoryDisk().open()) {
   }
 }
 
-function readBack (store: Pick<Store, 'shards'>, life = 2) {
-  const again = openShardSet(life, ONE)
+function readBack (store: Pick<Store, 'shards'>, incarnation = 2) {
+  const again = openShardSet(incarnation, ONE)
   loadAll(again.shards, store)
   return again.shards.open(0)
 }
 
 const openFile = (path: string, maxFileBytes = 2 ** 30): Store =>
-  openSqliteStore({ path, maxFileBytes, limits: SMALL, pace: async piece => piece() })
+  openSqliteStore({ path, maxFileBytes, limits: SMALL, pace: async chunk => chunk() })
 
 test('after each commit of a fold the store has the whole shard (SPEC S9)', async t => {
   const node = folding()
@@ -104,7 +104,7 @@ for (const what of ['reset', 'dropped'] as const) {
     const peer = readBack(node.store, 3)
     peer.write({ key: 'k0', version: 2 ** 52, stamp: 1, row: node.shards.rowAt(0, undefined) })
     peer.collect(ALL_OLD)
-    if (what === 'reset') node.shards.reset(0, peer.encode(), peer.floor)
+    if (what === 'reset') node.shards.reset(0, peer.encode(), peer.horizon)
     else {
       node.shards.drop(0)
       node.shards.merge(0, peer.encode())
@@ -137,7 +137,7 @@ test('a file without room for two snapshots takes the next in the place of the l
   for (const length of [700, 701, 702]) {
     do node.putAll(length)
     while (!node.persister.wantsSnapshot(0))
-    node.shards.folds.now(node.shards.open(0))
+    node.shards.compactions.now(node.shards.open(0))
     await node.sync()
     t.deepEqual(readBack(node.store).encode(), node.shards.open(0).encode())
   }
@@ -147,12 +147,12 @@ test('a file without room for two snapshots takes the next in the place of the l
 test('blocks of old and of unfinished folds make room for new ones (SPEC S3)', async t => {
   const path = join(temporaryFolder(t), 'a')
   const block = randomBytes(limits.maxBlockBytes)
-  for (let life = 0; life < 20; life++) {
+  for (let incarnation = 0; incarnation < 20; incarnation++) {
     const store = openFile(path)
     for (let index = 0; index < 10; index++) {
       await store.commit(batch({ blocks: [{ shard: 0, index, block }] }))
     }
-    const snapshots = life % 2 === 0 ? [{ shard: 0, snapshot: new Uint8Array(1) }] : []
+    const snapshots = incarnation % 2 === 0 ? [{ shard: 0, snapshot: new Uint8Array(1) }] : []
     await store.commit(batch({ snapshots }))
     await store.close()
   }

@@ -27,7 +27,7 @@ async function killOften (t: ExecutionContext, mode: string): Promise<void> {
   const random = new SimRandom(seed)
   const folder = temporaryFolder(t)
   let printed = 0
-  for (let life = 0; life <= KILLS_PER_TEST; life++) {
+  for (let incarnation = 0; incarnation <= KILLS_PER_TEST; incarnation++) {
     const child = spawn(process.execPath, [...CHILD, folder, String(printed), mode], {
       stdio: ['ignore', 'pipe', 'inherit']
     })
@@ -38,6 +38,6 @@ async function killOften (t: ExecutionContext, mode: string): Promise<void> {
       printed = Number(line)
       if (printed === last) setTimeout(() => child.kill('SIGKILL'), random.int(0, 10))
     }
-    t.deepEqual(await exited, [null, 'SIGKILL'], `life ${life}`)
+    t.deepEqual(await exited, [null, 'SIGKILL'], `life ${incarnation}`)
   }
 }

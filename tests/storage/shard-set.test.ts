@@ -213,8 +213,8 @@ test('reading back queues nothing: the store has it all, cursors too (SPEC S6)',
     shard,
     generation: 0,
     seen,
-    witness: seen,
-    floor: new Map(),
+    readDependency: seen,
+    horizon: new Map(),
     retired: new Map()
   })
   const committed = a.shards.cursorRoot(TOPOLOGY.groupOf(shard))

@@ -250,7 +250,7 @@ export class Cluster {
     return await this.time.wait(read(), 'a scan')
   }
 
-  /** Whether every group has exactly its owners as holders, all ready and with equal roots. */
+  /** Whether every group has exactly its owners as replicas, all ready and with equal roots. */
   get settled (): boolean {
     const byGroup = new Map<number, Array<{ phase: string, root: string, owners: string }>>()
     for (const node of this.nodes.values()) {
@@ -275,7 +275,7 @@ export class Cluster {
   }
 
   /** Names of the nodes that hold a group, as they say themselves. */
-  holders (group: number): string[] {
+  replicas (group: number): string[] {
     return [...this.nodes].filter(([, node]) =>
       node.status().caches[CACHE]?.held.some(held => held.group === group) === true
     ).map(([name]) => name)

@@ -2,7 +2,7 @@
  * Shards that are cold without a store that could read them: a row is taken from the shard in
  * memory, and then stands in its place.
  */
-import { NO_FLOOR } from '../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../engine/garbage/floor.js'
 import { digestOf } from '../../engine/base/state-vector.js'
 import type { ColdShard } from '../../storage/residency/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -16,7 +16,7 @@ export function coldRow (shard: number, parts: Partial<ColdShard> = {}): ColdSha
     stateVector,
     known: stateVector,
     digest: digestOf(stateVector),
-    floor: NO_FLOOR,
+    horizon: NO_HORIZON,
     counts: { records: 0, liveEntries: 0, deadEntries: 0 },
     newestVersion: 0,
     oldestTombstone: Infinity,
@@ -37,7 +37,7 @@ export function cool (
     stateVector: new Map(found.stateVector),
     known: new Map(found.known),
     digest: found.digest,
-    floor: found.floor,
+    horizon: found.horizon,
     counts: {
       records: found.countRecords(),
       liveEntries: found.liveEntries,
@@ -65,9 +65,9 @@ export const NEVER_SPILLED = {
   isSpilled: () => false,
   isOversize: () => false,
   isInSplit: () => false,
-  births: { fallBehind: () => {} },
+  materializer: { fallBehind: () => {} },
   ...Object.fromEntries(
-    (['takesAtOnce', 'visit', 'visitEach', 'during', 'withCursors', 'assertRoom'] as const)
+    (['takesAtOnce', 'withShard', 'withEachShard', 'during', 'withCursors', 'assertCapacity'] as const)
       .map(name => [name, ShardAccess.prototype[name].bind(null)])
   )
 }

@@ -1,6 +1,6 @@
 /** Heartbeats of made-up nodes. A test names only the fields that matter to it. */
-import { BeatWriter } from '../../replication/membership/beats/beat-writer.js'
-import { encodeBeat } from '../../replication/membership/beats/compact-beat.js'
+import { HeartbeatWriter } from '../../replication/membership/beats/beat-writer.js'
+import { encodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
 import type { CacheState, Heartbeat } from '../../replication/membership/heartbeat.js'
 
 export function cacheStateWith (given: Partial<CacheState> = {}): CacheState {
@@ -31,6 +31,6 @@ export function heartbeatWith (given: Partial<Heartbeat> = {}): Heartbeat {
 }
 
 /** A whole heartbeat as a messenger sends it. */
-export function encodeWhole (beat: Heartbeat): unknown[] {
-  return encodeBeat(new BeatWriter().write(beat, true, 0, 1))
+export function encodeWhole (heartbeat: Heartbeat): unknown[] {
+  return encodeHeartbeat(new HeartbeatWriter().write(heartbeat, true, 0, 1))
 }

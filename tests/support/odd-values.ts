@@ -22,7 +22,7 @@ class Vain {
   }
 }
 
-/** Each anew, for a call may have changed or taken it. */
+/** Each again, for a call may have changed or taken it. */
 export const ODD_VALUES: ReadonlyArray<readonly [name: string, make: () => unknown]> = [
   ['undefined', () => undefined],
   ['null', () => null],

@@ -5,7 +5,7 @@
 import { limits as usualLimits, type Limits } from '../../engine/limits.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { Fields } from '../../engine/base/values.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { Persister } from '../../storage/write-behind/persister.js'
@@ -40,7 +40,7 @@ export function openShardSet (
   const persister = new Persister({
     store,
     timers: ports.timers,
-    turns: turnsOf(ports),
+    turns: timeSlicerOf(ports),
     limits,
     storeIntervalMs: 5,
     onEvent: () => {}

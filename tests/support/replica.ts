@@ -7,7 +7,7 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { limits } from '../../engine/limits.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { turnsOf } from '../../engine/turns.js'
+import { timeSlicerOf } from '../../engine/turns.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { decodePart } from '../../replication/messages/envelope.js'
 import type { ReplicationEvent } from '../../replication/events.js'
@@ -81,7 +81,7 @@ export function openReplica (
   const persister = new Persister({
     store: new MemoryDisk().open(),
     timers: ports.timers,
-    turns: turnsOf(ports),
+    turns: timeSlicerOf(ports),
     limits,
     storeIntervalMs: 20,
     onEvent: ({ type }) => {
@@ -129,7 +129,7 @@ export function openReplica (
         { ...listener, onChange: () => {} }
       )
   })
-  messenger.serve(subjects.peerAll(name), question => replicator.peerServer.answer(question))
+  messenger.serve(subjects.peerAll(name), request => replicator.peerServer.answer(request))
   const replica: Replica = {
     name,
     incarnation,

@@ -3,7 +3,7 @@
 import test from 'ava'
 import { createNetwork, MemoryDisk, type IncomingMessage, type Store,
   type Transport } from '../../adapters.js'
-import { Patience } from '../../testing/patience.js'
+import { SuiteTimeout } from '../../testing/patience.js'
 import { storeContract, transportContract, type StorePlace } from '../../testing/index.js'
 import { readAll } from '../../testing/store-batches.js'
 
@@ -154,16 +154,16 @@ test('the transport suite finds a close that looks like a lost connection', asyn
 })
 
 test('a suite waits for a time, and for a shorter one once it waited in vain', async t => {
-  const patience = new Patience(80, 10)
-  await patience.until(() => true, 'nothing')
-  t.is(await patience.settled(Promise.resolve(7), 'a number'), 7)
-  await t.throwsAsync(patience.settled(Promise.reject(new Error('no')), 'a refusal'), {
+  const timeout = new SuiteTimeout(80, 10)
+  await timeout.until(() => true, 'nothing')
+  t.is(await timeout.settled(Promise.resolve(7), 'a number'), 7)
+  await t.throwsAsync(timeout.settled(Promise.reject(new Error('no')), 'a refusal'), {
     message: 'no'
   })
-  await t.throwsAsync(patience.settled(new Promise(() => undefined), 'a flush'), {
+  await t.throwsAsync(timeout.settled(new Promise(() => undefined), 'a flush'), {
     message: 'timed out after 80 ms waiting for a flush'
   })
-  await t.throwsAsync(patience.until(() => false, 'a message'), {
+  await t.throwsAsync(timeout.until(() => false, 'a message'), {
     message: 'timed out after 10 ms waiting for a message'
   })
 })

@@ -1,15 +1,13 @@
 /**
- * `millpond dump`: every record as a line of JSON, sorted by the bytes of the keys. Two replicas
- * that hold the same records print the same bytes.
- *
- * Records come shard by shard, so all of them are held until the last one was read: memory grows
- * with the cache.
+ * `millpond dump` prints every record as a line of JSON, sorted by the bytes of the keys, so two
+ * replicas with the same records print the same bytes. Records arrive shard by shard and must all
+ * be held for sorting, so memory grows with the cache.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { CacheRecord } from '../../../node/cache/cache-schema.js'
 import type { MillpondClient } from '../../../node/client.js'
 import { ConfigError, UnavailableError } from '../../../engine/errors.js'
-import { intervals, namedNodePatienceMs } from '../../../engine/timing.js'
+import { intervals, namedNodeTimeoutMs } from '../../../engine/timing.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
@@ -24,7 +22,7 @@ export interface DumpFlags extends CacheFlags {
 export async function runDump (flags: DumpFlags): Promise<number> {
   const { cache, node } = flags
   const records = await withClient(flags, async client => {
-    if (node !== undefined) await heard(client, node)
+    if (node !== undefined) await waitForHeartbeat(client, node)
     const found: CacheRecord[] = []
     const walk = { label: 'records', cache, order: 'groups', isPrinting: false } as const
     const progress = await startWalkProgress(client, walk)
@@ -38,15 +36,15 @@ export async function runDump (flags: DumpFlags): Promise<number> {
     }
     return found
   })
-  await writeNdjson(lines(sortByKey(records)))
+  await writeNdjson(linesOfRecords(sortByKey(records)))
   return EXIT.ok
 }
 
 /**
- * Waits for the node's heartbeat, which says what it holds: a client may be connected before it has
- * heard every node.
+ * Waits for the node's heartbeat, which lists its placement groups. A client may be connected
+ * before it has discovered every node.
  */
-async function heard (client: MillpondClient, node: string): Promise<void> {
+async function waitForHeartbeat (client: MillpondClient, node: string): Promise<void> {
   const { nodes, unanswered } = await askMembers(client)
   const names = [...nodes, ...unanswered].map(member => member.node)
   if (!names.includes(node)) {
@@ -56,10 +54,10 @@ async function heard (client: MillpondClient, node: string): Promise<void> {
   }
   const pollMs = intervals.namedNodePollMs
   for (let waitedMs = 0; !client.nodes.includes(node); waitedMs += pollMs) {
-    const patienceMs = namedNodePatienceMs(client.timing)
-    if (waitedMs >= patienceMs) {
+    const timeoutMs = namedNodeTimeoutMs(client.timing)
+    if (waitedMs >= timeoutMs) {
       throw new UnavailableError(
-        `--node ${JSON.stringify(node)}: no heartbeat from it for ${patienceMs} ms. Check ` +
+        `--node ${JSON.stringify(node)}: no heartbeat from it for ${timeoutMs} ms. Check ` +
           'that it is still running'
       )
     }
@@ -67,6 +65,6 @@ async function heard (client: MillpondClient, node: string): Promise<void> {
   }
 }
 
-function* lines (records: readonly CacheRecord[]): Generator {
+function* linesOfRecords (records: readonly CacheRecord[]): Generator {
   for (const record of records) yield lineOfRecord(record)
 }

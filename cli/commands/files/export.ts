@@ -1,7 +1,7 @@
 /**
- * `millpond export [FILE]`: all that a cache keeps, as lines of JSON (docs/backup.md). A file that
- * is there is never overwritten. An export that breaks off leaves a file without an end, which
- * `import` reads up to the cut, and says after which key to go on.
+ * `millpond export [FILE]` writes the full state of a cache as lines of JSON. It never overwrites a
+ * file. An interrupted export leaves a file without an end marker. `import` reads such a file up to
+ * the cut, and prints the key after which to resume.
  */
 import { open } from 'node:fs/promises'
 import { PassThrough, type Writable } from 'node:stream'
@@ -26,7 +26,7 @@ export interface ExportFlags extends CacheFlags {
   readonly cursors?: readonly string[] | true
 }
 
-const PATIENT = { timeoutMs: intervals.importTimeoutMs } as const
+const LONG_TIMEOUT = { timeoutMs: intervals.importTimeoutMs } as const
 
 export async function runExport (file: string, flags: ExportFlags): Promise<number> {
   const interrupt = onInterrupt()
@@ -35,11 +35,11 @@ export async function runExport (file: string, flags: ExportFlags): Promise<numb
       const cache = client.cache(flags.cache)
       const { after } = flags
       const groups = await groupsOf(cache, file, flags)
-      const options = { ...PATIENT, signal: interrupt.signal, groups }
+      const options = { ...LONG_TIMEOUT, signal: interrupt.signal, groups }
       const all = cache.export(after === undefined ? options : { ...options, after })
       const walk = { label: 'entries', cache: flags.cache, isPrinting: file === '-' }
-      const items = shown(all, () => startWalkProgress(client, { ...walk, order: 'shards' }))
-      if (file === '-') await write(items, process.stdout, interrupt.signal)
+      const items = withWalkProgress(all, () => startWalkProgress(client, { ...walk, order: 'shards' }))
+      if (file === '-') await writeEntries(items, process.stdout, interrupt.signal)
       else await writeNdjson([{ file, entries: await writeFile(items, file, interrupt.signal) }])
       return EXIT.ok
     })
@@ -48,7 +48,7 @@ export async function runExport (file: string, flags: ExportFlags): Promise<numb
   }
 }
 
-async function* shown (
+async function* withWalkProgress (
   items: AsyncIterable<Exported>,
   start: () => Promise<WalkProgress>
 ): AsyncGenerator<Exported> {
@@ -63,17 +63,17 @@ async function* shown (
   }
 }
 
-/** @throws ConfigError for a name that no group has */
+/** @throws ConfigError if a named group does not exist */
 async function groupsOf (
   cache: Cache,
   file: string,
   { cursors }: ExportFlags
 ): Promise<readonly string[]> {
   if (cursors === undefined) return []
-  const all = (await cache.consumerGroups(PATIENT)).map(({ name }) => name)
+  const all = (await cache.consumerGroups(LONG_TIMEOUT)).map(({ name }) => name)
   const unknown = cursors === true ? undefined : cursors.find(name => !all.includes(name))
   if (unknown === undefined) return cursors === true ? all : cursors
-  // It is not taken for the file: a misspelled group would make one.
+  // An unknown name is never taken as the output file, or a misspelled group would create a file.
   const mayBeFile = file === '-' && cursors !== true && unknown === cursors.at(-1)
   const ofFile = mayBeFile
     ? `. If that is the output file, put it first: millpond export ${unknown} ` +
@@ -100,21 +100,21 @@ async function writeFile (
   const disk = handle.createWriteStream({ flush: true })
   const stream = /\.gz$/i.test(file) ? createGzip() : new PassThrough()
   const ended = pipeline(stream, disk).then(() => undefined, (error: unknown) => error)
-  const written = await write(items, stream, signal).catch(asError)
+  const written = await writeEntries(items, stream, signal).catch(asError)
   stream.end()
   const failure = await ended
   if (failure !== undefined) {
-    throw leftBehind(
+    throw incompleteFileError(
       file,
       new OutputError(`writing ${file} failed: ${messageOf(failure)}`, failure)
     )
   }
-  if (written instanceof Error) throw leftBehind(file, written)
+  if (written instanceof Error) throw incompleteFileError(file, written)
   return written
 }
 
-/** The file stays: only its import can tell the last key that is whole in it. */
-function leftBehind (file: string, error: Error): Error {
+/** The incomplete file is kept, because only importing it can reveal its last complete key. */
+function incompleteFileError (file: string, error: Error): Error {
   const { line, status } = failureOf(error)
   if (status === EXIT.internal) return error
   const advice =
@@ -124,7 +124,7 @@ function leftBehind (file: string, error: Error): Error {
 }
 
 /** @returns how many entries were written */
-async function write (
+async function writeEntries (
   items: AsyncIterable<Exported>,
   stream: Writable,
   signal: AbortSignal

@@ -1,4 +1,3 @@
-/** The commands that move many records between a cache and a file, and their flags. */
 import { limits } from '../../../engine/limits.js'
 import { keyArgument, wholeNumber, writeConcern } from '../../flags.js'
 import { ifForgottenOption, jsonAnywayOption, withCache,
@@ -9,7 +8,7 @@ import { runImport, type ImportFlags } from './import.js'
 import type { IngestFlags } from './ingest.js'
 import { withReadFlags } from './read-flags.js'
 
-export function withFileVerbs (program: Command, end: (status: number) => void): void {
+export function withFileCommands (program: Command, end: (status: number) => void): void {
   const ingest = program.command('ingest')
     .description('write the rows of a CSV or NDJSON file (plain or gzip) into a cache')
     .argument('<file>', 'the file; - is standard input')

@@ -1,6 +1,6 @@
 /**
- * `millpond import FILE`: merges an export into a cache (docs/backup.md). Status 1 says that not
- * all of it is there: the import broke off, or parts were left out.
+ * `millpond import FILE` merges an export into a cache. Exit status 1 means that the import is
+ * incomplete: it was interrupted, or parts were skipped.
  */
 import { readExport } from '../../../connectors/files/export-lines.js'
 import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
@@ -50,7 +50,7 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
         if (error instanceof ConfigError) {
           throw new ConfigError(inFlags(error.message, '--stores'), error)
         }
-        const line = lineOfBreak(signal.aborted ? 'interrupted' : error, last)
+        const line = interruptionMessage(signal.aborted ? 'interrupted' : error, last)
         throw new CommandError(EXIT.no, line, error)
       }
     }
@@ -73,8 +73,8 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
   )
 }
 
-/** @param last the key up to which all is stored, where there is one */
-export function lineOfBreak (error: unknown, last: string | undefined): string {
+/** @param last the key up to which everything is stored, if any */
+export function interruptionMessage (error: unknown, last: string | undefined): string {
   const isOfStores = errorCodeOf(error) === 'WRITE_CONCERN'
   const why = isOfStores ? tooFewStores(messageOf(error)) : messageOf(error)
   if (last !== undefined) return `${why}; ${adviceAfter(last)}`
@@ -84,7 +84,10 @@ export function lineOfBreak (error: unknown, last: string | undefined): string {
   return isOfStores ? `${why}, then run the whole import again` : why
 }
 
-/** The words of the holder are about one attempt at one batch, and say that it stands. */
+/**
+ * Rewords the replica's message, which describes only one attempt at one batch and says that the
+ * write stands.
+ */
 function tooFewStores (message: string): string {
   const [count] = / \d+ of \d+ confirmed/.exec(message) ?? []
   return 'the import stopped, because too few replicas stored a batch within ' +
@@ -93,7 +96,7 @@ function tooFewStores (message: string): string {
     '--stores'
 }
 
-/** The key is quoted for a shell: another key would pass over records without a word. */
+/** The key is quoted for a shell, because a mangled key would silently skip records. */
 function adviceAfter (key: string): string {
   const flag = `--after='${key.replaceAll("'", String.raw`'\''`)}'`
   return 'part of the export is stored. If the file is complete, resume the import with ' +

@@ -21,7 +21,7 @@ import type { Cache } from '../../../node/cache/cache.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import { putPartsOf } from '../../../node/cache/put-parts.js'
 import type { MillpondClient } from '../../../node/client.js'
-import { DEFAULT_CONCERN, textOf,
+import { DEFAULT_CONCERN, describeConcern,
   type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { readEvents, type LineEvent } from '../../event-source.js'
@@ -39,7 +39,7 @@ export interface IngestFlags extends CacheFlags, ReadOptions {
   readonly ifForgotten: IfForgotten
 }
 
-/** Codes of refusals for which the row itself is to blame. */
+/** Error codes that are caused by the row itself. */
 const ROW_REFUSED = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED', 'FIELD_KIND', 'VERSION_IN_FUTURE',
   'EVENT_TOO_OLD'])
 
@@ -47,7 +47,7 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
   const { share, onBytes } = shareOfFile(file)
   let progress: Progress | undefined
   const onWarning = (message: string): void => progress?.say(`millpond: ${message}`)
-  // Wrong flags are refused before the cluster is asked, so this is filled later.
+  // Invalid flags are rejected before the cluster is contacted, so this map is filled later.
   const stored = new Map<string, string | number>()
   const events = readEvents({ ...flags, file, stored, onBytes, onWarning })
   const interrupt = onInterrupt()
@@ -74,16 +74,16 @@ class Ingest {
   readonly #ack: WriteConcern
   readonly #isStrict: boolean
   readonly #ifForgotten: IfForgotten
-  /** Whether rows have event times: written twice, they change nothing. */
-  #isDated: boolean
-  #isOfDump = false
+  /** Whether rows have event times, which makes it safe to write them twice. */
+  #hasEventTimes: boolean
+  #isDump = false
   readonly #progress: Progress
   #read = 0
   #written = 0
   #rejected = 0
   #unconfirmed = 0
-  #underWay = 0
-  /** Of the first line that failed. */
+  #inFlight = 0
+  /** The failure with the lowest line number. */
   #failure: { readonly line: number, readonly error: CommandError } | undefined
   #wake: (() => void) | undefined
 
@@ -95,12 +95,12 @@ class Ingest {
     this.#progress = progress
     this.#isStrict = strict === true
     this.#ifForgotten = ifForgotten
-    this.#isDated = at !== undefined
+    this.#hasEventTimes = at !== undefined
   }
 
   /**
-   * @param isStdin an interrupt closes it. The rows that were taken from it cannot be read again,
-   *   so they are still written
+   * @param isStdin an interrupt closes standard input. Rows that were already read from it cannot
+   *   be read again, so they are still written
    */
   async run (
     events: AsyncIterable<LineEvent>,
@@ -118,7 +118,7 @@ class Ingest {
         if (this.#failure !== undefined || (signal.aborted && !isStdin)) break
       }
     } catch (error) {
-      // the rows before it are on their way, and count
+      // The rows before the error are in flight, and still count.
       if (!signal.aborted || error instanceof ConfigError) broken = asError(error)
     }
     await this.#fewerThan(1)
@@ -140,7 +140,7 @@ class Ingest {
       throw new CommandError(
         EXIT.no,
         `${this.#unconfirmed} rows were written, but fewer replicas than --ack ` +
-          `${textOf(this.#ack)} requires confirmed them in time`
+          `${describeConcern(this.#ack)} requires confirmed them in time`
       )
     }
     if (this.#rejected > 0) {
@@ -154,13 +154,14 @@ class Ingest {
 
   async #put (
     line: number,
-    { key, fields, at, isOfDump }: Exclude<LineEvent['event'], { problem: string }>
+    { key, fields, at, isOfDump: isDump }: Exclude<LineEvent['event'], { problem: string }>
   ): Promise<void> {
-    if (isOfDump === true && !this.#isOfDump) this.#beginDump()
+    if (isDump === true && !this.#isDump) this.#beginDump()
     await this.#fewerThan(limits.maxUnconfirmedRows)
-    // Large rows fill the window before their number does, and the queue behind it is bounded.
-    while (this.#underWay > 0 && putPartsOf.get(this.#cache)?.isWindowFull() === true) {
-      await this.#fewerThan(this.#underWay)
+    // Large rows fill the write window before they reach that count, and the queue behind the
+    // window is bounded.
+    while (this.#inFlight > 0 && putPartsOf.get(this.#cache)?.isWindowFull() === true) {
+      await this.#fewerThan(this.#inFlight)
     }
     try {
       const done = this.#cache.put(key, fields, {
@@ -168,11 +169,11 @@ class Ingest {
         timeoutMs: ingestTimeoutMs(this.#client.timing),
         ...at === undefined ? {} : { at, ifForgotten: this.#ifForgotten }
       })
-      this.#underWay++
+      this.#inFlight++
       done.then(() => {
         this.#written++
       }, (error: unknown) => this.#failed(line, error)).finally(() => {
-        this.#underWay--
+        this.#inFlight--
         this.#wake?.()
       })
     } catch (error) {
@@ -182,7 +183,7 @@ class Ingest {
   }
 
   #beginDump (): void {
-    this.#isOfDump = this.#isDated = true
+    this.#isDump = this.#hasEventTimes = true
     this.#progress.say(
       'millpond: this is the output of millpond dump, so each record is written with its ' +
         'version. Counters and sets become plain values, and nothing expires. A record that is ' +
@@ -190,9 +191,9 @@ class Ingest {
     )
   }
 
-  /** Waits until fewer writes than this are under way. */
+  /** Waits until fewer than `count` writes are in flight. */
   async #fewerThan (count: number): Promise<void> {
-    while (this.#underWay >= count) {
+    while (this.#inFlight >= count) {
       await new Promise<void>(resolve => {
         this.#wake = resolve
       })
@@ -209,17 +210,17 @@ class Ingest {
     ) {
       this.#reject(line, error.message)
     } else {
-      const again = this.#isDated
+      const again = this.#hasEventTimes
         ? 'it is safe to ingest the file again'
         : 'ingesting the file again would overwrite later writes with its rows, unless ' +
           '--at names a column with their event time'
       const unsure = 'rows that are not counted as written may have been written anyway'
-      this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`, error)
+      this.#failAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`, error)
     }
   }
 
-  /** Writes fail in any order. */
-  #endsAt (line: number, message: string, cause?: unknown): void {
+  /** Keeps the failure with the lowest line number, because writes fail in any order. */
+  #failAt (line: number, message: string, cause?: unknown): void {
     if (this.#failure !== undefined && this.#failure.line <= line) return
     this.#failure = { line, error: new CommandError(EXIT.no, message, cause) }
   }
@@ -228,7 +229,7 @@ class Ingest {
     this.#rejected++
     this.#progress.say(`millpond: line ${line}: ${problem}`)
     if (this.#isStrict) {
-      this.#endsAt(line, `stopped at line ${line}, because of --strict`)
+      this.#failAt(line, `stopped at line ${line}, because of --strict`)
     }
   }
 }

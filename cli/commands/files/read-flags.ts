@@ -27,7 +27,7 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
       'the columns to take as fields (default: all but the key)',
       names
     )
-    .option('--types <a=type,b=type>', `the types of columns: ${COLUMN_TYPES.join(', ')}`, types)
+    .option('--types <a=type,b=type>', `the types of columns: ${COLUMN_TYPES.join(', ')}`, columnTypes)
     .option(
       '--format <format>',
       'csv or ndjson (default: from the name of the file)',
@@ -55,7 +55,7 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
     .option(
       '--missing <a,b>',
       'values that count as an empty cell, such as NA',
-      missing
+      missingValues
     )
     .option(
       '--empty-cells <what>',
@@ -65,13 +65,13 @@ export function withReadFlags (command: Command, needsKey: boolean): Command {
     )
 }
 
-/** The flag may be repeated, because each message names it for one text. */
-function missing (text: string, earlier: readonly string[] = []): string[] {
+/** The flag may be repeated, because each error message suggests it for a single value. */
+function missingValues (text: string, earlier: readonly string[] = []): string[] {
   return [...earlier, ...list('--missing', 'NA,n/a')(text)]
 }
 
-/** The flag may be repeated, because each message names it for one column. */
-function types (text: string, earlier: object = {}): object {
+/** The flag may be repeated, because each error message suggests it for a single column. */
+function columnTypes (text: string, earlier: object = {}): object {
   const entries = list('--types', 'zip=string,price=number')(text).map(item => {
     const [, column, type = ''] = /^(.+)=(\w+)$/.exec(item) ?? []
     if (column !== undefined) return [column, oneOf('--types', COLUMN_TYPES)(type)] as const

@@ -1,12 +1,12 @@
-/** Which types the fields of a cache have, so that the next file of a feed keeps them. */
 import type { StoredValues } from '../../../connectors/files/column-types.js'
 import { MillpondError, PermissionError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Cache } from '../../../node/cache/cache.js'
 
 /**
- * A value of each field that holds only numbers or only strings in the first records. A cache that
- * cannot be read may still take writes, so a failure only ends the sample.
+ * Samples the first records of a cache, so that the next file of a feed keeps the types of its
+ * fields. Returns one value for each field that holds only numbers or only strings. A cache that
+ * cannot be read may still accept writes, so a failure only ends the sample.
  */
 export async function storedValuesOf (
   cache: Cache,

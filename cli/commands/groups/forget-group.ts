@@ -1,6 +1,6 @@
 /**
- * `millpond forget-group GROUP`: removes the committed cursors of a consumer group. Status 1 says
- * that there is no such group.
+ * `millpond forget-group GROUP` removes the committed cursors of a consumer group. Exit status 1
+ * means that there is no such group.
  */
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT, starting } from '../../failure.js'

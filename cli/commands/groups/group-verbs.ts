@@ -1,14 +1,13 @@
-/** The commands below `millpond groups`, and their flags. */
 import { intervals } from '../../../engine/timing.js'
 import type { MonitorFlags } from './monitor.js'
-import { beginningOf, groupArgument, milliseconds } from '../../flags.js'
+import { startPosition, groupArgument, milliseconds } from '../../flags.js'
 import { jsonAnywayOption, logLevelOption, metricsHostOption, metricsPortOption, withCache,
   type Command } from '../../shared-options.js'
 import { runDescribeGroup, runGroups, runPauseGroup, runResetGroup,
   type ResetFlags } from './groups.js'
 import type { CacheFlags } from '../../cluster.js'
 
-export function withGroupVerbs (groups: Command, end: (status: number) => void): void {
+export function withGroupCommands (groups: Command, end: (status: number) => void): void {
   const about = (verb: string, description: string): Command =>
     withCache(groups.command(verb).description(description))
       .argument('<group>', 'the name of the consumer group', groupArgument).addOption(
@@ -50,7 +49,7 @@ export function withGroupVerbs (groups: Command, end: (status: number) => void):
     .requiredOption(
       '--to <where>',
       'earliest, latest, or a time such as 2027-01-04T09:00Z',
-      beginningOf('--to')
+      startPosition('--to')
     )
     .option('--preview', 'only print the lag that would result')
     .action(async (name: string, flags: ResetFlags) => end(await runResetGroup(name, flags)))

@@ -6,7 +6,7 @@ import { CommandError, EXIT, starting } from '../../failure.js'
 import { notInFuture } from '../../flags.js'
 import { writeNdjson } from '../../output.js'
 
-/** Between the two looks at a lag. */
+/** The time between the two lag measurements that give a trend. */
 const TREND_MS = 1000
 
 export interface ResetFlags extends CacheFlags {
@@ -25,7 +25,7 @@ export async function runGroups (flags: CacheFlags): Promise<number> {
   return EXIT.ok
 }
 
-/** It looks twice, for the trend. */
+/** Measures the lag twice, to get its trend. */
 export async function runDescribeGroup (group: string, flags: CacheFlags): Promise<number> {
   const [found] = await withClient(
     flags,
@@ -38,12 +38,12 @@ export async function runDescribeGroup (group: string, flags: CacheFlags): Promi
 
 /** @param groups default: all */
 export async function withTrend (cache: Cache, groups?: string[]): Promise<MonitoredGroup[]> {
-  const looks = cache.monitorGroups({ everyMs: TREND_MS, ...groups && { groups } })
+  const samples = cache.monitorGroups({ everyMs: TREND_MS, ...groups && { groups } })
   try {
-    const first = (await looks.next()).value ?? []
-    return first.length === 0 ? first : (await looks.next()).value ?? []
+    const first = (await samples.next()).value ?? []
+    return first.length === 0 ? first : (await samples.next()).value ?? []
   } finally {
-    await looks.return()
+    await samples.return()
   }
 }
 
@@ -71,7 +71,7 @@ export async function runResetGroup (group: string, flags: ResetFlags): Promise<
   const { to, preview = false } = flags
   const lag = await withClient(flags, async client => {
     const cache = client.cache(flags.cache)
-    // A mistyped name would make a group, which holds back deletes for days.
+    // A mistyped name would create a group, which would keep tombstones from being purged for days.
     const all = await starting(cache.consumerGroups())
     if (!all.some(({ name }) => name === group)) throw noSuchGroup(group, flags.cache)
     return await starting(notInFuture('--to', to, () => cache.resetGroup(group, to, { preview })))

@@ -1,12 +1,13 @@
 /**
- * `millpond groups monitor`: the lag of all consumer groups as NDJSON and as metrics, until it is
- * interrupted. A look walks through all that waits, so one process does it for a cache, at its own
- * pace. Nodes with metrics do the like at theirs (node/observe/lag-looks.ts).
+ * `millpond groups monitor`: reports the lag of all consumer groups as NDJSON and as metrics, until
+ * it is interrupted. A measurement walks all unread records, so one process should do it for a
+ * cache, at its own interval. Nodes that serve metrics take similar measurements
+ * (node/observe/lag-looks.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MillpondClient } from '../../../node/client.js'
 import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
-import { mayBeAnswered } from '../../../pubsub/requests/ask/request-client.js'
+import { isRetryable } from '../../../pubsub/requests/ask/request-client.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
 import { observe, type ObservationFlags } from '../../observation.js'
@@ -41,8 +42,8 @@ export async function runMonitor (flags: MonitorFlags): Promise<number> {
             if (!await lines.flush()) return
           }
         } catch (error) {
-          if (!mayBeAnswered(error)) throw error
-          groups = [] // old figures would silence an alert
+          if (!isRetryable(error)) throw error
+          groups = [] // outdated values would silence an alert
           problem = `cannot measure the lag: ${error.message}`
           process.stderr.write(`millpond: ${problem}\n`)
           await sleep(everyMs, undefined, { signal }).catch(() => {})

@@ -1,4 +1,3 @@
-/** The commands that show how a cluster is, `status` and `top`, and their flags. */
 import { intervals } from '../../../engine/timing.js'
 import { milliseconds, wholeNumber } from '../../flags.js'
 import { Option, withCluster, type Command } from '../../shared-options.js'
@@ -7,7 +6,7 @@ import { runTop, type TopFlags } from './top.js'
 
 const pause = (flag: string) => milliseconds(flag, 100, 3_600_000)
 
-export function withLiveVerbs (program: Command, end: (status: number) => void): void {
+export function withStatusCommands (program: Command, end: (status: number) => void): void {
   const verb = (name: string, description: string): Command =>
     withCluster(program.command(name).description(description))
       .option('--cache <name>', 'only this cache (default: all)')

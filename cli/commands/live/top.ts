@@ -1,6 +1,6 @@
 /**
- * `millpond top`: a line for each node of each cache, with rates, renewed in place (SPEC I10).
- * `status` says all that is known; this says how it moves.
+ * `millpond top` shows a line with rates for each node of each cache, refreshed in place (SPEC
+ * I10).
  */
 import { withClient } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
@@ -18,7 +18,7 @@ export async function runTop (flags: TopFlags): Promise<number> {
   let before: TimedNodes | undefined
   await withClient(flags, client =>
     showLive(async () => {
-      // The nodes are asked first: a silent one, or the lag, makes the end of a look late.
+      // Take the time first: an unresponsive node or a lag measurement delays the end of a refresh.
       const atMs = performance.now()
       const status = await askStatus(client, flags, true)
       const { cluster, nodes, totals = {}, consumerGroups } = status

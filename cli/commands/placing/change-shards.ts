@@ -1,6 +1,6 @@
 /**
- * `millpond split CACHE` and `millpond merge CACHE` (SPEC R69). The nodes do the work, so it goes
- * on where the command is ended. `--to` is required, so that a repeated command changes nothing.
+ * `millpond split CACHE` and `millpond merge CACHE` (SPEC R69). `--to` is required, so that
+ * repeating the command changes nothing.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ConfigError } from '../../../engine/errors.js'
@@ -10,13 +10,13 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { LOOK, obstaclesToHeirs, tellingOnce } from './obstacles.js'
+import { POLL_OPTIONS, reshardingObstacles, printEachOnce } from './obstacles.js'
 
 export interface ShardsFlags extends ClusterFlags {
   readonly to?: number
 }
 
-export async function runChangeOfShards (
+export async function runResharding (
   how: 'split' | 'merge',
   cache: string,
   flags: ShardsFlags
@@ -35,9 +35,9 @@ export async function runChangeOfShards (
   return EXIT.ok
 }
 
-/** @throws CommandError where no node runs the cache */
+/** @throws CommandError if no node runs the cache */
 async function progressOf (client: MillpondClient, cache: string) {
-  const { nodes, unanswered } = await askMembers(client, LOOK)
+  const { nodes, unanswered } = await askMembers(client, POLL_OPTIONS)
   const all = nodes.flatMap(({ node, caches: { [cache]: it } }) => it ? [{ node, ...it }] : [])
   const [latest] = all.toSorted((a, b) => (b.history ?? '').length - (a.history ?? '').length)
   if (latest === undefined) {
@@ -61,12 +61,12 @@ async function untilChanged (
   wanted: number,
   ask: () => Promise<void>
 ): Promise<void> {
-  const tell = tellingOnce()
+  const printReasons = printEachOnce()
   let [last, isAsked] = ['', false]
   for (;; await sleep(intervals.liveViewMs)) {
     const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
-    tell([
-      ...waiting.flatMap(it => obstaclesToHeirs(it.node, it)),
+    printReasons([
+      ...waiting.flatMap(it => reshardingObstacles(it.node, it)),
       ...away.map(node => `${node} is down, and will apply the change when it is back`),
       ...silent.map(node => `${node} does not answer`)
     ])
@@ -76,7 +76,7 @@ async function untilChanged (
       last = JSON.stringify(line)
       if (line.nodesLeft === 0) return
     } else if (!isAsked || silent.length === 0) {
-      // The node that was asked may have ended before another had heard of it.
+      // Ask again: the node that took the request may have died before passing it on.
       await ask()
       isAsked = true
     }

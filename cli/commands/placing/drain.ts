@@ -11,7 +11,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT, failureOf } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { assertIsUndisputed, LOOK, reasonsToWait, tellingOnce } from './obstacles.js'
+import { assertScrubIsClean, POLL_OPTIONS, reasonsToWait, printEachOnce } from './obstacles.js'
 
 export interface DrainFlags extends ClusterFlags {
   readonly undo?: boolean
@@ -20,13 +20,14 @@ export interface DrainFlags extends ClusterFlags {
 export async function runDrain (node: string, flags: DrainFlags): Promise<number> {
   await withClient(flags, async client => {
     if (flags.undo !== true) {
-      await placeAt(client, node, {}) // says who is there, where this node is not
-      assertIsUndisputed(await client.statusOf(node, LOOK))
+      // if the node is unreachable, this fails with a list of the nodes
+      await placeAt(client, node, {})
+      assertScrubIsClean(await client.statusOf(node, POLL_OPTIONS))
     }
     const place = await placeAt(client, node, { isDrained: flags.undo !== true })
     if (!place.isDrained) return await writeNdjson([place])
     try {
-      assertIsSpare(await untilEmpty(client, node), (await askMembers(client, LOOK)).nodes)
+      assertIsRemovable(await untilEmpty(client, node), (await askMembers(client, POLL_OPTIONS)).nodes)
     } catch (error) {
       throw withDrainState(error, node)
     }
@@ -48,31 +49,31 @@ function withDrainState (error: unknown, node: string): unknown {
 }
 
 async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
-  let told = ''
-  let toldMs = 0
-  const tell = tellingOnce()
+  let lastLine = ''
+  let printedMs = 0
+  const printReasons = printEachOnce()
   for (;; await sleep(intervals.liveViewMs)) {
-    const status = await client.statusOf(node, LOOK)
+    const status = await client.statusOf(node, POLL_OPTIONS)
     const groupsLeft = groupsLeftAt(status)
     const line = JSON.stringify(groupsLeft)
-    if (line !== told) {
+    if (line !== lastLine) {
       await writeNdjson([{ node, groupsLeft }])
-      told = line
-      toldMs = performance.now()
-    } else if (performance.now() - toldMs > client.timing.failureTimeoutMs) {
-      // An owner may wait for a store that only an operator can bring back or give up.
-      tell(reasonsToWait(status, (await askMembers(client, LOOK)).nodes))
-      toldMs = performance.now()
+      lastLine = line
+      printedMs = performance.now()
+    } else if (performance.now() - printedMs > client.timing.failureTimeoutMs) {
+      // A new owner may be waiting for a store that only an operator can bring back or forget.
+      printReasons(reasonsToWait(status, (await askMembers(client, POLL_OPTIONS)).nodes))
+      printedMs = performance.now()
     }
     if (Object.values(groupsLeft).every(groups => groups === 0)) return status
   }
 }
 
 /**
- * After status 0 an operator removes the disk of the node, and those of nodes drained before.
- * @throws CommandError where that may lose something, although the node holds nothing
+ * After exit status 0, an operator removes the disks of this node and of nodes drained earlier.
+ * @throws CommandError if that could lose data, although the node holds no placement group
  */
-function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly NodeStatus[]): void {
+function assertIsRemovable ({ node, caches, shelved }: NodeStatus, all: readonly NodeStatus[]): void {
   if (shelved !== undefined) {
     throw new CommandError(
       EXIT.no,
@@ -94,7 +95,7 @@ function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly Nod
 }
 
 export async function placeAt (client: MillpondClient, node: string, change: PlaceChange) {
-  // The client may not have heard every node yet.
+  // The client may not have discovered every node yet.
   if (!client.nodes.includes(node)) await sleep(client.timing.heartbeatMs)
   if (client.nodes.includes(node)) return { node, ...await client.place(node, change) }
   const there = client.nodes.join(', ')
@@ -104,7 +105,10 @@ export async function placeAt (client: MillpondClient, node: string, change: Pla
   )
 }
 
-/** By cache. @throws CommandError where waiting does not help */
+/**
+ * Counts the placement groups that the node still holds, by cache.
+ * @throws CommandError if waiting will not help
+ */
 export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<string, number> {
   if (isDrained !== true) {
     throw new DrainUndone(

@@ -1,23 +1,23 @@
-/** The reasons for which a change of a running cluster waits or is refused, in words. */
+/** The reasons why a change to a running cluster has to wait or is refused. */
 import { intervals } from '../../../engine/timing.js'
 import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 import { CommandError, EXIT } from '../../failure.js'
 
-/** A command looks every second, and needs no fresh count of the records. */
-export const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
+/** These commands poll every second, and need no fresh count of the records. */
+export const POLL_OPTIONS = { maxCountAgeMs: intervals.liveCountAgeMs }
 
 /** @returns a function that writes to stderr each reason that it has not been given before */
-export function tellingOnce (): (reasons: readonly string[]) => void {
-  const told = new Set<string>()
+export function printEachOnce (): (reasons: readonly string[]) => void {
+  const printed = new Set<string>()
   return reasons => {
     for (const reason of reasons) {
-      if (!told.has(reason)) process.stderr.write(`millpond: ${reason}\n`)
-      told.add(reason)
+      if (!printed.has(reason)) process.stderr.write(`millpond: ${reason}\n`)
+      printed.add(reason)
     }
   }
 }
 
-/** The reasons for which a node keeps placement groups, or their owners are not ready. */
+/** Explains why a node still keeps placement groups, or why their new owners are not ready. */
 export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
   return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
     ...scrub.keptBackGroups === undefined ? [] : [
@@ -31,11 +31,12 @@ export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): 
   ])
 }
 
-/** The reasons for which a node keeps parents after a split or a merge. */
-export function obstaclesToHeirs (node: string, status: NodeStatus['caches'][string]): string[] {
+/** Explains why a node still keeps parent shards after a split or a merge. */
+export function reshardingObstacles (node: string, status: NodeStatus['caches'][string]): string[] {
   if (status.isStoreFailing === true) return [`${node} cannot write its store`]
   if (status.parentsKeptFor === undefined) return []
-  // Under writers the bytes in it differ at each try, and each would be a new reason.
+  // Under write load the byte count differs on each attempt, and would be printed as a new reason
+  // each time.
   return [
     `${node} cannot replace an old shard: ` +
     status.parentsKeptFor.replace(/need \d+ bytes of/, 'need more')
@@ -43,10 +44,10 @@ export function obstaclesToHeirs (node: string, status: NodeStatus['caches'][str
 }
 
 /**
- * A hand-over compares writes, not contents: it would delete what may be the only right records.
- * @throws CommandError where the scrub of the node has found a difference that is not mended
+ * A handover compares writes, not contents, so it could delete the only correct copy of a record.
+ * @throws CommandError if the node's scrub has found a difference that is not yet repaired
  */
-export function assertIsUndisputed ({ node, caches }: NodeStatus, step = 'a drain'): void {
+export function assertScrubIsClean ({ node, caches }: NodeStatus, step = 'a drain'): void {
   const cache = Object.keys(caches).find(name => (caches[name]?.scrub?.differingShards ?? 0) > 0)
   if (cache === undefined) return
   throw new CommandError(

@@ -1,4 +1,3 @@
-/** The commands that change a running cluster, such as `drain`, `replicas`, `split` and `purge`. */
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
@@ -10,7 +9,7 @@ import { jsonAnywayOption, typedFlags, withCache, withCluster,
 import { placeAt, runDrain, type DrainFlags } from './drain.js'
 import { runPurge, type PurgeFlags } from './purge.js'
 import { runReplicas, type ReplicasFlags } from './replicas.js'
-import { runChangeOfShards, type ShardsFlags } from './change-shards.js'
+import { runResharding, type ShardsFlags } from './change-shards.js'
 
 interface PlaceFlags extends ClusterFlags {
   readonly toWeight?: number
@@ -18,7 +17,7 @@ interface PlaceFlags extends ClusterFlags {
   readonly toHost?: string
 }
 
-export function withPlaceVerbs (program: Command, end: (status: number) => void): void {
+export function withAdminCommands (program: Command, end: (status: number) => void): void {
   const verb = (name: string, description: string): Command =>
     withCluster(
       program.command(name).description(description).argument(
@@ -37,7 +36,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
     .option('--to-zone <zone>', "its new zone; '' for none")
     .option('--to-host <host>', "its new host; '' for none")
     .action(async (node: string, flags: PlaceFlags, command: Command) => {
-      // They would be taken, change nothing at the node, and end with 0.
+      // Otherwise these flags would be accepted and succeed without changing the node.
       const own = ['zone', 'host'].find(name => name in typedFlags(command))
       if (own !== undefined) {
         throw new ConfigError(
@@ -83,7 +82,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
       'required: the new number of shards, so that repeating the command changes nothing',
       wholeNumber('--to', least, limits.maxShards)
     ).addOption(jsonAnywayOption()).action(async (cache: string, flags: ShardsFlags) =>
-      end(await runChangeOfShards(how, cache, flags))
+      end(await runResharding(how, cache, flags))
     )
   }
 }

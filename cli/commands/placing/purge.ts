@@ -3,17 +3,17 @@ import type { PurgeProgress } from '../../../pubsub/admin/purge.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
 import { writeNdjson } from '../../output.js'
-import { tellingOnce } from './obstacles.js'
+import { printEachOnce } from './obstacles.js'
 
 export interface PurgeFlags extends CacheFlags {
   readonly force?: boolean
 }
 
 export async function runPurge (flags: PurgeFlags): Promise<number> {
-  const [{ cache, force = false }, tell] = [flags, tellingOnce()]
+  const [{ cache, force = false }, printReasons] = [flags, printEachOnce()]
   await withClient(
     flags,
-    client => client.purge(cache, { force, onProgress: progress => tell(reasonsIn(progress)) })
+    client => client.purge(cache, { force, onProgress: progress => printReasons(reasonsIn(progress)) })
   )
   await writeNdjson([{ cache, purged: true }])
   return EXIT.ok

@@ -1,7 +1,4 @@
-/**
- * `millpond replicas N` (SPEC R46). The nodes do the work, so it goes on where this command is
- * ended, and the command can be given again.
- */
+/** `millpond replicas N` (SPEC R46). */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { intervals } from '../../../engine/timing.js'
 import type { MillpondClient } from '../../../node/client.js'
@@ -10,7 +7,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { assertIsUndisputed, LOOK, reasonsToWait, tellingOnce } from './obstacles.js'
+import { assertScrubIsClean, POLL_OPTIONS, reasonsToWait, printEachOnce } from './obstacles.js'
 
 export interface ReplicasFlags extends ClusterFlags {
   readonly cache: string
@@ -19,10 +16,10 @@ export interface ReplicasFlags extends ClusterFlags {
 export async function runReplicas (replicas: number, flags: ReplicasFlags): Promise<number> {
   const { cache } = flags
   await withClient(flags, async client => {
-    for (const node of (await askMembers(client, LOOK)).nodes) {
+    for (const node of (await askMembers(client, POLL_OPTIONS)).nodes) {
       const status = node.caches[cache]
       if (status === undefined || status.replicas <= replicas) continue
-      assertIsUndisputed({ ...node, caches: { [cache]: status } }, 'lowering the replicas')
+      assertScrubIsClean({ ...node, caches: { [cache]: status } }, 'lowering the replicas')
     }
     await client.setReplicas(cache, replicas)
     await untilMoved(client, cache, replicas)
@@ -32,11 +29,11 @@ export async function runReplicas (replicas: number, flags: ReplicasFlags): Prom
 
 async function untilMoved (client: MillpondClient, cache: string, replicas: number): Promise<void> {
   const { failureTimeoutMs } = client.timing
-  const tell = tellingOnce()
+  const printReasons = printEachOnce()
   let last = -1
   let movedMs = performance.now()
   for (;; await sleep(intervals.liveViewMs)) {
-    const { nodes: all, unanswered } = await askMembers(client, LOOK)
+    const { nodes: all, unanswered } = await askMembers(client, POLL_OPTIONS)
     const nodes = all.filter(({ caches }) => cache in caches)
     const groupsLeft = groupsToMove(nodes, cache, replicas)
     if (groupsLeft !== last) {
@@ -47,20 +44,23 @@ async function untilMoved (client: MillpondClient, cache: string, replicas: numb
     if (unanswered.length === 0 && isChanged(nodes, cache, replicas)) return
     if (performance.now() - movedMs <= failureTimeoutMs) continue
     assertCanEnd(nodes, cache, replicas)
-    tell([
+    printReasons([
       ...nodes.flatMap(node => reasonsToWait(node, nodes)),
       ...unanswered.map(({ node }) => `${node} does not answer`)
     ])
   }
 }
 
-/** Whether each placement group has so many copies in stores. A ready one may be in memory. */
+/**
+ * Whether each placement group has this many stored replicas. A ready replica may still have data
+ * only in memory.
+ */
 export function isChanged (nodes: readonly NodeStatus[], cache: string, replicas: number): boolean {
   return groupsToMove(nodes, cache, replicas) === 0 &&
     nodes.every(({ caches }) => caches[cache]?.waitsFor === undefined)
 }
 
-/** Counts the placement groups that have another number of holders, or one that is not ready. */
+/** Counts the placement groups that have another number of replicas, or one that is not ready. */
 function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: number) {
   const statuses = nodes.flatMap(({ caches }) => caches[cache] ?? [])
   const groups = statuses[0]?.groups ?? 1
@@ -72,7 +72,7 @@ function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: nu
   return ready.filter(count => count !== replicas).length
 }
 
-/** @throws CommandError where waiting does not help */
+/** @throws CommandError if waiting will not help */
 function assertCanEnd (nodes: readonly NodeStatus[], cache: string, replicas: number): void {
   const counts = nodes.map(({ caches }) => caches[cache]?.replicas)
   if (nodes.length > 0 && !counts.includes(replicas)) {

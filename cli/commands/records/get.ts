@@ -1,6 +1,7 @@
 /**
- * `millpond get KEY`: a record's fields as one line of JSON, with --versions each with its kind and
- * time (SPEC I8). Status 1 says that there is no such record, and 2 that nobody could say.
+ * `millpond get KEY` prints a record's fields as one line of JSON. With --versions, each field has
+ * its kind and time (SPEC I8). Exit status 1 means that there is no such record, and 2 that no node
+ * could answer.
  */
 import { jsonFields } from '../../../connectors/files/json-fields.js'
 import type { Fields } from '../../../engine/base/values.js'

@@ -1,4 +1,4 @@
-/** Records and changes as lines of output: the same from each command that prints them. */
+/** The line formats of records and changes, shared by all commands that print them. */
 import { jsonFields } from '../../../connectors/files/json-fields.js'
 import type { CacheRecord } from '../../../node/cache/cache-schema.js'
 import type { WatchedBatch } from '../../../pubsub/views/watch.js'
@@ -9,8 +9,9 @@ export function lineOfRecord ({ key, fields, version }: CacheRecord): object {
 }
 
 /**
- * A reset comes before the changes of its shard: keys of it that do not come again are gone.
- * @returns false when the reader of standard output has left
+ * A reset is printed before the changes of its shard. Keys of that shard that do not appear again
+ * are gone.
+ * @returns false if the reader of standard output has exited
  */
 export async function printChanges (batch: WatchedBatch, lines: LineWriter): Promise<boolean> {
   for (const shard of batch.resets) {

@@ -1,7 +1,7 @@
 /**
- * `millpond query CONDITION...`: the records that meet all conditions, as the lines of a dump, in
- * the order in which they are found (SPEC I9). To find none is status 0; a missing index, or a
- * condition that cannot match, is 2.
+ * `millpond query CONDITION...` prints the records that meet all conditions, in the format of
+ * `dump` and in the order in which they are found (SPEC I9). An empty result has exit status 0. A
+ * missing index or a condition that cannot match has status 2.
  */
 import { MillpondError } from '../../../engine/errors.js'
 import { withClient, type CacheFlags } from '../../cluster.js'

@@ -1,4 +1,3 @@
-/** The commands that read, write and watch single records, and their flags. */
 import { eventTime, keyArgument, milliseconds, names, oneOf, wholeNumber,
   writeConcern } from '../../flags.js'
 import { ifForgottenOption, jsonAnywayOption, withCache,
@@ -8,7 +7,7 @@ import { runQuery, type QueryFlags } from './query.js'
 import { runWatch, type WatchFlags } from './watch.js'
 import { runDelete, runPut, type DeleteFlags, type PutFlags } from './write.js'
 
-export function withRecordVerbs (program: Command, end: (status: number) => void): void {
+export function withRecordCommands (program: Command, end: (status: number) => void): void {
   const verb = (name: string, description: string): Command =>
     withCache(program.command(name).description(description)).addOption(jsonAnywayOption())
   const writing = (name: string, description: string): Command =>

@@ -1,9 +1,9 @@
 /**
- * Fields and conditions as a user types them: `price=2.5`, `price<2`, `tags contains new`, or
- * one object of JSON.
+ * Parses fields and conditions as a user types them: `price=2.5`, `price<2`, `tags contains new`,
+ * or one JSON object.
  *
- * A value is JSON where it reads as such, and text otherwise. A number that JavaScript would round
- * stays text, as in a file (SPEC I1).
+ * A value is JSON if it parses as JSON, and text otherwise. A number that JavaScript would round
+ * stays text, as it does in an ingested file (SPEC I1).
  */
 import { fieldsOfJson } from '../../../connectors/files/json-fields.js'
 import { parseJson, readsBackInDump } from '../../../connectors/files/numbers.js'
@@ -22,7 +22,10 @@ const OPERATOR_OF: Readonly<Record<string, string>> = {
   '>=': 'gte'
 }
 
-/** Of two terms for one field the later one counts. @throws ConfigError */
+/**
+ * If two terms set the same field, the later one wins.
+ * @throws ConfigError
+ */
 export function fieldsOfTerms (terms: readonly string[]): Fields {
   const entries = terms.flatMap((term): Array<[string, Value]> => {
     if (isObjectTerm(term)) return Object.entries(objectOfTerm(term))
@@ -79,17 +82,20 @@ function comparisons (terms: readonly string[]): Fields {
   return Object.fromEntries(byField)
 }
 
-/** What follows a value if the argument goes on with another condition or alternative. */
-const GOES_ON = [
+/** Patterns which show that an argument continues with another condition or an alternative. */
+const CONTINUATIONS = [
   /(?:[\s,;]|&&|\|\|)[^\s,;=<>]*[=<>]/,
   /\s(?:and|or) \S+ (?:contains|in)\b/i,
   /^[-\d.]+\s+(?:and|or)\s/i
 ]
 
-/** Taken as text, 1 and b=2 would match nothing, and hide the mistake. @throws ConfigError */
+/**
+ * Rejects a value such as `1 and b=2`. Taken as text, it would match nothing and hide the mistake.
+ * @throws ConfigError
+ */
 function operandOf (term: string, text: string): Value {
   const value = valueOfTerm(text)
-  if (value !== text || !GOES_ON.some(it => it.test(text))) return value
+  if (value !== text || !CONTINUATIONS.some(it => it.test(text))) return value
   throw new ConfigError(
     `condition ${describe(term)}: give each condition as its own argument, such as 'a<1' b=2, ` +
       'and all must hold. If this is one text, put it in double quotes'

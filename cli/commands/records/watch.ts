@@ -1,6 +1,6 @@
 /**
- * `millpond watch [KEY]`: changes as NDJSON, in the lines of `consume`, but without a consumer
- * group: the cluster remembers nothing of it (SPEC I9).
+ * `millpond watch [KEY]` prints changes in the format of `consume`, but without a consumer group,
+ * so the cluster keeps no state for it (SPEC I9).
  */
 import { messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError } from '../../../engine/errors.js'
@@ -39,21 +39,21 @@ export async function runWatch (key: string | undefined, flags: WatchFlags): Pro
         left -= changes.length
         if (left <= 0) return
       }
-    }, { onEvent: tellOutage })
+    }, { onEvent: reportOutage })
   } finally {
     printing.end()
   }
   return EXIT.ok
 }
 
-/** A cluster that is away would look like a quiet one. */
-function tellOutage (event: MillpondEvent): void {
-  const tell = (line: string): void => void process.stderr.write(`millpond: ${line}\n`)
-  if (event.type === 'connection-problem') tell(messageOf(event.error))
+/** Without these messages, an unreachable cluster would look like an idle one. */
+function reportOutage (event: MillpondEvent): void {
+  const report = (line: string): void => void process.stderr.write(`millpond: ${line}\n`)
+  if (event.type === 'connection-problem') report(messageOf(event.error))
   if (event.type === 'connection') {
-    tell(event.connected ? 'reconnected to NATS' : 'lost the connection to NATS')
+    report(event.connected ? 'reconnected to NATS' : 'lost the connection to NATS')
   }
-  if (event.type === 'consumer-unheld') tell('part of the cache has no reachable replica')
-  if (event.type === 'consumer-held') tell('all of the cache is reachable again')
-  if (event.type === 'consumer-behind') tell('some shards are waiting for an in-sync replica')
+  if (event.type === 'consumer-unheld') report('part of the cache has no reachable replica')
+  if (event.type === 'consumer-held') report('all of the cache is reachable again')
+  if (event.type === 'consumer-behind') report('some shards are waiting for an in-sync replica')
 }

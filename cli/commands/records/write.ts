@@ -1,8 +1,8 @@
 /**
- * `millpond put KEY FIELD...` and `millpond delete KEY`: one write (SPEC I7). Status 2 says that it
- * was refused before anything was sent, or that NATS has denied it. Status 1 says that it failed
- * later, and its line says whether the write may stand. An event that loses to a newer one is no
- * failure, but the output names the fields that it left as they were.
+ * `millpond put KEY FIELD...` and `millpond delete KEY` make one write (SPEC I7). Exit status 2
+ * means that it was rejected before anything was sent, or that NATS denied it. Status 1 means that
+ * it failed later, and the message says whether it may have taken effect. An event that loses to a
+ * newer one is not a failure, but the output names the fields that it left unchanged.
  */
 import { isUtf8 } from 'node:buffer'
 import { isDeepStrictEqual } from 'node:util'
@@ -56,7 +56,9 @@ export async function runPut (key: string, terms: string[], flags: PutFlags): Pr
   )
 }
 
-/** A key without a record is no failure: its tombstone hides older events that are yet to come. */
+/**
+ * Deleting a missing key is not a failure: the tombstone hides older events that are yet to arrive.
+ */
 export async function runDelete (key: string, flags: DeleteFlags): Promise<number> {
   const { fields } = flags
   return await writeOne(

@@ -1,37 +1,37 @@
 /**
- * The commands of the program with their flags, as plain data. Completion is made of it, and tests
- * walk it: no second list of commands exists that could go stale.
+ * The commands and their flags as plain data. Completion is generated from it and tests walk it, so
+ * there is no second list of commands that could go stale.
  */
 import type { Command, Option } from '../../shared-options.js'
 
-export interface FlagFacts {
-  /** With its dashes. */
+export interface FlagInfo {
+  /** Includes the dashes. */
   readonly name: string
   readonly description: string
   /** Whether a value has to follow. */
   readonly takesValue: boolean
-  /** Empty where any value may do. */
+  /** Empty if any value is allowed. */
   readonly choices: readonly string[]
 }
 
-export interface CommandFacts {
+export interface CommandInfo {
   /** The words that call it, such as `millpond store verify`. */
   readonly path: string
   readonly name: string
   readonly description: string
-  readonly flags: readonly FlagFacts[]
-  /** The values that its first argument may have; empty where any may do. */
+  readonly flags: readonly FlagInfo[]
+  /** The allowed values of the first argument; empty if any value is allowed. */
   readonly choices: readonly string[]
-  readonly below: readonly CommandFacts[]
+  readonly below: readonly CommandInfo[]
 }
 
-/** The command and all below it. Each comes before those below it. */
-export function commandsOf (program: Command): CommandFacts[] {
-  const all = (facts: CommandFacts): CommandFacts[] => [facts, ...facts.below.flatMap(all)]
-  return all(factsOf(program, program.name()))
+/** Lists the command and all its subcommands, parents first. */
+export function commandsOf (program: Command): CommandInfo[] {
+  const all = (facts: CommandInfo): CommandInfo[] => [facts, ...facts.below.flatMap(all)]
+  return all(infoOf(program, program.name()))
 }
 
-function factsOf (command: Command, path: string): CommandFacts {
+function infoOf (command: Command, path: string): CommandInfo {
   const help = command.createHelp()
   return {
     path,
@@ -44,11 +44,11 @@ function factsOf (command: Command, path: string): CommandFacts {
       choices: choicesOf(option)
     })),
     choices: choicesOf(command.registeredArguments[0] ?? {}),
-    below: command.commands.map(below => factsOf(below, `${path} ${below.name()}`))
+    below: command.commands.map(below => infoOf(below, `${path} ${below.name()}`))
   }
 }
 
-/** Those of commander, or those of `oneOf` in cli/flags.ts. */
+/** The choices come from commander, or from `oneOf` in cli/flags.ts. */
 function choicesOf ({ argChoices, parseArg }: Pick<Option, 'argChoices' | 'parseArg'>): string[] {
   return argChoices ?? (parseArg && 'choices' in parseArg ? parseArg.choices as string[] : [])
 }

@@ -1,18 +1,18 @@
 /**
- * `millpond completion SHELL`: a script that completes commands, flags and their choices, made of
- * the program itself (SPEC I13). A press of Tab starts no process.
+ * `millpond completion SHELL` prints a script that completes commands, flags and their choices
+ * (SPEC I13). Pressing Tab starts no process.
  *
- * All three scripts work alike. They follow the words that were typed down to a command. After a
- * flag with a value they offer its choices, or else files. After a dash they offer flags. Otherwise
- * they offer the commands below, the choices of the argument, or files.
+ * All three scripts work alike. They follow the typed words down to a command. After a flag that
+ * takes a value they offer its choices, or else files. After a dash they offer flags. Otherwise
+ * they offer subcommands, the choices of the argument, or files.
  */
 import { EXIT } from '../../failure.js'
 import { writeNdjson, writeText } from '../../output.js'
 import type { Command } from '../../shared-options.js'
-import { commandsOf, type CommandFacts } from './command-tree.js'
+import { commandsOf, type CommandInfo } from './command-tree.js'
 
-type Commands = readonly CommandFacts[]
-type Offer = Pick<CommandFacts, 'name' | 'description'>
+type Commands = readonly CommandInfo[]
+type Suggestion = Pick<CommandInfo, 'name' | 'description'>
 
 const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript }
 export type ShellName = keyof typeof SCRIPTS
@@ -30,20 +30,20 @@ export async function runCompletion (
 
 const quoted = (text: string): string => `'${text.replaceAll("'", String.raw`'\''`)}'`
 const fishQuoted = (text: string): string => `'${text.replaceAll(/['\\]/g, String.raw`\$&`)}'`
-const plainOffers = (names: readonly string[]): Offer[] =>
+const plainSuggestions = (names: readonly string[]): Suggestion[] =>
   names.map(name => ({ name, description: '' }))
-const wordsOf = ({ below, choices }: CommandFacts): Offer[] => [...below, ...plainOffers(choices)]
+const wordsOf = ({ below, choices }: CommandInfo): Suggestion[] => [...below, ...plainSuggestions(choices)]
 
 /**
  * The part that bash and zsh share: it sets `offers` from `typed`, `previous` and `current`.
- * @param spelled an offer as the shell wants it
+ * @param spelled formats a suggestion for the shell
  */
-function findOffers (commands: Commands, spelled: (offer: Offer) => string): string {
-  const arm = (pattern: string, offers: readonly Offer[]): string =>
+function findSuggestions (commands: Commands, spelled: (offer: Suggestion) => string): string {
+  const arm = (pattern: string, offers: readonly Suggestion[]): string =>
     `    ${pattern}) offers=(${offers.map(offer => quoted(spelled(offer))).join(' ')}) ;;\n`
   const values = commands.flatMap(({ path, flags }) =>
     flags.filter(({ takesValue }) => takesValue)
-      .map(({ name, choices }) => arm(`${quoted(`${path}:${name}:`)}*`, plainOffers(choices)))
+      .map(({ name, choices }) => arm(`${quoted(`${path}:${name}:`)}*`, plainSuggestions(choices)))
   )
   const others = commands.flatMap(command => [
     arm(`${quoted(`${command.path}:`)}*:-`, command.flags),
@@ -65,7 +65,7 @@ function bashScript (commands: Commands): string {
 _millpond() {
   local current=\${COMP_WORDS[COMP_CWORD]} previous=\${COMP_WORDS[COMP_CWORD-1]}
   local -a typed=("\${COMP_WORDS[@]:1:COMP_CWORD-1}")
-${findOffers(commands, ({ name }) => name)}
+${findSuggestions(commands, ({ name }) => name)}
   COMPREPLY=($(compgen -W "\${offers[*]}" -- "$current"))
 }
 complete -o default -F _millpond millpond
@@ -73,13 +73,13 @@ complete -o default -F _millpond millpond
 }
 
 function zshScript (commands: Commands): string {
-  const spelled = ({ name, description }: Offer): string =>
+  const spelled = ({ name, description }: Suggestion): string =>
     description === '' ? name : `${name}:${description}`
   return `# In ~/.zshrc, after compinit: source <(millpond completion zsh)
 _millpond() {
   local current=$words[CURRENT] previous=$words[CURRENT-1]
   local -a typed=("\${(@)words[2,CURRENT-1]}")
-${findOffers(commands, spelled)}
+${findSuggestions(commands, spelled)}
   if (( $#offers )); then _describe millpond offers; else _files; fi
 }
 compdef _millpond millpond

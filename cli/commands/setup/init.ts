@@ -1,6 +1,6 @@
 /**
- * `millpond init [DIR]`: writes a starting project (SPEC I14). A file that is there is kept, and
- * the others are written: the directory often has a package.json, from installing Millpond.
+ * `millpond init [DIR]` writes a starter project (SPEC I14). Existing files are kept and the others
+ * are written, because the directory often has a package.json from installing Millpond.
  */
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -42,14 +42,14 @@ export async function runInit (
   return EXIT.ok
 }
 
-/** The system refuses a name that is taken, also by a link that leads nowhere. */
+/** Returns false if the name is taken, even by a dangling link. */
 async function create (path: string, text: string): Promise<boolean> {
   try {
     await writeFile(path, text, { flag: 'wx' })
     return true
   } catch (error) {
     if (errorCodeOf(error) === 'EEXIST') return false
-    await rm(path, { force: true }).catch(() => {}) // the next run would keep a part of it
+    await rm(path, { force: true }).catch(() => {}) // the next run would keep a partial file
     throw error
   }
 }

@@ -1,7 +1,7 @@
 /**
  * The files that `millpond init` writes, by name. The programs end with .mjs, so that they run
- * beside any package.json. That of the project names no dependency: Millpond is in no registry yet,
- * and `npm install` would fetch whatever has its name there.
+ * beside any package.json. The generated package.json lists no dependency: Millpond is in no
+ * registry yet, so `npm install` would fetch whichever package has its name there.
  */
 import type { NodeConfig } from '../../../node/config.js'
 

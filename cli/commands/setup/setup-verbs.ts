@@ -1,13 +1,12 @@
-/** The commands that set up a project, a shell or a size, and their flags. They need no cluster. */
 import { limits } from '../../../engine/limits.js'
-import { usualSettings } from '../../../node/config.js'
+import { defaultSettings } from '../../../node/config.js'
 import { oneOf, positiveNumber, roundCount, wholeNumber } from '../../flags.js'
 import type { Command } from '../../shared-options.js'
 import { runCompletion, SHELLS, type ShellName } from './completion.js'
 import { runInit } from './init.js'
 import { runSize, type SizeFlags } from './size.js'
 
-export function withSetupVerbs (program: Command, end: (status: number) => void): void {
+export function withSetupCommands (program: Command, end: (status: number) => void): void {
   program.command('init').description('create a starter project; no file is overwritten')
     .argument('[dir]', "the project's directory, created if missing", '.')
     .option('--json', 'print the files that were written and kept as one JSON object')
@@ -24,13 +23,13 @@ export function withSetupVerbs (program: Command, end: (status: number) => void)
     )
 }
 
-/** In GiB or Mbit/s. No machine has more, and a share of far more would not be a number. */
-const MOST_OF_MACHINE = 1_000_000
+/** In GiB or Mbit/s. No machine has more, and far larger values would break the computed shares. */
+const MAX_MACHINE_SIZE = 1_000_000
 
 function withSizeFlags (command: Command): Command {
   const whole = (flag: string, text: string, least: number, most: number, usual?: number) =>
     command.option(`${flag} <n>`, text, wholeNumber(flag, least, most), usual)
-  const positive = (flag: string, text: string, usual: number, most = MOST_OF_MACHINE) =>
+  const positive = (flag: string, text: string, usual: number, most = MAX_MACHINE_SIZE) =>
     command.option(`${flag} <n>`, text, positiveNumber(flag, 0.001, most), usual)
   command.requiredOption('--records <n>', 'live records, such as 100M', roundCount('--records', 1))
   whole(
@@ -41,7 +40,7 @@ function withSizeFlags (command: Command): Command {
     200
   )
   whole('--indexes', 'number of indexed fields', 0, limits.maxIndexes, 0)
-  whole('--replicas', 'replicas of each record', 1, limits.maxReplicas, usualSettings.replicas)
+  whole('--replicas', 'replicas of each record', 1, limits.maxReplicas, defaultSettings.replicas)
   whole('--regions', 'clusters that share the cache', 1, limits.maxRegions + 1, 1)
   command.option(
     '--writes <n>',

@@ -5,7 +5,7 @@ import { limits } from '../../../engine/limits.js'
 import { EXIT } from '../../failure.js'
 import { writeNdjson, writeText } from '../../output.js'
 import { amountsOf } from '../../sizing/amounts.js'
-import { beyondLimits, beyondMeasured, inFigures } from '../../sizing/caveats.js'
+import { beyondLimits, beyondMeasured, formatNumber } from '../../sizing/caveats.js'
 import { planCluster, SIZED_RESOURCES, type ClusterPlan } from '../../sizing/cluster-plan.js'
 import { UNIT_COSTS } from '../../sizing/unit-costs.js'
 import { table } from '../../table.js'
@@ -37,21 +37,22 @@ const GIB = 2 ** 30
 const SECONDS_PER_DAY = 86_400
 const BYTES_PER_MBIT = 1_000_000 / 8
 
-/** A node spills from nine tenths of its budget on. It also counts each key a second time. */
-const BUDGET_ROOM = 1.25
+/** A node starts to spill at nine tenths of its budget, and it counts each key a second time. */
+const BUDGET_HEADROOM = 1.25
 
 /**
- * A node spills by its own estimate of its records. For small records that is more than their heap.
- * @returns the budget with which the fullest node keeps them all in memory
+ * A node spills according to its own estimate of its records, which for small records exceeds their
+ * real heap use.
+ * @returns the budget with which the fullest node keeps all its records in memory
  */
 function budgetForAll ({ fullest, figures }: ClusterPlan): number {
   const { record, recordByte, shardIndex, indexEntry } = amountsOf(fullest)
   const costs = UNIT_COSTS.heapBytes
   const ofIndexes = shardIndex * (costs.shardIndex ?? 0) + indexEntry * (costs.indexEntry ?? 0)
-  return Math.max(figures.heapBytes, (heapOfStored(record, recordByte) + ofIndexes) * BUDGET_ROOM)
+  return Math.max(figures.heapBytes, (heapOfStored(record, recordByte) + ofIndexes) * BUDGET_HEADROOM)
 }
 
-/** @throws ConfigError on more placement groups than shards */
+/** @throws ConfigError if there are more placement groups than shards */
 export function sizeAnswer (flags: SizeFlags) {
   const { records, recordBytes, indexes, replicas, regions, consumerGroups, shards, groups } = flags
   if (groups !== undefined && shards !== undefined && groups > shards) {
@@ -68,7 +69,8 @@ export function sizeAnswer (flags: SizeFlags) {
     networkBytesPerSecond: flags.networkMbit * BYTES_PER_MBIT
   }, limits)
   const { fits, nodes, decidedBy, figures, used, fullest: { heldGroups } } = plan
-  // Half of the memory is a node's default. Where shards are to stay on disk, they would fill it.
+  // A node's default budget is half of the memory. If shards are meant to stay on disk, they would
+  // fill that budget instead.
   const budgetBytes = flags.residentPercent < 100
     ? figures.heapBytes
     : Math.max(flags.ramGib * GIB / 2, budgetForAll(plan))
@@ -76,11 +78,11 @@ export function sizeAnswer (flags: SizeFlags) {
   return {
     fits,
     regions,
-    /** Of each region. */
+    /** Per region. */
     nodes,
     decidedBy,
     settings: { shards: plan.shards, groups: plan.groups, replicas, memoryMib },
-    /** The setting `shards` of a cache that exists stays the number from before its splits. */
+    /** For an existing cache, the setting `shards` must keep its value from before any split. */
     isNew: shards === undefined,
     maxOldSpaceMib: Math.ceil(flags.ramGib * GIB / MIB),
     fullest: {
@@ -110,7 +112,7 @@ export function sizeText (answer: SizeAnswer): string {
   const ofRecords = (held: number): string => `${(held / groups * 100).toFixed(1)} %`
   const size = regions === 1
     ? `${nodes} nodes`
-    : `${nodes} nodes in each of ${regions} regions, ${inFigures(nodes * regions)} in all`
+    : `${nodes} nodes in each of ${regions} regions, ${formatNumber(nodes * regions)} in all`
   const list = (title: string, lines: readonly string[]): string[] =>
     lines.length === 0 ? [] : ['', title, ...lines.map(line => `  ${line}`)]
   return [
@@ -127,7 +129,7 @@ export function sizeText (answer: SizeAnswer): string {
     `the records; an even share would be ${ofRecords(fullest.evenGroups)}.`,
     table(
       ['resource', 'needs', '% used'],
-      SIZED_RESOURCES.map(name => [name, needs[name], inFigures(fullest.used[name] * 100)])
+      SIZED_RESOURCES.map(name => [name, needs[name], formatNumber(fullest.used[name] * 100)])
     ).trimEnd(),
     ...list('Exceeds a limit of Millpond:', answer.beyondLimits),
     ...list('Outside the measured range, so less certain:', answer.beyondMeasured),

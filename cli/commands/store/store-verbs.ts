@@ -1,10 +1,9 @@
-/** The commands below `millpond store`, and their flags. Their work is loaded when one runs. */
 import { describe } from '../../../engine/checks/plain.js'
 import { ConfigError } from '../../../engine/errors.js'
 import type { Command } from '../../shared-options.js'
 import type { StoreFlags, StoreVerb } from './store.js'
 
-export function withStoreVerbs (store: Command, end: (status: number) => void): void {
+export function withStoreCommands (store: Command, end: (status: number) => void): void {
   const verb = (name: StoreVerb, description: string): Command =>
     store.command(name).description(description)
       .argument('<dir>', 'the data directory of a node')

@@ -1,4 +1,7 @@
-/** `millpond store`: the files in a data directory, without a cluster (docs/backup.md). */
+/**
+ * `millpond store`: inspects, verifies, compacts or backs up the files in a data directory, without
+ * a cluster (docs/backup.md).
+ */
 import { readdirSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { messageOf } from '../../../engine/base/thrown.js'
@@ -22,7 +25,7 @@ export type StoreVerb = 'inspect' | 'verify' | 'compact' | 'backup'
 export interface StoreFlags {
   readonly cache?: string
   readonly json?: boolean
-  /** A backup has it. */
+  /** The target directory of a backup. */
   readonly to?: string
 }
 
@@ -57,7 +60,7 @@ export async function runStore (verb: StoreVerb, dir: string, flags: StoreFlags)
   )
 }
 
-/** A log without its file counts: that store is damaged. */
+/** A write-ahead log without its database file counts as a store, which is damaged. */
 function storesIn (dir: string, { cache }: StoreFlags): string[] {
   const advice = "give the node's --data directory"
   let files: string[]

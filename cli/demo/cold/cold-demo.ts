@@ -11,15 +11,15 @@ import type { DemoTasks } from './demo-process.js'
 import { TaskProcess, programBeside } from './task-process.js'
 
 const RECORDS_PER_SHARD = 20
-/** A shard of the demo in memory, as its node counts it. */
+/** The size of one resident shard of the demo, by the node's own estimate. */
 const RESIDENT_SHARD_BYTES = 7500
 const CALLS_PER_SECOND = 2000
 const TRAFFIC_MS = 6000
-/** V8's young generation: small where memory is shown, and larger where all records go by. */
+/** The size of V8's young generation: small while memory is measured, and larger for bulk work. */
 const TIGHT_YOUNG_MIB = 4
 const BULK_YOUNG_MIB = 16
 
-/** @throws Error where the node fails, or the signal ends it */
+/** @throws Error if the node fails, or the signal ends it */
 export async function coldDemo (
   shards: number,
   onStep: (step: string) => void,

@@ -1,4 +1,7 @@
-/** One node with more records than memory, and the work that the demo and a benchmark give it. */
+/**
+ * A single node with more records than memory, and the workloads that the demo and the benchmarks
+ * run on it.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Fields } from '../../../engine/base/values.js'
@@ -13,19 +16,22 @@ import { openNode } from '../../../node/open-node.js'
 
 const CACHE = 'items'
 const BATCH = 500
-/** Of all calls, so many go to the hot shards; and one of so many shards is hot. */
+/** This share of the calls goes to hot shards. One shard in SHARDS_PER_HOT is hot. */
 const HOT_CALLS = 0.9
 const SHARDS_PER_HOT = 20
-const LOOK_MS = 10
+const POLL_MS = 10
 const WARM_UP_USES = 6
-const WARM_UP_LANES = 16
+const WARM_UP_CONCURRENCY = 16
 /**
- * Calls of the traffic that are under way. On a machine that is too slow for the rate, more would
- * wait at the node until they fail. Those that are held back still count from when they were due.
+ * The most calls in flight. On a machine that is too slow for the rate, further calls would queue
+ * at the node until they fail. The latency of a delayed call still counts from when it was due.
  */
-const MOST_OPEN_CALLS = 128
-/** Of a call that is told to try again, as where the disk stands still for seconds. */
-const MOST_ATTEMPTS = 10
+const MAX_OPEN_CALLS = 128
+/**
+ * The most attempts at a call with a retryable error, for example while the disk stalls for
+ * seconds.
+ */
+const MAX_ATTEMPTS = 10
 
 export interface ColdSetup {
   readonly dataDir: string
@@ -36,19 +42,19 @@ export interface ColdSetup {
 }
 
 export interface Traffic {
-  /** From the time at which a call was due, so a long turn counts. */
+  /** Measured from when a call was due, so a blocked event loop counts. */
   readonly latencies: Record<`${'get' | 'put'} ${'hit' | 'miss'}`, LatencySummary>
   readonly mostRssBytes: number
 }
 
 export const itemKey = (item: number): string => `item-${item}`
 
-async function patiently<T> (attempt: () => Promise<T>): Promise<T> {
+async function withRetries<T> (attempt: () => Promise<T>): Promise<T> {
   for (let attempts = 1;; attempts++) {
     try {
       return await attempt()
     } catch (error) {
-      if (!(error instanceof MillpondError && error.retryable && attempts < MOST_ATTEMPTS)) {
+      if (!(error instanceof MillpondError && error.retryable && attempts < MAX_ATTEMPTS)) {
         throw error
       }
     }
@@ -89,7 +95,7 @@ export class ColdNode {
   }
 
   async until (holds: (residency: ResidencyStatus) => boolean): Promise<void> {
-    while (!holds(this.residency)) await sleep(LOOK_MS)
+    while (!holds(this.residency)) await sleep(POLL_MS)
   }
 
   /** Writes all records, shard by shard as an import does, and waits until they are stored. */
@@ -132,20 +138,20 @@ export class ColdNode {
   }
 
   /**
-   * Gets that wait for each other, until the hot shards were asked for several times. A node whose
-   * every call misses does not keep up with the rate of `traffic` on a small machine.
+   * Runs gets in a closed loop until each hot shard has been read several times. On a small
+   * machine, a node on which every call misses cannot keep up with the rate of `traffic`.
    */
   async warmUp (): Promise<void> {
     let left = this.setup.shards / SHARDS_PER_HOT * WARM_UP_USES
-    await Promise.all(Array.from({ length: WARM_UP_LANES }, async () => {
-      while (left-- > 0) await patiently(() => this.cache.get(itemKey(this.#draw())))
+    await Promise.all(Array.from({ length: WARM_UP_CONCURRENCY }, async () => {
+      while (left-- > 0) await withRetries(() => this.cache.get(itemKey(this.#draw())))
     }))
     await this.until(({ hydrating }) => hydrating === 0)
   }
 
   /**
-   * Gets and puts in turn, at a fixed rate. A put sets `round`, and the fields of its item.
-   * @param rounds is given the round of the last put of each item
+   * Alternates gets and puts at a fixed rate. A put sets `round` and the fields of its item.
+   * @param rounds receives the round of the last put of each item
    */
   async traffic (
     forMs: number,
@@ -166,10 +172,10 @@ export class ColdNode {
       const kind = round % 2 === 0 ? 'get' : 'put'
       if (kind === 'put') {
         rounds?.set(item, round)
-        // An attempt must not undo a later put.
+        // A retry must not undo a later put.
         const latest = () => Object.assign({ round: rounds?.get(item) ?? round }, fieldsOf(item))
-        await patiently(() => this.cache.put(itemKey(item), latest()))
-      } else if (await patiently(() => this.cache.get(itemKey(item))) === undefined) {
+        await withRetries(() => this.cache.put(itemKey(item), latest()))
+      } else if (await withRetries(() => this.cache.get(itemKey(item))) === undefined) {
         throw new Error(`${itemKey(item)} is missing`)
       }
       times[`${kind} ${outcome}`].record(performance.now() - dueMs)
@@ -183,7 +189,7 @@ export class ColdNode {
       const nowMs = performance.now()
       for (
         let dueMs;
-        round < Math.min(calls, done.calls + MOST_OPEN_CALLS) &&
+        round < Math.min(calls, done.calls + MAX_OPEN_CALLS) &&
         (dueMs = fromMs + round * 1000 / perSecond) <= nowMs;
         round++
       ) {
@@ -197,7 +203,10 @@ export class ColdNode {
     return { latencies: latencies as Traffic['latencies'], mostRssBytes }
   }
 
-  /** Once, and before any call is timed: to search with each call would cost more than a get. */
+  /**
+   * Computed once before any call is timed, because searching on each call would cost more than a
+   * get.
+   */
   findHotItems (): Int32Array {
     if (this.#hotItems !== undefined) return this.#hotItems
     const items: number[] = []

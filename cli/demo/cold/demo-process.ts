@@ -29,7 +29,8 @@ const tasks = {
   },
   /** All of its puts are durable when it returns. */
   async traffic (forMs: number, perSecond: number) {
-    keepHeapTight(node.setup.budgetBytes) // not for the load and the scan, which it would slow down
+    // not during the load and the scan, which it would slow down
+    keepHeapTight(node.setup.budgetBytes)
     await node.warmUp()
     const rounds = new Map<number, number>()
     const traffic = await node.traffic(forMs, perSecond, fieldsOf, rounds)

@@ -1,4 +1,6 @@
-/** A process that does tasks for its parent, one at a time, and can be killed without warning. */
+/**
+ * A child process that runs tasks for its parent, one at a time, and can be killed without warning.
+ */
 import { SuiteProcess } from '../../../chaos/machines/suite-process.js'
 import { endWithSuite } from '../../../chaos/end-with-suite.js'
 import { messageOf } from '../../../engine/base/thrown.js'
@@ -6,7 +8,7 @@ import { messageOf } from '../../../engine/base/thrown.js'
 type TaskTable = Readonly<Record<string, (...args: never[]) => unknown>>
 type TaskReply = { readonly result?: unknown, readonly failure?: string }
 
-/** The side of the process. */
+/** Call this in the child process. */
 export function serveTasks (tasks: TaskTable): void {
   endWithSuite()
   process.on('message', ([name, ...args]: [string, ...never[]]) => {
@@ -19,9 +21,9 @@ export function serveTasks (tasks: TaskTable): void {
 }
 
 export class TaskProcess<Tasks extends TaskTable> extends SuiteProcess<TaskReply> {
-  readonly #listens = this.next().catch(() => {}) // `ask` tells of its end
+  readonly #listens = this.next().catch(() => {}) // `ask` reports an early exit
 
-  /** @throws Error where the task fails, or the process ends */
+  /** @throws Error if the task fails, or the process ends */
   async ask<Name extends keyof Tasks & string> (
     name: Name,
     ...args: Parameters<Tasks[Name]>
@@ -34,7 +36,7 @@ export class TaskProcess<Tasks extends TaskTable> extends SuiteProcess<TaskReply
   }
 }
 
-/** A program beside a module, compiled or not as that is. */
+/** The URL of a program in the same folder as a module, with the same extension (.js or .ts). */
 export function programBeside (moduleUrl: string, name: string): URL {
   return new URL(moduleUrl.replace(/[^/]+(\.[jt]s)$/, `${name}$1`))
 }

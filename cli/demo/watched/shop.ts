@@ -1,9 +1,9 @@
 /**
- * The programs of the demo behind the dashboard: feeds at a changing pace, and consumer groups of
- * which each shows something else.
+ * The demo's applications: feeds at a varying rate, and consumer groups that each show a different
+ * state.
  *
  *   search     two members that keep up
- *   repricer   takes so many changes a second, and falls behind while the feeds are fast
+ *   repricer   is rate-limited, and falls behind while the feeds are fast
  *   mailer     fails for a few items, which become dead letters; a replay succeeds
  *   archive    has no consumer: its lag grows, it holds tombstones back, and it can be reset
  */
@@ -13,13 +13,13 @@ import type { Cache } from '../../../node/cache/cache.js'
 import { marketplaceEvents, type MarketplaceOptions } from '../marketplace.js'
 
 const STEP_MS = 50
-/** Events per second swing around this, once a minute. */
+/** The rate in events per second oscillates around this, with a period of one minute. */
 const MEAN_RATE = 1200
-/** Each of these many events comes with a get and a counted view. */
+/** One event in this many is accompanied by a get and an increment of `views`. */
 const VIEW_EVERY = 5
 /** Changes per second that the repricer takes. */
 const SLOW_RATE = 400
-const MOST_LETTERS = 12
+const MAX_DEAD_LETTERS = 12
 
 export interface ShopOptions extends Pick<MarketplaceOptions, 'seed' | 'items'> {
   readonly signal: AbortSignal
@@ -38,7 +38,7 @@ export async function runShop (market: Cache, letters: Cache, options: ShopOptio
   const mailer = market.handle(
     { group: 'mailer', member: { name: 'mailer-1' }, attempts: 1, deadLetters: letters, signal },
     ({ key, fields }) => {
-      if (fields['stock'] !== 0 || failed.has(key) || failed.size === MOST_LETTERS) return
+      if (fields['stock'] !== 0 || failed.has(key) || failed.size === MAX_DEAD_LETTERS) return
       failed.add(key)
       throw new Error('the mail server refused the sold-out notice')
     }

@@ -11,7 +11,7 @@ import { createNetwork } from '../../../node/network.js'
 import { serveMetrics } from '../../../node/observe/metrics-server.js'
 import { createMetrics } from '../../../node/observe/process-metrics.js'
 import { openNode } from '../../../node/open-node.js'
-import { everyStepInTurn } from '../../../engine/base/every-step.js'
+import { runAllStepsInOrder } from '../../../engine/base/every-step.js'
 import { EXIT, starting } from '../../failure.js'
 import { writeNdjson, writeText } from '../../output.js'
 import { onInterrupt } from '../../signals.js'
@@ -29,7 +29,7 @@ const CACHES = {
 } as const
 
 export interface WatchedFlags extends Omit<ShopOptions, 'signal'> {
-  /** 0 takes any free one. */
+  /** 0 picks any free port. */
   readonly port: number
   readonly json?: boolean
 }
@@ -37,7 +37,7 @@ export interface WatchedFlags extends Omit<ShopOptions, 'signal'> {
 export async function runWatched ({ port, json, ...shop }: WatchedFlags): Promise<number> {
   const interrupt = onInterrupt()
   const ending = new AbortController()
-  /** The last opened comes first. */
+  /** Cleanup steps, in reverse order of opening. */
   const open: Array<() => Promise<unknown> | void> = [() => interrupt.end()]
   try {
     const [metrics, network] = [createMetrics(), createNetwork()]
@@ -67,7 +67,7 @@ export async function runWatched ({ port, json, ...shop }: WatchedFlags): Promis
     })
     return EXIT.ok
   } finally {
-    await everyStepInTurn(open.map(close => async () => {
+    await runAllStepsInOrder(open.map(close => async () => {
       await close()
     }))
   }

@@ -1,12 +1,12 @@
-/** The calls of a cache that consume its changes, and those that are about its consumer groups. */
+/** Consuming changes, and managing consumer groups. */
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../../engine/calls/call.js'
-import { endable } from '../../../engine/calls/endable.js'
+import { interruptible } from '../../../engine/calls/endable.js'
 import { assertKnown } from '../../../engine/checks/known.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { describeGroup, type DescribedGroup } from '../../../pubsub/admin/describe-group.js'
 import type { GroupLag } from '../../../pubsub/admin/group-lag.js'
 import { monitorGroups, type MonitoredGroup,
@@ -119,7 +119,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     this.assertOpen()
     checkGroup(group, this.#readers.limits)
     checkCallOptions(options, 'describeGroup')
-    return turnsOf(this.#readers.ports).atEnd(describeGroup(this.#readers, group, options))
+    return timeSlicerOf(this.#readers.ports).atEnd(describeGroup(this.#readers, group, options))
   }
 
   /**
@@ -140,7 +140,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
       throw new TypeError(`preview must be true or false, got ${describe(preview)}`)
     }
     const checked = checkFrom(to, this.#versionAt, 'to')
-    return turnsOf(this.#readers.ports).atEnd(resetGroup(this.#readers, group, checked, options))
+    return timeSlicerOf(this.#readers.ports).atEnd(resetGroup(this.#readers, group, checked, options))
   }
 
   /**
@@ -152,20 +152,20 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
    * @throws the errors of `forgetGroup`
    */
   pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    return this.#switch(group, true, options)
+    return this.#setPaused(group, true, options)
   }
 
   /** Ends the pause of a consumer group. Returns and throws as `pauseGroup` does. */
   resumeGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    return this.#switch(group, false, options)
+    return this.#setPaused(group, false, options)
   }
 
-  #switch (consumerGroup: string, isPaused: boolean, options: CallOptions): Promise<boolean> {
+  #setPaused (consumerGroup: string, isPaused: boolean, options: CallOptions): Promise<boolean> {
     this.assertOpen()
     checkGroup(consumerGroup, this.#readers.limits)
     checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
-    const wish = { consumerGroup, isPaused, version: this.dispatcher.versionAt() }
-    return turnsOf(this.#readers.ports).atEnd(pauseGroup(this.#readers, wish, options))
+    const request = { consumerGroup, isPaused, version: this.dispatcher.versionAt() }
+    return timeSlicerOf(this.#readers.ports).atEnd(pauseGroup(this.#readers, request, options))
   }
 
   /**
@@ -187,6 +187,6 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     }
     const checked = { ...options, everyMs, ...groups && { groups: [...new Set<string>(groups)] } }
     const ends = [this.closing.signal, ...signal ? [signal] : []]
-    return endable(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
+    return interruptible(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
   }
 }

@@ -1,10 +1,10 @@
-/** The reads that a service without replicas needs beyond `get` and `query`. */
+/** Watches, near caches and other reads beyond `get` and `query`. */
 import { checkKey } from '../../../engine/base/values.js'
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../../engine/checks/known.js'
 import type { Where } from '../../../engine/query/query.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { checkTexts } from '../../../pubsub/cursors/from.js'
 import { checkKeys } from '../../../pubsub/requests/ask/get-many.js'
@@ -71,7 +71,7 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
     checkCallOptions(options, 'versionsOf')
     const readers = this.#readers
     const versions = readFieldVersions(readers, checkKey(key, readers.limits), options)
-    return turnsOf(readers.ports).atEnd(versions)
+    return timeSlicerOf(readers.ports).atEnd(versions)
   }
 
   /**
@@ -84,7 +84,7 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
     checkCallOptions(options, 'cursorOf')
     const readers = this.#readers
     const cursor = cursorOfKeys(readers, this.#local, checkKeys(keys, readers.limits), options)
-    return turnsOf(readers.ports).atEnd(cursor)
+    return timeSlicerOf(readers.ports).atEnd(cursor)
   }
 
   /**
@@ -102,7 +102,7 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
     const readers = this.#readers
     const texts = checkTexts(cursor, 'cursor', 'a cursor or a list of cursors')
     const records = getAfter(readers, texts, checkKeys(keys, readers.limits), options)
-    return turnsOf(readers.ports).atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
+    return timeSlicerOf(readers.ports).atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
   }
 
   /**
@@ -121,6 +121,6 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
     if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
     this.#kinds.assertWhere(asked)
     const result = queryWithin(readers, asked, readOptions(options, WITHIN))
-    return turnsOf(readers.ports).atEnd(result) as Promise<QueryResult<CacheRecord<RecordOf<S>>>>
+    return timeSlicerOf(readers.ports).atEnd(result) as Promise<QueryResult<CacheRecord<RecordOf<S>>>>
   }
 }

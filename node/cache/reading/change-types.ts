@@ -1,6 +1,6 @@
 /**
- * Changes, and all that carries them, with the fields of a schema (SPEC U4). The package exports
- * them as Change, Batch, WatchedBatch and Handler. The layers below know no schema.
+ * Changes and batches, typed by a schema (SPEC U4). The package exports these types as Change,
+ * Batch, WatchedBatch and Handler. The lower layers know nothing of schemas.
  */
 import type { Change } from '../../../engine/changes.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'

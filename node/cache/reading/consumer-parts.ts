@@ -1,4 +1,3 @@
-/** Parts of a cache for connectors and the dashboard. They stand here so that no user sees them. */
 import type { Ports } from '../../../engine/ports.js'
 import type { CheckedOptions, ConsumedBatch,
   ConsumeOptions } from '../../../pubsub/consumer/options.js'
@@ -7,12 +6,11 @@ import type { ConsumerContext } from '../../../pubsub/context.js'
 export interface ConsumerParts {
   readonly ports: Ports
   readonly readers: ConsumerContext
-  /** Is aborted when the node or client closes. */
+  /** Aborted when the node or client closes. */
   readonly closing: AbortSignal
-  /** @throws as `consume` at once */
+  /** @throws the errors that `consume` throws at once */
   readonly check: (options: ConsumeOptions) => CheckedOptions
   readonly consume: (options: CheckedOptions) => AsyncGenerator<ConsumedBatch, void, undefined>
 }
 
-/** By cache. */
 export const consumerPartsOf = new WeakMap<object, ConsumerParts>()

@@ -8,20 +8,20 @@ import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
 import { termsAfter, type Fence } from './fencing.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 import { assertKeepsPause } from './pauses.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
-import { inheritedCursors } from '../../../engine/split/inherited-cursors.js'
-import { isPromised } from '../../../engine/checks/plain.js'
+import type { RequestBody, ReadReply } from '../request-protocol.js'
+import { inheritEncodedCursors } from '../../../engine/split/inherited-cursors.js'
+import { isThenable } from '../../../engine/checks/plain.js'
 
 /**
- * The committed cursors that are here. An old one would let the consumer be shown older records
- * than its group has committed, so only a proven holder tells them (SPEC C8). To see that a
- * consumer group exists, old ones will do where nothing better can come soon.
- * @throws UnavailableError when another holder has to be asked, or this one later; LimitError for
- *   a consumer that starts, where a shard has no room for its group
+ * Returns the committed cursors on this node. A stale cursor could show the consumer older records
+ * than its group has committed, so only an in-sync replica answers (SPEC C8). To check that a group
+ * exists, stale cursors are enough if no replica can be in sync soon.
+ * @throws UnavailableError if the client must ask another replica or retry; LimitError if a
+ *   consumer starts and a shard has no capacity for its group
  */
 export function committedCursors (
   replicator: Replicator,
-  { consumerGroup, groups, from = 0, mayBeOld = false, isStart: starts }: Asked<'cursors'>,
+  { consumerGroup, groups, from = 0, mayBeOld = false, isStart: starts }: RequestBody<'cursors'>,
   limits: Limits
 ): ReadReply<'cursors'> | Promise<ReadReply<'cursors'>> {
   const { shards, held, topology } = replicator
@@ -32,38 +32,40 @@ export function committedCursors (
     else assertReadable(replicator, shard)
   }
   const found = groups.flatMap(group => topology.shardsOf(group)).filter(shard => {
-    if (starts === true) shards.cursors.assertRoom(shard, consumerGroup)
+    if (starts === true) shards.cursors.assertCapacity(shard, consumerGroup)
     return shards.cursors.standing(shard, consumerGroup) !== undefined
   })
-  function* told (): Generator<[number, Uint8Array], void> {
+  function* encoded (): Generator<[number, Uint8Array], void> {
     for (const shard of found.slice(from)) {
       const standing = shards.cursors.standing(shard, consumerGroup) as Cursor
       yield [shard, encodeCursor(withoutReplicaState(standing))]
     }
   }
-  const page = asManyAsFit(told(), limits)
-  return afterStarts(replicator, consumerGroup, page, page)
+  const page = asManyAsFit(encoded(), limits)
+  return afterStartsStored(replicator, consumerGroup, page, page)
 }
 
-/** @throws UnavailableError when another holder has to be asked, or this one later */
+/** @throws UnavailableError if the client must ask another replica or retry */
 export function consumerGroupsIn (
   replicator: Replicator,
-  { group }: Asked<'groups'>
+  { group }: RequestBody<'groups'>
 ): ReadReply<'groups'> {
   assertReadable(replicator, replicator.topology.shardsOf(group)[0] ?? -1)
-  // Parents would count as shards, also where their heirs have the mark of a forgotten group.
+  // Finish passing cursors on to child shards first. Otherwise parents would count as shards, even
+  // if the group was forgotten in their children.
   finish(replicator.shards.cursors.inheriting(group))
   const uses = [...replicator.shards.cursors.usesOf(group)]
   return uses.map(([name, { shards, usedAt }]) => [name, shards, usedAt])
 }
 
 /**
- * The cursor of a parent is committed for each of its heirs (SPEC R64). Where it does not count
- * for one of them, that is told of the parent: its reader may not know the heirs yet.
+ * Commits cursors that may belong to parent shards. A parent's cursor is committed for each of its
+ * children (SPEC R64). A rejection is reported under the parent's number, because the reader may
+ * not know the children yet.
  */
-export function commitOfAny (
+export function commitAcrossSplits (
   replicator: Replicator,
-  request: Asked<'commit'>,
+  request: RequestBody<'commit'>,
   limits: Limits,
   fence?: Fence
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
@@ -72,28 +74,29 @@ export function commitOfAny (
     request.cursors.map(([shard]) => shard).filter(it => topology.isParent(it))
   )
   if (parents.size === 0) return commitCursors(replicator, request, limits, fence)
-  const cursors = inheritedCursors(request.cursors, topology, limits)
+  const cursors = inheritEncodedCursors(request.cursors, topology, limits)
   const asAsked = (others: ReadReply<'commit'>): ReadReply<'commit'> => [
     ...new Map(
-      others.toSorted((a, b) => a[1] - b[1]).flatMap(([heir, ...rest]) => {
-        const asked = topology.ancestorsOf(heir).filter(it => parents.has(it))
-        return (asked.length === 0 ? [heir] : asked)
+      others.toSorted((a, b) => a[1] - b[1]).flatMap(([child, ...rest]) => {
+        const asked = topology.ancestorsOf(child).filter(it => parents.has(it))
+        return (asked.length === 0 ? [child] : asked)
           .map((shard): [number, typeof others[number]] => [shard, [shard, ...rest]])
       })
     ).values()
   ]
   const others = commitCursors(replicator, { ...request, cursors }, limits, fence)
-  return isPromised(others) ? others.then(asAsked) : asAsked(others)
+  return isThenable(others) ? others.then(asAsked) : asAsked(others)
 }
 
 /**
- * A new start is taken from any member. Its program may have forgotten records that another member
- * has written, and only that start has them read again (SPEC C16). So a member that has lost the
- * shard is told that a start which stands already does not count: it commits a later one.
+ * A start cursor is accepted from any member, even a fenced one. Its program may have dropped
+ * records that another member has written, and only a new start makes the group read them again
+ * (SPEC C16). If a fenced member commits a start in the generation that is already stored, it is
+ * reported as superseded, so that the member commits a later one.
  */
 export function commitCursors (
   replicator: Replicator,
-  request: Asked<'commit'>,
+  request: RequestBody<'commit'>,
   limits: Limits,
   fence?: Fence
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
@@ -119,32 +122,33 @@ export function commitCursors (
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
     if (mayLackDeletes(standing)) others.push([shard, standing.generation, 'lacks-deletes'])
-    else if (isSpent || !counts(cursor, standing)) {
+    else if (isSpent || !tookEffect(cursor, standing)) {
       others.push([shard, standing.generation, 'superseded'])
     }
   }
-  return afterStarts(replicator, consumerGroup, cursors, others)
+  return afterStartsStored(replicator, consumerGroup, cursors, others)
 }
 
 /**
- * Any answer about a new start waits for the store (SPEC C11). A program forgets the shard next,
- * and the cursor from before would be back after a kill. The mark of a forgotten group is a start.
+ * Delays any reply that involves a new start until that start is stored (SPEC C11). The program
+ * drops its copy of the shard next, and a crash would bring the old cursor back. The marker of a
+ * forgotten group counts as a start.
  */
-function afterStarts<T> (
+function afterStartsStored<T> (
   { shards, writes }: Replicator,
   consumerGroup: string,
   cursors: ReadReply<'cursors'>,
   answer: T
 ): T | Promise<T> {
-  const tellsOfStart = cursors.some(([shard]) => {
+  const involvesStart = cursors.some(([shard]) => {
     const standing = shards.cursors.standing(shard, consumerGroup)
     return standing !== undefined && standing.generation > 0 && isStart(standing)
   })
-  const stored = tellsOfStart ? writes.startsStored() : undefined
+  const stored = involvesStart ? writes.startsStored() : undefined
   return stored?.then(() => answer) ?? answer
 }
 
-/** Whether a commit had its effect. A start has it only where it took the place of the cursor. */
-function counts (cursor: Cursor, standing: Cursor): boolean {
+/** Whether a commit took effect. A start did only if it replaced the stored cursor. */
+function tookEffect (cursor: Cursor, standing: Cursor): boolean {
   return standing.generation === cursor.generation && (!isStart(cursor) || isStart(standing))
 }

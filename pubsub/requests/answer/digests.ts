@@ -1,10 +1,10 @@
-/** Answers consumers with the digests by which they find the shards of which a hint was lost. */
+/** Shard digests, with which a consumer finds the shards whose hints were lost. */
 import type { Replicator } from '../../../replication/replicator.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
+import type { RequestBody, ReadReply } from '../request-protocol.js'
 
 export function digests (
   { held, shards }: Replicator,
-  { groups }: Asked<'digests'>
+  { groups }: RequestBody<'digests'>
 ): ReadReply<'digests'> {
   return groups.filter(group => held.has(group))
     .map(group => [group, shards.digests.ofShards(group)])

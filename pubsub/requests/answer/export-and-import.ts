@@ -1,116 +1,117 @@
-/** The part of a node in an export and an import (pubsub/portable/). */
+/** The node's side of an export and an import. The client's side is in pubsub/admin/. */
 import { isEmpty } from '../../../engine/archive/archive.js'
 import { IMPORTED_TOMBSTONES_FORM } from '../../../engine/log/imported-tombstones.js'
 import { pageWithoutLog } from '../../../engine/changes.js'
 import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
-import { floorOf, lastBuried, lastForgotten, NO_FLOOR,
-  type Floor } from '../../../engine/garbage/floor.js'
-import { isMute } from '../../../engine/garbage/garbage.js'
+import { horizonOf, lastPurged, lastForgotten, NO_HORIZON,
+  type Horizon } from '../../../engine/garbage/floor.js'
+import { isTombstone } from '../../../engine/garbage/garbage.js'
 import type { Limits } from '../../../engine/limits.js'
 import { UPDATE_FORM } from '../../../engine/log/update.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import type { Shard } from '../../../engine/shard.js'
-import { inTurns } from '../../../engine/steps.js'
+import { runInSlices } from '../../../engine/steps.js'
 import { DEFAULT_CONCERN } from '../../../replication/deltas/write-concern.js'
-import { tombstonePiece } from '../../../replication/peers/tombstone-transfer.js'
+import { tombstoneChunk } from '../../../replication/peers/tombstone-transfer.js'
 import type { Replicator } from '../../../replication/replicator.js'
-import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
+import { capacityOfReply, type RequestBody, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
 import { keysAbove } from './ordered-keys.js'
 import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
-type Pace = Parameters<typeof inTurns>[1]
+type Pace = Parameters<typeof runInSlices>[1]
 
 /**
- * @param behindExcerpt as Selection.next, where the shard is an excerpt
- * @throws UnavailableError when another holder has to be asked
+ * @param behindPartialShard for a partial shard, where the loaded part ends (see Selection.next)
+ * @throws UnavailableError if the client must ask another replica
  */
 export function exportPage (
   replicator: Replicator,
-  asked: Asked<'export'>,
+  asked: RequestBody<'export'>,
   limits: Limits,
-  behindExcerpt: string | null = null
+  behindPartialShard: string | null = null
 ): ReadReply<'export'> | Promise<ReadReply<'export'>> {
-  return replicator.shards.visit(asked.shard, WHOLE_SHARD, () => {
+  return replicator.shards.withShard(asked.shard, WHOLE_SHARD, () => {
     const page = pageOf(replicator, asked, limits)
-    return { ...page, more: page.more || behindExcerpt !== null }
+    return { ...page, more: page.more || behindPartialShard !== null }
   })
 }
 
 function pageOf (
   replicator: Replicator,
-  { shard, after, consumerGroups, ...asked }: Asked<'export'>,
+  { shard, after, consumerGroups, ...asked }: RequestBody<'export'>,
   limits: Limits
 ): ReadReply<'export'> {
   assertReadable(replicator, shard)
   const found = replicator.shards.withRecords(shard)
   found?.flush() // a buffered entry has no dot yet
   const cursors = consumerGroups.map(name => replicator.shards.cursors.standing(shard, name))
-  const resets = placesOf(cursors, cursor => owesReset(found, cursor))
+  const resets = indexesOf(cursors, cursor => owesReset(found, cursor))
   const records: ReadReply<'export'>['records'] = []
   const { keys, next } = keysAbove(found, after, limits.maxWritesPerBatch)
   let bytes = 0
   for (const key of keys) {
-    if (bytes >= Math.min(limits.maxDeltaBytes, roomOfReply(asked, limits))) break
+    if (bytes >= Math.min(limits.maxDeltaBytes, capacityOfReply(asked, limits))) break
     const entries = entriesOf(found?.index.get(key))
     const sent = entries.map(withDot)
     for (const [, , { length }] of sent) bytes += length
-    records.push([placesOf(cursors, cursor => wasGiven(cursor, entries)), sent])
+    records.push([indexesOf(cursors, cursor => wasDelivered(cursor, entries)), sent])
   }
   const more = next !== null || records.length < keys.length
-  const { archive, forgotten } = found?.floor ?? NO_FLOOR
+  const { archive, forgotten } = found?.horizon ?? NO_HORIZON
   const incarnation = replicator.shards.incarnationOf(shard)
   return { records, resets, incarnation, hasTombstones: !isEmpty(archive), forgotten, more }
 }
 
-/** @throws as exportPage; StoreError */
+/** @throws the errors of exportPage; StoreError */
 export async function exportTombstones (
   replicator: Replicator,
-  asked: Asked<'tombstones'>,
+  asked: RequestBody<'tombstones'>,
   pace: Pace
 ): Promise<ReadReply<'tombstones'>> {
   assertReadable(replicator, asked.shard)
   // In this order, a tombstone that is purged meanwhile is found at least once.
-  const unpurged = asked.withUnpurged ? await unpurgedOf(replicator, asked.shard, pace) : NO_FLOOR
-  const piece = await tombstonePiece(replicator.shards, asked, pace.limits, unpurged)
+  const unpurged = asked.withUnpurged ? await unpurgedOf(replicator, asked.shard, pace) : NO_HORIZON
+  const chunk = await tombstoneChunk(replicator.shards, asked, pace.limits, unpurged)
   assertReadable(replicator, asked.shard)
-  return piece
+  return chunk
 }
 
-/** The floor that the live tombstones of a shard would leave. */
-function unpurgedOf ({ shards }: Replicator, shard: number, pace: Pace): Promise<Floor> {
-  if (shards.isKnownToLackTombstones(shard)) return Promise.resolve(NO_FLOOR)
+/** The GC horizon that would result from purging the live tombstones of a shard. */
+function unpurgedOf ({ shards }: Replicator, shard: number, pace: Pace): Promise<Horizon> {
+  if (shards.isKnownToLackTombstones(shard)) return Promise.resolve(NO_HORIZON)
   return shards.during(shard, async () => {
     const [found, tombstones] = [shards.withRecords(shard), [] as Entry[]]
     found?.flush()
     const walk = found?.walking(entry => {
-      if (isMute(entry)) tombstones.push(entry)
+      if (isTombstone(entry)) tombstones.push(entry)
       return true
     }, 'objects')
-    if (walk !== undefined) await inTurns(walk, pace)
-    return floorOf(tombstones)
+    if (walk !== undefined) await runInSlices(walk, pace)
+    return horizonOf(tombstones)
   })
 }
 
-function placesOf (
+function indexesOf (
   cursors: ReadonlyArray<Cursor | undefined>,
   isMeant: (cursor: Cursor) => boolean
 ): number[] {
   return cursors.flatMap((cursor, place) => cursor !== undefined && isMeant(cursor) ? [place] : [])
 }
 
-function wasGiven ({ seen }: Cursor, entries: readonly Entry[]): boolean {
+function wasDelivered ({ seen }: Cursor, entries: readonly Entry[]): boolean {
   return entries.every(({ incarnation, clock }) => clock < (seen.get(incarnation) ?? 0))
 }
 
-/** Whether the group may have records that are gone, and no entry would tell it so. */
+/** Whether the group may hold records that are gone, with no entry left to report their delete. */
 function owesReset (shard: Shard | undefined, cursor: Cursor): boolean {
   if (mayLackDeletes(cursor) || (cursor.generation > 0 && isStart(cursor))) return true
   if (shard === undefined) return !isStart(cursor)
-  // Behind: the group has passed over entries because of others, which the export would lack.
+  // `behind` means that the group has skipped entries because of newer ones that the export would
+  // lack.
   const outcome = pageWithoutLog(shard, cursor)?.outcome
   return outcome === 'reset' || outcome === 'behind'
 }
@@ -119,10 +120,13 @@ function withDot (entry: Entry): [incarnation: number, clock: number, bytes: Uin
   return [entry.incarnation, entry.clock, encodeEntry(entry)]
 }
 
-/** Takes the keys in turn until the reply is full. @throws as exportPage */
-export function standingRecords (
+/**
+ * Returns the entries of the keys in order, until the reply is full.
+ * @throws the errors of exportPage
+ */
+export function existingRecords (
   replicator: Replicator,
-  { keys }: Asked<'standing'>,
+  { keys }: RequestBody<'standing'>,
   { maxDeltaBytes }: Limits
 ): ReadReply<'standing'> | Promise<ReadReply<'standing'>> {
   const records: ReadReply<'standing'> = []
@@ -133,24 +137,26 @@ export function standingRecords (
     assertReadable(replicator, shard)
     const found = replicator.shards.withRecords(shard)
     found?.flush()
-    const { floor = NO_FLOOR } = found ?? {}
+    const { horizon = NO_HORIZON } = found ?? {}
     const sent = entriesOf(found?.index.get(key)).map(withDot)
     for (const [, , { length }] of sent) bytes += length
     records.push({
       entries: sent,
-      buried: lastBuried(floor, key),
-      forgotten: Math.max(0, lastForgotten(floor, key))
+      buried: lastPurged(horizon, key),
+      forgotten: Math.max(0, lastForgotten(horizon, key))
     })
     return bytes < maxDeltaBytes
   }
-  // Whole shards: an import asks for all keys of one, and then writes them.
-  return replicator.shards.visitEach({ shards, work, end: () => records })
+  // Whole shards are loaded, because an import asks for all keys of a shard and then writes them.
+  return replicator.shards.withEachShard({ shards, work, end: () => records })
 }
 
-/** @throws as LocalWrites.takeUpdate, commitCursor and take; EnvelopeError, CursorError */
+/**
+ * @throws the errors of LocalWrites.takeUpdate, commitCursor and take; EnvelopeError, CursorError
+ */
 export async function importUpdates (
   replicator: Replicator,
-  { updates, cursors, stores, timeoutMs }: Asked<'import'>,
+  { updates, cursors, stores, timeoutMs }: RequestBody<'import'>,
   limits: Limits
 ): Promise<null> {
   const { writes } = replicator
@@ -167,7 +173,7 @@ export async function importUpdates (
     )
   }
   for (const [shard, update] of updates) {
-    const taking = replicator.shards.visit(shard, WHOLE_SHARD, () => {
+    const taking = replicator.shards.withShard(shard, WHOLE_SHARD, () => {
       assertReadable(replicator, shard)
       writes.takeUpdate(shard, update)
     })

@@ -1,17 +1,17 @@
 /**
- * Refuses polls and commits of a member that has lost a slice (SPEC C25).
+ * Fencing refuses the polls and commits of a member that has lost a slice (SPEC C25).
  *
- * The latest term of a slice is kept on the group's cursor in the slice's first shard. So it is
- * stored, replicated, moved and split with the cursors, and terms never fall, whatever the clock of
- * a later coordinator says. Delivery tokens rely on that (SPEC C38).
+ * The latest term of a slice is kept on the group's cursor in the slice's first shard. It is
+ * therefore stored, replicated, moved and split with the cursors, and terms never decrease,
+ * whatever the clock of a later coordinator says. Delivery tokens rely on that (SPEC C38).
  */
 import { comparePositions, decodeCursor, startOf, type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
-import { fromElsewhere, withMember } from '../../../engine/cursor-ancestry.js'
+import { unrelatedAncestry, withMember } from '../../../engine/cursor-ancestry.js'
 import type { Clock } from '../../../engine/ports.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { greatestTerm, type SliceTerm } from '../../groups/member-protocol.js'
-import type { Asked } from '../request-protocol.js'
+import type { RequestBody } from '../request-protocol.js'
 import { assertHeld } from './held-shards.js'
 
 export interface MemberRequest {
@@ -22,17 +22,17 @@ export interface MemberRequest {
 export interface Fence {
   /** The term under which the member holds the shard. */
   readonly termOf: (shard: number) => number
-  /** The later term for which the shard is refused, if there is one. */
+  /** The later term because of which the shard is refused, if there is one. */
   readonly laterTerm: (shard: number) => number | undefined
 }
 
 /**
  * Records the terms of a request.
- * @param shards those that the request is about
+ * @param shards the shards that the request is about
  * @returns undefined if the request is not from a member
  * @throws UnavailableError, LimitError, ValueError
  */
-export function admit (
+export function recordTerms (
   replicator: Replicator,
   { consumerGroup, terms }: MemberRequest,
   shards: ReadonlyArray<readonly [shard: number, ...unknown[]]>,
@@ -63,7 +63,7 @@ export function admit (
  * Records the terms that a member announces to all replicas before it reads. A slice without a
  * cursor has had no earlier member, and must stay without one until `from` has been applied.
  */
-export function admitAnnounced (
+export function recordAnnouncedTerms (
   replicator: Replicator,
   request: MemberRequest,
   clock: Clock
@@ -77,20 +77,22 @@ export function admitAnnounced (
     const isHere = held.has(group) && !held.isParting(group) && cursors.isRead(group)
     return isHere && cursors.standing(shard, consumerGroup) !== undefined ? [[shard]] : []
   })
-  admit(replicator, request, known, clock)
+  recordTerms(replicator, request, known, clock)
 }
 
-/** What replicas keep on a cursor that a member with this term puts in the place of `before`. */
+/**
+ * The term and ancestry to store on a cursor with which a member of this term replaces `before`.
+ */
 export function termsAfter (
   { incarnation, shards }: Replicator,
   before: Cursor | undefined,
-  { shard, witness }: Cursor,
+  { shard, readDependency }: Cursor,
   term: number
 ): Pick<Cursor, 'term' | 'ancestry'> {
   if (term > (before?.term ?? 0)) {
-    const ancestry = before?.ancestry === undefined || shards.hasSeen(shard, witness)
+    const ancestry = before?.ancestry === undefined || shards.hasSeen(shard, readDependency)
       ? withMember(before?.ancestry, incarnation, term)
-      : fromElsewhere(before.ancestry, term)
+      : unrelatedAncestry(before.ancestry, term)
     return { term, ancestry }
   }
   if (before?.term === undefined) return {}
@@ -104,7 +106,7 @@ export function termsAfter (
  */
 export function noteNewMember (
   replicator: Replicator,
-  { consumerGroup = '', shards }: Asked<'poll'>,
+  { consumerGroup = '', shards }: RequestBody<'poll'>,
   fence: Fence,
   limits: Limits
 ): void {

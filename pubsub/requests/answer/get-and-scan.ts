@@ -8,19 +8,17 @@ import { sizeOfRow, NO_ROW, type Row } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertReadable } from './held-shards.js'
-import { encodeRecords, encodeRows, type LyingRecord } from '../record-bytes.js'
-import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
+import { encodeRecords, encodeRows, type EncodedRecord } from '../record-bytes.js'
+import { capacityOfReply, type RequestBody, type ReadReply } from '../request-protocol.js'
 import { keysAbove } from './ordered-keys.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
-import { keysPerVisit } from '../../../storage/residency/residency.js'
-import { piecesOf } from '../../../engine/base/pieces.js'
+import { keysPerColdRead } from '../../../storage/residency/residency.js'
+import { chunksOf } from '../../../engine/base/pieces.js'
 
-/**
- * Takes the keys in turn until the reply is full. The reply leaves out the keys behind that point.
- */
+/** Reads the keys in order until the reply is full. The remaining keys are left out. */
 export function getRecords (
   replicator: Replicator,
-  asked: Asked<'get'>,
+  asked: RequestBody<'get'>,
   limits: Limits
 ): ReadReply<'get'> | Promise<ReadReply<'get'>> {
   const { keys } = asked
@@ -28,7 +26,7 @@ export function getRecords (
   for (const shard of new Set(shards)) assertHomeReadable(replicator, shard)
   if (shards.some(shard => replicator.shards.mustWait(shard))) {
     return coldRows(replicator, asked, shards, limits).then(rows =>
-      asManyRows(
+      rowsThatFit(
         replicator,
         { ...asked, keys: keys.slice(0, rows.length) },
         limits,
@@ -36,9 +34,9 @@ export function getRecords (
       )
     )
   }
-  // A lookup waits for memory. In a short loop the processor waits for several at once.
+  // Lookups are bound by memory latency. In a tight loop the CPU overlaps several of them.
   const heads = keys.map((key, i) => replicator.shards.headOf(shards[i] as number, key))
-  return asManyRows(
+  return rowsThatFit(
     replicator,
     asked,
     limits,
@@ -46,20 +44,20 @@ export function getRecords (
   )
 }
 
-/** @param home a shard, or a parent that has its records */
+/** @param home a shard, or the parent that still holds its records */
 function assertHomeReadable (replicator: Replicator, home: number): void {
   const { topology } = replicator
-  assertReadable(replicator, topology.isParent(home) ? topology.heirsOf(home)[0] as number : home)
+  assertReadable(replicator, topology.isParent(home) ? topology.childrenOf(home)[0] as number : home)
 }
 
 /**
- * Some shards are read side by side, and no further one once the reply is full.
- * @param shards of each key
- * @returns the rows of the first keys
+ * Reads several cold shards in parallel, and starts no further one once the reply is full.
+ * @param shards the shard of each key
+ * @returns the encoded values of the first keys
  */
 async function coldRows (
   replicator: Replicator,
-  asked: Asked<'get'>,
+  asked: RequestBody<'get'>,
   shards: readonly number[],
   limits: Limits
 ): Promise<Row[]> {
@@ -67,63 +65,65 @@ async function coldRows (
   const table = replicator.shards
   const rows = keys.map(() => NO_ROW)
   const byShard = groupedBy(keys.entries(), ([place]) => shards[place] as number)
-  const visits = [...byShard.values()].flatMap(all => piecesOf(all, keysPerVisit(limits)))
+  const visits = [...byShard.values()].flatMap(all => chunksOf(all, keysPerColdRead(limits)))
     .map(some => ({ some, first: some[0]?.[0] as number })).sort((a, b) => b.first - a.first)
-  let room = roomOfReply(asked, limits)
-  const lane = async (): Promise<void> => {
-    for (let next; room > 0 && (next = visits.pop()) !== undefined;) {
+  let capacity = capacityOfReply(asked, limits)
+  const worker = async (): Promise<void> => {
+    for (let next; capacity > 0 && (next = visits.pop()) !== undefined;) {
       const { some, first } = next
       const shard = shards[first] as number
-      await table.visit(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
+      await table.withShard(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
         assertHomeReadable(replicator, shard)
         for (const [place, key] of some) {
-          room -= sizeOfRow(rows[place] = table.rowAt(shard, table.headOf(shard, key), part))
+          capacity -= sizeOfRow(rows[place] = table.rowAt(shard, table.headOf(shard, key), part))
         }
       })
     }
   }
-  await Promise.all(Array.from({ length: Math.min(visits.length, limits.maxColdReads) }, lane))
+  await Promise.all(Array.from({ length: Math.min(visits.length, limits.maxColdReads) }, worker))
   return rows.slice(0, visits.at(-1)?.first)
 }
 
-function asManyRows (
+function rowsThatFit (
   replicator: Replicator,
-  asked: Asked<'get'>,
+  asked: RequestBody<'get'>,
   limits: Limits,
   rowAt: (place: number) => Row
 ): ReadReply<'get'> {
   const rows: Row[] = []
-  let room = roomOfReply(asked, limits)
+  let capacity = capacityOfReply(asked, limits)
   while (rows.length < asked.keys.length) {
     const row = rowAt(rows.length)
-    room -= sizeOfRow(row)
-    if (rows.length > 0 && room < 0) break
+    capacity -= sizeOfRow(row)
+    if (rows.length > 0 && capacity < 0) break
     rows.push(row)
   }
   replicator.keysRead += rows.length
   return encodeRows(rows)
 }
 
-/** A reply to a scan, while it is filled. */
+/** A reply to a scan while it is being filled. */
 interface ScanPage {
-  readonly records: LyingRecord[]
+  readonly records: EncodedRecord[]
   readonly most: number
-  roomBytes: number
+  capacityBytes: number
 }
 
 /**
- * A shard is begun only while there is room, and a large one only at the start of a reply.
- * @param behindExcerpt as Selection.next, where the first shard is an excerpt
+ * A further shard is started only while the reply has capacity, and a large shard only as the first
+ * of a reply.
+ * @param behindPartialShard if the first shard is partial, where the loaded part ends (see
+ *   Selection.next)
  */
 export function scanShard (
   replicator: Replicator,
-  asked: Asked<'scan'>,
+  asked: RequestBody<'scan'>,
   limits: Limits,
-  behindExcerpt: string | null = null
+  behindPartialShard: string | null = null
 ): ReadReply<'scan'> | Promise<ReadReply<'scan'>> {
   const most = Math.min(asked.limit, limits.maxQueryCandidates)
-  const page: ScanPage = { records: [], most, roomBytes: roomOfReply(asked, limits) }
-  let [followed, looked] = [-1, 0]
+  const page: ScanPage = { records: [], most, capacityBytes: capacityOfReply(asked, limits) }
+  let [followed, examined] = [-1, 0]
   let next: string | null = null
   const { following = [] } = asked
   const oversize = following.findIndex(shard => replicator.shards.isOversize(shard))
@@ -136,16 +136,16 @@ export function scanShard (
     followed++
     if (found === undefined) return true
     next = addAbove(page, found, followed === 0 ? asked.after : null)
-    if (followed === 0) next ??= behindExcerpt
-    looked += found.index.size
-    const isFull = next !== null || page.records.length >= most || page.roomBytes <= 0
-    return !isFull && looked < limits.maxQueryRecordsPerTurn
+    if (followed === 0) next ??= behindPartialShard
+    examined += found.index.size
+    const isFull = next !== null || page.records.length >= most || page.capacityBytes <= 0
+    return !isFull && examined < limits.maxQueryRecordsPerTurn
   }
   const end = () => ({ records: encodeRecords(page.records), more: next !== null, followed, next })
-  return replicator.shards.visitEach({ shards, work, end })
+  return replicator.shards.withEachShard({ shards, work, end })
 }
 
-/** @returns the key above which the shard goes on; null at its end */
+/** @returns the key after which the scan of the shard continues, or null at its end */
 function addAbove (page: ScanPage, found: Shard, after: string | null): string | null {
   const { index, now } = found
   const { records, most } = page
@@ -154,10 +154,10 @@ function addAbove (page: ScanPage, found: Shard, after: string | null): string |
     return head !== undefined && !isDeleted(head, now)
   })
   for (const key of keys) {
-    if (page.roomBytes <= 0) return (records.at(-1) as LyingRecord).key
+    if (page.capacityBytes <= 0) return (records.at(-1) as EncodedRecord).key
     const head = index.get(key) as Entry
     const row = currentRow(head, now)
-    page.roomBytes -= key.length + sizeOfRow(row)
+    page.capacityBytes -= key.length + sizeOfRow(row)
     records.push({ key, row, version: found.versionOf(head) })
   }
   return next

@@ -1,27 +1,28 @@
 /**
- * Pages of the keys of a shard. The first page of a large shard waits while its keys are put in
- * order, over many turns. A reader that has no time for that is answered without it (SPEC B12).
+ * Pages of the keys of a shard. The first page of a large shard waits while the keys are sorted,
+ * over many time slices. If the reader has no time for that, the page is built without the sorted
+ * order (SPEC B12).
  */
 import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Limits } from '../../../engine/limits.js'
 import { pageOfUnordered, type KeyOrder, type KeyPage } from '../../../engine/query/key-order.js'
 import type { Shard } from '../../../engine/shard.js'
-import { inTurns } from '../../../engine/steps.js'
-import { turnsOf, type TurnPorts } from '../../../engine/turns.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
-import type { VisitTerms } from '../../../storage/residency/shard-access.js'
-import { WHOLE_SHARD, type Need } from '../../../storage/residency/residency.js'
+import { runInSlices } from '../../../engine/steps.js'
+import { timeSlicerOf, type SlicerPorts } from '../../../engine/turns.js'
+import type { RequestBody, ReadReply } from '../request-protocol.js'
+import type { ColdReadOptions } from '../../../storage/residency/shard-access.js'
+import { WHOLE_SHARD, type RecordsNeeded } from '../../../storage/residency/residency.js'
 import { encodeRecords } from '../record-bytes.js'
 import { intervals } from '../../../engine/timing.js'
 
 export interface PageContext {
-  readonly ports: TurnPorts
+  readonly ports: SlicerPorts
   readonly limits: Limits
 }
 
 /**
- * @param waitMs for the order, at most. Default: 0
- * @param answer may be called many turns later, and has to check its shard anew
+ * @param waitMs the longest time to wait for the sorting. Default: 0
+ * @param answer may be called many time slices later, so it has to check its shard again
  */
 export function onceOrdered<T> (
   context: PageContext,
@@ -33,17 +34,20 @@ export function onceOrdered<T> (
   const { ports, ports: { clock } } = context
   const untilMs = clock.monotonicMs() + waitMs
   const isWanted = (): boolean => clock.monotonicMs() < untilMs
-  return inTurns(order.filling(), context, { isWanted, goesAhead: true })
-    .then(() => turnsOf(ports).run(answer))
+  return runInSlices(order.filling(), context, { isWanted, hasPriority: true })
+    .then(() => timeSlicerOf(ports).run(answer))
 }
 
-/** The records that a page needs of its first shard. An oversize one may answer "not yet". */
+/**
+ * Which records of its first shard a page needs loaded. For an oversize shard, the reply may be
+ * "not ready yet".
+ */
 export function needOfKeys (
   shards: Pick<ShardSet, 'isOversize' | 'incarnationOf'>,
   shard: number,
-  asked: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
+  asked: RequestBody<'scan'> | RequestBody<'export'> | RequestBody<'find'>,
   limits: Limits
-): { readonly need: Need, readonly terms?: VisitTerms<ReadReply<'scan'> | ReadReply<'export'>> } {
+): { readonly need: RecordsNeeded, readonly terms?: ColdReadOptions<ReadReply<'scan'> | ReadReply<'export'>> } {
   const { after, waitMs = 0 } = asked
   if ('where' in asked || !shards.isOversize(shard)) return { need: WHOLE_SHARD }
   const incarnation = shards.incarnationOf(shard)
@@ -60,7 +64,7 @@ export function needOfKeys (
   }
 }
 
-/** As KeyOrder.page. */
+/** Like KeyOrder.page, but also works while the keys are not sorted. */
 export function keysAbove (
   shard: Shard | undefined,
   after: string | null,

@@ -1,6 +1,7 @@
 /**
- * The pause of a consumer group, at a holder (SPEC C30). It is a switch on the group's cursor in
- * the first shard of each placement group, so it replicates and rests as that does.
+ * The pause of a consumer group (SPEC C30). It is a timestamp on the group's cursor in the first
+ * shard of each placement group, so it is replicated and stored with that cursor. An odd value
+ * means paused.
  */
 import { decodeCursor, startOf } from '../../../engine/cursor.js'
 import { GroupPausedError } from '../../../engine/errors.js'
@@ -8,30 +9,30 @@ import type { Limits } from '../../../engine/limits.js'
 import type { Clock } from '../../../engine/ports.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { greatestTerm } from '../../groups/member-protocol.js'
-import type { Asked } from '../request-protocol.js'
+import type { RequestBody } from '../request-protocol.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 
-function shardOfSwitch ({ topology }: Replicator, group: number): number {
+function pauseShardOf ({ topology }: Replicator, group: number): number {
   return topology.shardsOf(group)[0] ?? -1
 }
 
-function switchOf (replicator: Replicator, group: number, consumerGroup: string): number {
-  const cursor = replicator.shards.cursors.standing(shardOfSwitch(replicator, group), consumerGroup)
+function pauseTimeOf (replicator: Replicator, group: number, consumerGroup: string): number {
+  const cursor = replicator.shards.cursors.standing(pauseShardOf(replicator, group), consumerGroup)
   return cursor?.switchedAt ?? 0
 }
 
 function isPausedIn (replicator: Replicator, group: number, consumerGroup: string): boolean {
-  return switchOf(replicator, group, consumerGroup) % 2 === 1
+  return pauseTimeOf(replicator, group, consumerGroup) % 2 === 1
 }
 
 /**
- * Each reader may commit, and only an administrator may end a pause (SPEC N5). The mark of a
- * forgotten group would end it, and so would a generation from the date of the pause on.
- * @throws GroupPausedError, before any cursor is taken; UnavailableError, CursorError
+ * Any reader may commit, but only an administrator may end a pause (SPEC N5). The marker of a
+ * forgotten group would end it, and so would a generation at or above the timestamp of the pause.
+ * @throws GroupPausedError, before any cursor is committed; UnavailableError, CursorError
  */
 export function assertKeepsPause (
   replicator: Replicator,
-  { consumerGroup, cursors, mayEndPause }: Asked<'commit'>,
+  { consumerGroup, cursors, mayEndPause }: RequestBody<'commit'>,
   limits: Limits
 ): void {
   if (mayEndPause === true) return
@@ -41,8 +42,8 @@ export function assertKeepsPause (
     if (!isPausedIn(replicator, group, consumerGroup)) continue
     const { isForgotten, generation } = decodeCursor(bytes, shard, limits)
     if (isForgotten === true) throw new GroupPausedError(consumerGroup, false)
-    const isLater = generation >= switchOf(replicator, group, consumerGroup)
-    if (isLater && shard === shardOfSwitch(replicator, group)) {
+    const isLater = generation >= pauseTimeOf(replicator, group, consumerGroup)
+    if (isLater && shard === pauseShardOf(replicator, group)) {
       throw new GroupPausedError(consumerGroup)
     }
   }
@@ -51,7 +52,7 @@ export function assertKeepsPause (
 /** @throws GroupPausedError */
 export function assertUnpaused (
   replicator: Replicator,
-  { consumerGroup, shards }: Pick<Asked<'poll'>, 'consumerGroup' | 'shards'>
+  { consumerGroup, shards }: Pick<RequestBody<'poll'>, 'consumerGroup' | 'shards'>
 ): void {
   if (consumerGroup === undefined) return
   for (const group of new Set(shards.map(([shard]) => replicator.topology.groupOf(shard)))) {
@@ -59,27 +60,30 @@ export function assertUnpaused (
   }
 }
 
-/** @throws UnavailableError when another holder has to be asked, or this one later */
-export function tellPause (
+/** @throws UnavailableError if the client must ask another replica or retry */
+export function isGroupPaused (
   replicator: Replicator,
-  { group, consumerGroup }: Asked<'paused'>
+  { group, consumerGroup }: RequestBody<'paused'>
 ): boolean {
-  assertReadable(replicator, shardOfSwitch(replicator, group))
+  assertReadable(replicator, pauseShardOf(replicator, group))
   return isPausedIn(replicator, group, consumerGroup)
 }
 
-/** It waits for the store, as a new start does. @throws UnavailableError, LimitError */
-export async function switchGroup (
+/**
+ * Pauses or resumes the group. Like a new start, this waits for the store.
+ * @throws UnavailableError, LimitError
+ */
+export async function setGroupPaused (
   replicator: Replicator,
-  { group, consumerGroup, isPaused, version }: Asked<'pause'>,
+  { group, consumerGroup, isPaused, version }: RequestBody<'pause'>,
   clock: Clock
 ): Promise<null> {
-  const shard = shardOfSwitch(replicator, group)
+  const shard = pauseShardOf(replicator, group)
   assertReadable(replicator, shard)
   const standing = replicator.shards.cursors.standing(shard, consumerGroup) ?? startOf(shard)
   const { isForgotten: _, isExpired: _expired, ...cursor } = standing
-  const believed = Math.min(version, greatestTerm(clock))
-  const least = Math.max(believed, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
+  const capped = Math.min(version, greatestTerm(clock))
+  const least = Math.max(capped, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
   const switchedAt = least + Number(least % 2 !== Number(isPaused))
   replicator.writes.commitCursor(shard, consumerGroup, { ...cursor, switchedAt })
   await replicator.writes.startsStored()

@@ -1,6 +1,7 @@
 /**
- * Answers readers on one node: checks a request (see request-protocol.ts) and hands it to the
- * replica it is for. A node keeps nothing for a watch, so ten thousand idle ones cost nothing here.
+ * Answers readers on one node. It validates each request (request-protocol.ts) and dispatches it to
+ * the replica of its cache. A node keeps no state for a watch, so ten thousand idle watches cost
+ * nothing here.
  */
 import { EnvelopeError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -8,25 +9,25 @@ import * as v from '../../../engine/checks/schema.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { queryPage, conditionsOf } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
-import { commitOfAny, committedCursors, consumerGroupsIn } from './committed.js'
+import { commitAcrossSplits, committedCursors, consumerGroupsIn } from './committed.js'
 import { exportPage, exportTombstones, importUpdates,
-  standingRecords } from './export-and-import.js'
+  existingRecords } from './export-and-import.js'
 import { documentUpdates } from './document.js'
 import { digests } from './digests.js'
-import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
-import { ServedGroups } from '../../groups/served-groups.js'
-import { admit, admitAnnounced, noteNewMember } from './fencing.js'
+import { assertSameTopology, replicaGroups, assertReadable } from './held-shards.js'
+import { CoordinatedGroups } from '../../groups/served-groups.js'
+import { recordTerms, recordAnnouncedTerms, noteNewMember } from './fencing.js'
 import { fencedPages, poll } from './poll.js'
-import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
+import { assertUnpaused, setGroupPaused, isGroupPaused } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
 import { redeliver } from './redeliver.js'
 import type { DeadLetterCaches } from '../../groups/dead-letter-caches.js'
 import type { ReplayQueue } from '../../groups/replay-queue.js'
 import { lagOfShards } from './lag.js'
 import { seekShards } from './seek.js'
-import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
+import { requestSchema, type ReadReply, type ReadRequest, type RequestBody } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
-import { inTurns, type Steps } from '../../../engine/steps.js'
+import { runInSlices, type Steps } from '../../../engine/steps.js'
 import { needOfKeys, onceOrdered, type PageContext } from './ordered-keys.js'
 import type { Splits } from '../../../replication/upkeep/splits.js'
 import type { Topology } from '../../../engine/topology/topology.js'
@@ -35,14 +36,17 @@ export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
-  /** Of a cache that `replicatorOf` knows. */
+  /** The cache must be one that `replicatorOf` knows. */
   readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
   readonly deadLetterCachesOf: (cache: string) => DeadLetterCaches
   readonly replaysOf: (cache: string) => ReplayQueue
   readonly heatOf: (cache: string) => Promise<ReadReply<'heat'>>
   readonly writerOf: (cache: string, id: number) => string | undefined
-  /** Stops listing a node that has left. @returns its stores of caches that no node runs */
+  /**
+   * Stops listing a node that has left.
+   * @returns that node's stores for caches that no node runs any more
+   */
   readonly forgetNode: (named: string) => ReadReply<'forget'>
 }
 
@@ -51,12 +55,12 @@ type AnyReply = ReadReply<ReadRequest['op']>
 
 export class RequestServer {
   readonly #options: RequestServerOptions
-  readonly #request: ReturnType<typeof requestWithin>
-  readonly #groups = new WeakMap<Replicator, ServedGroups>()
+  readonly #request: ReturnType<typeof requestSchema>
+  readonly #groups = new WeakMap<Replicator, CoordinatedGroups>()
 
   constructor (options: RequestServerOptions) {
     this.#options = options
-    this.#request = requestWithin(options.limits)
+    this.#request = requestSchema(options.limits)
   }
 
   /**
@@ -79,16 +83,16 @@ export class RequestServer {
       const steps = status(request.maxCountAgeMs)
       const first = steps.next()
       if (first.done === true) return first.value
-      return inTurns(steps, this.#options, { goesAhead: true }) as Promise<NodeStatus>
+      return runInSlices(steps, this.#options, { hasPriority: true }) as Promise<NodeStatus>
     }
     const replicator = replicatorOf(request.cache)
-    if ('shape' in request) assertShape(replicator, request.shape, request.op)
-    if (replicator.shards.cursors.unread.size === 0) return this.#of(replicator, request, isLocal)
+    if ('shape' in request) assertSameTopology(replicator, request.shape, request.op)
+    if (replicator.shards.cursors.unread.size === 0) return this.#dispatch(replicator, request, isLocal)
     const groups = cursorGroupsOf(request, replicator.topology)
-    return replicator.shards.withCursors(groups, () => this.#of(replicator, request, isLocal))
+    return replicator.shards.withCursors(groups, () => this.#dispatch(replicator, request, isLocal))
   }
 
-  #of (
+  #dispatch (
     replicator: Replicator,
     request: CacheRequest,
     isLocal: boolean
@@ -105,9 +109,9 @@ export class RequestServer {
       case 'ends':
         return endsOfShards(replicator, request)
       case 'pause':
-        return switchGroup(replicator, request, clock)
+        return setGroupPaused(replicator, request, clock)
       case 'paused':
-        return tellPause(replicator, request)
+        return isGroupPaused(replicator, request)
       case 'poll':
         return this.#poll(replicator, request, isLocal)
       case 'seek':
@@ -126,19 +130,19 @@ export class RequestServer {
       case 'digests':
         return digests(replicator, request)
       case 'cursors':
-        if (request.isStart === true) replicator.upkeep.idleGroups.heard(request.consumerGroup)
+        if (request.isStart === true) replicator.maintenance.idleGroups.heard(request.consumerGroup)
         return committedCursors(replicator, request, limits)
       case 'commit':
-        replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        return commitOfAny(
+        replicator.maintenance.idleGroups.heard(request.consumerGroup)
+        return commitAcrossSplits(
           replicator,
           request,
           limits,
-          admit(replicator, request, request.cursors, clock)
+          recordTerms(replicator, request, request.cursors, clock)
         )
       case 'alive':
-        replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        admitAnnounced(replicator, request, clock)
+        replicator.maintenance.idleGroups.heard(request.consumerGroup)
+        recordAnnouncedTerms(replicator, request, clock)
         return null
       case 'beat': {
         const replays = this.#options.replaysOf(request.cache)
@@ -165,7 +169,7 @@ export class RequestServer {
       case 'tombstones':
         return exportTombstones(replicator, request, this.#options)
       case 'standing':
-        return standingRecords(replicator, request, limits)
+        return existingRecords(replicator, request, limits)
       case 'import':
         return importUpdates(replicator, request, limits)
       case 'scan':
@@ -191,29 +195,29 @@ export class RequestServer {
         return splits.merge(request.shards) ? [] : splits.awaited
       }
       case 'purge':
-        return replicator.upkeep.erasure.ask(request)
+        return replicator.maintenance.erasure.ask(request)
       case 'replicas':
         this.#options.setReplicas(request.cache, request.replicas)
         return null
     }
   }
 
-  #groupsOf (replicator: Replicator): ServedGroups {
+  #groupsOf (replicator: Replicator): CoordinatedGroups {
     const { ports: { clock }, limits } = this.#options
     const groups = this.#groups.get(replicator) ??
-      new ServedGroups(replicator.topology, clock, limits, replicator.ranks)
+      new CoordinatedGroups(replicator.topology, clock, limits, replicator.ranks)
     this.#groups.set(replicator, groups)
     return groups
   }
 
   #poll (
     replicator: Replicator,
-    request: Asked<'poll'>,
+    request: RequestBody<'poll'>,
     isLocal: boolean
   ): ReadReply<'poll'> | Promise<ReadReply<'poll'>> {
     const { limits, ports: { clock } } = this.#options
     assertUnpaused(replicator, request)
-    const fence = admit(replicator, request, request.shards, clock)
+    const fence = recordTerms(replicator, request, request.shards, clock)
     // A restart must not forget a term that tokens already carry.
     const stored = fence && replicator.writes.startsStored()
     const refused = fence && fencedPages(request, fence)
@@ -224,7 +228,7 @@ export class RequestServer {
     return stored === undefined ? pages : Promise.all([pages, stored]).then(([all]) => all)
   }
 
-  #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (
+  #page<Request extends RequestBody<'scan'> | RequestBody<'export'> | RequestBody<'find'>, Reply> (
     replicator: Replicator,
     request: Request,
     answer: (
@@ -235,7 +239,7 @@ export class RequestServer {
     ) => Reply | Promise<Reply>
   ): Reply | Promise<Reply> {
     const { replicatorOf, limits } = this.#options
-    const asked: Asked<'scan'> | Asked<'export'> | Asked<'find'> = request
+    const asked: RequestBody<'scan'> | RequestBody<'export'> | RequestBody<'find'> = request
     const conditions = 'where' in asked ? conditionsOf(asked.where, limits) : null
     const first = 'where' in asked ? asked.shards[0] : asked.shard
     const page = (next?: string | null) =>
@@ -244,7 +248,7 @@ export class RequestServer {
     assertReadable(replicator, first)
     const { shards } = replicator
     const { need, terms } = needOfKeys(shards, first, asked, limits)
-    return shards.visit<unknown>(first, need, (_, next) => {
+    return shards.withShard<unknown>(first, need, (_, next) => {
       if (next !== undefined) return page(next)
       const found = shards.withRecords(first)
       const order = conditions === null

@@ -1,44 +1,44 @@
 /**
- * Reads many records with few questions: keys that one node is to be asked for are gathered, and
- * asked for in pieces. Where large records fill an answer early, the rest is asked for
- * again. The keys of a node that does not answer are gathered anew, by their next holders. A node
- * that no longer holds all of them costs its piece one question per placement group.
+ * `getMany` reads many records with few requests. The keys are grouped by node and requested in
+ * chunks. If large records fill a reply early, the rest is requested again. The keys of a node that
+ * does not answer are regrouped by their next replicas. If a node no longer holds all keys of a
+ * chunk, that chunk takes one request per placement group.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { LimitError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
-import { listOf, piecesOf } from '../../../engine/base/pieces.js'
+import { listOf, chunksOf } from '../../../engine/base/pieces.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../../engine/base/values.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRows } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
-import { HERE, placeToRead } from './place-to-read.js'
-import { BEFORE_OTHERS, mayBeAnswered } from './request-client.js'
+import { HERE, replicaForKey } from './place-to-read.js'
+import { WITH_FALLBACK, isRetryable } from './request-client.js'
 import type { Replicator } from '../../../replication/replicator.js'
 
 interface WantedKey {
   readonly key: string
-  /** Where its record belongs among those that are found. */
+  /** The position of its record in the result. */
   readonly index: number
   readonly group: number
-  readonly holder: string | undefined
+  readonly replica: string | undefined
 }
-/** Keys that are asked for together, of the node that is asked first. */
-interface Piece {
-  readonly holder: string | undefined
+/** Keys that are requested together, and the replica to ask first. */
+interface Chunk {
+  readonly replica: string | undefined
   readonly asked: readonly WantedKey[]
 }
-/** A place for each distinct key. Undefined where there is no record. */
+/** One element for each distinct key. It is undefined if there is no record. */
 type Found = Array<Fields | undefined>
 
 /**
- * @param local the replica on this node, when it runs the cache
- * @param keys checked ones (checkKeys)
- * @param options bound the whole of it
- * @returns per key its record, or undefined when there is none, in the order of the keys
- * @throws UnavailableError or TimeoutError when no holder of a key answers
+ * @param local the replica on this node, if the node runs the cache
+ * @param keys keys that have passed checkKeys
+ * @param options the timeout applies to the whole call
+ * @returns the record of each key, or undefined if it has none, in the order of the keys
+ * @throws UnavailableError or TimeoutError if no replica of a key answers
  */
 export async function getMany (
   readers: ReadContext,
@@ -49,27 +49,27 @@ export async function getMany (
   const found: Found = []
   const distinct = [...new Set(keys)]
   const call = readers.requests.begin(options)
-  if (readers.router.isUnheard) await readers.requests.heard(readers.router, call)
+  if (readers.router.isUndiscovered) await readers.requests.heard(readers.router, call)
   const { limits, requests } = readers
   const elsewhere: WantedKey[] = []
-  // A loop that asks for no keys gives way as well.
-  const asked = keys.length === 0 ? [[]] : piecesOf(distinct, limits.maxKeysPerGet)
+  // Even a call without keys takes a time slice, so that a loop of such calls yields.
+  const asked = keys.length === 0 ? [[]] : chunksOf(distinct, limits.maxKeysPerGet)
   for (const some of asked) {
-    const readHere = (): WantedKey[] => missing(readers, local, some, found)
+    const readHere = (): WantedKey[] => readLocalKeys(readers, local, some, found)
     elsewhere.push(...await requests.inTurn('getMany on this node', call, readHere))
   }
-  const pieces = cut(readers, elsewhere)
-  let lanes = Math.min(limits.maxGetsInFlight, pieces.length)
-  // Heartbeats wait behind all replies that are on their way.
-  const share = (): number => Math.ceil(limits.maxPollReplyBytes / lanes)
+  const chunks = chunksByReplica(readers, elsewhere)
+  let workers = Math.min(limits.maxGetsInFlight, chunks.length)
+  // Parallel requests share one byte limit, because heartbeats queue behind all replies in flight.
+  const share = (): number => Math.ceil(limits.maxPollReplyBytes / workers)
   let next = 0
-  const lane = async (): Promise<void> => {
-    for (let piece = pieces[next++]; piece !== undefined; piece = pieces[next++]) {
-      await askFor(readers, piece, found, call, share)
+  const worker = async (): Promise<void> => {
+    for (let chunk = chunks[next++]; chunk !== undefined; chunk = chunks[next++]) {
+      await fetchChunk(readers, chunk, found, call, share)
     }
-    lanes--
+    workers--
   }
-  await Promise.all(Array.from({ length: lanes }, lane))
+  await Promise.all(Array.from({ length: workers }, worker))
   if (distinct.length === keys.length) return found
   const byKey = new Map(distinct.map((key, i) => [key, found[i]]))
   return keys.map(key => byKey.get(key))
@@ -86,8 +86,8 @@ export function checkKeys (keys: unknown, limits: Limits): readonly string[] {
   return listOf(keys.length, i => checkKey(keys[i], limits)) // also visits holes
 }
 
-/** Takes what this node has, and names what others have to be asked for. */
-function missing (
+/** Reads the keys that this node can answer at once, and returns those that need a request. */
+function readLocalKeys (
   readers: ReadContext,
   local: Replicator | undefined,
   keys: readonly string[],
@@ -99,33 +99,33 @@ function missing (
   for (const key of keys) {
     const shard = topology.shardOf(key)
     const group = topology.groupOf(shard)
-    const place = placeToRead(readers, local, key, group)
+    const place = replicaForKey(readers, local, key, group)
     if (place === HERE && local?.shards.mustWait(shard) !== true) {
       if (local !== undefined) local.keysRead++
       found.push(local?.shards.record(shard, key))
       continue
     }
-    const holders = router.holders(group)
+    const replicas = router.replicas(group)
     const first = place === HERE ? router.here : place
-    const holder = first !== undefined && holders.includes(first) ? first : holders[0]
-    elsewhere.push({ key, index: found.push(undefined) - 1, group, holder })
+    const replica = first !== undefined && replicas.includes(first) ? first : replicas[0]
+    elsewhere.push({ key, index: found.push(undefined) - 1, group, replica })
   }
   return elsewhere
 }
 
-function cut (
+function chunksByReplica (
   { limits }: ReadContext,
   asked: readonly WantedKey[]
-): Piece[] {
-  const byHolder = groupedBy(asked, ({ holder }) => holder)
-  return [...byHolder].flatMap(([holder, all]) =>
-    piecesOf(all, limits.maxKeysPerGet).map(some => ({ holder, asked: some }))
+): Chunk[] {
+  const byReplica = groupedBy(asked, ({ replica }) => replica)
+  return [...byReplica].flatMap(([replica, all]) =>
+    chunksOf(all, limits.maxKeysPerGet).map(some => ({ replica, asked: some }))
   )
 }
 
-async function askFor (
+async function fetchChunk (
   readers: ReadContext,
-  { holder, asked }: Piece,
+  { replica, asked }: Chunk,
   found: Found,
   call: Call,
   share: () => number
@@ -133,30 +133,31 @@ async function askFor (
   const { router, requests, limits } = readers
   const request = (keys: string[]) => ({ cache: router.cache, keys, maxBytes: share() })
   const answers = (node: string): boolean => !requests.silentIn(call).includes(node)
-  if (holder !== undefined && answers(holder)) {
+  if (replica !== undefined && answers(replica)) {
     try {
       await takeAll(
         asked,
         found,
-        keys => requests.ask(holder, 'get', request(keys), call, BEFORE_OTHERS),
+        keys => requests.ask(replica, 'get', request(keys), call, WITH_FALLBACK),
         limits
       )
       return
     } catch (error) {
-      if (!mayBeAnswered(error)) throw error
+      if (!isRetryable(error)) throw error
     }
   }
-  if (holder !== undefined && !answers(holder)) {
-    const moved = asked.map(one => ({ ...one, holder: router.holders(one.group).find(answers) }))
-    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call, share)
+  if (replica !== undefined && !answers(replica)) {
+    const moved = asked.map(one => ({ ...one, replica: router.replicas(one.group).find(answers) }))
+    for (const chunk of chunksByReplica(readers, moved)) await fetchChunk(readers, chunk, found, call, share)
     return
   }
-  // That holder has the last writes of this process, also where it refused another record.
+  // That replica is still asked first: it has this process's last writes, even if it refused
+  // another record.
   for (const [group, some] of groupedBy(asked, one => one.group)) {
     await takeAll(
       some,
       found,
-      keys => requests.askHolder(router, group, 'get', request(keys), call, holder),
+      keys => requests.askReplica(router, group, 'get', request(keys), call, replica),
       limits
     )
   }

@@ -1,7 +1,8 @@
 /**
  * The replica that a scan or query reads at a named node. The node is asked for its placement
- * groups once, at the beginning: the last heartbeat heard may be old. The read fails when the node
- * gives one up or goes away: by a later answer it would hold less, and the read would seem whole.
+ * groups, because its last heartbeat may be stale. It is asked only once, and the read fails if the
+ * node gives up a group or goes away. Asking again would return fewer groups, and make a partial
+ * read look complete.
  */
 import type { Call } from '../../../engine/calls/call.js'
 import { UnavailableError } from '../../../engine/errors.js'
@@ -18,8 +19,9 @@ export class NamedReplica {
   }
 
   /**
-   * The placement groups that the node held when this was first asked.
-   * @throws UnavailableError when the node is not known to run the cache; as RequestClient.ask
+   * The placement groups that the node held at the first call.
+   * @throws UnavailableError if the node is not known to run the cache; the errors of
+   *   RequestClient.ask
    */
   async groups (call: Call): Promise<ReadonlySet<number>> {
     const { node } = this

@@ -1,8 +1,5 @@
-/**
- * Where a record is read: on this node, at the holder that took the last write of this process to
- * it, or at any holder. So a program reads what it wrote.
- */
-import { isProven, isReadHere, type Phase } from '../../../replication/membership/phase-names.js'
+/** Choosing the replica for a key, so that a process reads its own writes. */
+import { isInSync, isReadHere, type Phase } from '../../../replication/membership/phase-names.js'
 import type { Router } from '../../../replication/membership/router.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import type { ReadContext } from '../../context.js'
@@ -11,25 +8,25 @@ import type { ReadContext } from '../../context.js'
 export const HERE = Symbol('here')
 
 /**
- * Where a record is read: here, or at the holder that has the last write of this process to it, or
- * at any (undefined).
+ * Returns HERE to read locally, the name of the replica that has this process's last write to the
+ * key, or undefined if any replica will do.
  */
-export function placeToRead (
-  { router, holderToRead }: ReadContext,
+export function replicaForKey (
+  { router, replicaToRead }: ReadContext,
   local: Replicator | undefined,
   key: string,
   group: number
 ): typeof HERE | string | undefined {
-  const last = holderToRead?.(key)
+  const last = replicaToRead?.(key)
   return local !== undefined && isReadLocally(local.held.phase(group), group, router, last)
     ? HERE
     : last
 }
 
 /**
- * Whether the replica of this node is read: where it has the last write of this process to the
- * record, also while its group moves away.
- * @param last the holder that has that write; undefined where all may have it
+ * Whether to read this node's replica. If it has this process's last write to the key, it is read
+ * even while its placement group is moving away.
+ * @param last the replica that has that write, or undefined if any replica will do
  */
 function isReadLocally (
   phase: Phase | undefined,
@@ -37,6 +34,6 @@ function isReadLocally (
   router: Router,
   last: string | undefined
 ): boolean {
-  if (last !== undefined && last === router.here) return isProven(phase)
-  return isReadHere(phase) && (last === undefined || !router.holders(group).includes(last))
+  if (last !== undefined && last === router.here) return isInSync(phase)
+  return isReadHere(phase) && (last === undefined || !router.replicas(group).includes(last))
 }

@@ -1,9 +1,9 @@
 /**
- * Reads the remaining placement groups of a query page with one request to each node, all at once.
- * A query with few matches would otherwise take a round trip for every placement group.
+ * Prefetches the remaining placement groups of a query page, with one parallel request to each
+ * node. A query with few matches would otherwise take a round trip for every placement group.
  *
- * It only saves time. A placement group that it has no complete answer for is asked for by itself,
- * with the usual retries and errors.
+ * This is only an optimization. A placement group without a complete answer is requested
+ * separately, with the usual retries and errors.
  */
 import { groupedBy } from '../../../engine/base/grouped.js'
 import type { Call } from '../../../engine/calls/call.js'
@@ -11,7 +11,7 @@ import type { Where } from '../../../engine/query/query.js'
 import type { Topology } from '../../../engine/topology/topology.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
-import { BEFORE_OTHERS, mayBeAnswered } from './request-client.js'
+import { WITH_FALLBACK, isRetryable } from './request-client.js'
 
 /** All matches in one placement group, and their share of the reply's size. */
 export interface GroupMatches {
@@ -19,7 +19,7 @@ export interface GroupMatches {
   readonly bytes: number
 }
 
-export class QueryAhead {
+export class QueryPrefetch {
   readonly #topology: Topology
   readonly #matches = new Map<number, GroupMatches>()
   /** Nodes that failed, or that completed no placement group. */
@@ -38,13 +38,13 @@ export class QueryAhead {
     return this.context.router.topology === this.#topology ? this.#matches.get(group) : undefined
   }
 
-  /** @param limit the most records of each node */
+  /** @param limit the most records to fetch from each node */
   async readFrom (first: number, limit: number): Promise<void> {
     const { router, requests } = this.context
     const isWanted = (group: number): boolean => group >= first && !this.#matches.has(group)
     const byNode = groupedBy(
       [...this.#topology.allGroups()].filter(isWanted),
-      group => router.holders(group).find(node => router.isProvenAt(node, group))
+      group => router.replicas(group).find(node => router.isInSyncAt(node, group))
     )
     const avoided = new Set([...this.#skipped, ...requests.silentIn(this.call)])
     await Promise.all(
@@ -62,9 +62,9 @@ export class QueryAhead {
     const all = wanted.flatMap(group => topology.shardsOf(group))
     const shards = all.slice(0, limits.maxItemsPerRequest)
     const request = { cache, shape: topology.shape, where, shards, after: null, limit }
-    const reply = await requests.ask(node, 'find', request, call, BEFORE_OTHERS).catch(
+    const reply = await requests.ask(node, 'find', request, call, WITH_FALLBACK).catch(
       (error: unknown) => {
-        if (!mayBeAnswered(error)) throw error
+        if (!isRetryable(error)) throw error
       }
     )
     if (reply === undefined) return false

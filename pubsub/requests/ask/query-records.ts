@@ -1,10 +1,10 @@
 /**
  * Queries over all shards of a cache, from a node or from a client that holds nothing: placement
- * group by placement group, each answered by one of its holders from its indexes, in pages. Where
+ * group by placement group, each answered by one of its replicas from its indexes, in pages. Where
  * matches are few, many placement groups are read at once (query-ahead.ts).
  *
  * Within a shard records come in the order of their keys; shards come group by group. So a position
- * is a shard and a key, the same for every replica, and a reader goes on with any holder, later or
+ * is a shard and a key, the same for every replica, and a reader goes on with any replica, later or
  * from another process. No node keeps anything in between, and no page is larger than
  * limits.maxQueryPage records or about limits.maxPollReplyBytes.
  */
@@ -14,41 +14,41 @@ import { parseWhere, type Where } from '../../../engine/query/query.js'
 import type { Topology } from '../../../engine/topology/topology.js'
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { describe } from '../../../engine/checks/plain.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
 import { NamedReplica } from './named-replica.js'
-import { QueryAhead } from './query-ahead.js'
-import { isGiven, positionNow, positionOf, unlessSplit } from '../across-splits.js'
+import { QueryPrefetch } from './query-ahead.js'
+import { wasReturned, positionNow, positionOf, unlessSplit } from '../across-splits.js'
 
 /**
- * The place where a query goes on: with this shard, above this key. Plain data, good on every node
- * and for any time.
+ * Where a query continues: in this shard, after this key. It is plain data that is valid on every
+ * node and never expires.
  */
 export interface QueryPosition {
   readonly shard: number
   readonly after: string | null
-  /** Where the query stood in a shard that was split or merged since. */
+  /** The position in a shard that has since been split or merged. */
   readonly parent?: QueryPosition
 }
 
 export interface FindPageOptions extends CallOptions {
   /** Most records of the page. Default and maximum: limits.maxQueryPage. */
   readonly limit?: number
-  /** The `next` of the page before. */
+  /** The `next` of the previous page. */
   readonly after?: QueryPosition | null
-  /** The same for all pages of a query. Default: any holder of each shard is read. */
+  /** Must be the same for all pages of a query. Default: any replica of each shard is read. */
   readonly replica?: NamedReplica
-  /** The page ends with this placement group, and has the time of this call. */
+  /** Limits the page to this placement group, and uses the deadline of this call. */
   readonly part?: { readonly group: number, readonly call: Call }
 }
 
 export interface QueryRecordsOptions extends CallOptions {
   /** Most records of all pages. Default: all. */
   readonly limit?: number
-  /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
+  /** Read this node's replica, and only the shards it holds; default: any replica of each shard. */
   readonly node?: string
 }
 
@@ -61,10 +61,10 @@ export interface FoundRecords {
 }
 
 /**
- * One page of the records that meet all conditions. Records written meanwhile may or may not be
- * among them.
- * @throws TypeError, QueryError, LimitError on wrong arguments; NotIndexedError (or a
- *   RemoteError of its code); UnavailableError or TimeoutError when no holder answers
+ * Reads one page of the records that meet all conditions. Concurrent writes may or may not be
+ * included.
+ * @throws TypeError, QueryError or LimitError for wrong arguments; NotIndexedError (or a
+ *   RemoteError with its code); UnavailableError or TimeoutError if no replica answers
  */
 export async function readQueryPage (
   { router, requests, ports, limits }: ReadContext,
@@ -74,7 +74,7 @@ export async function readQueryPage (
   parseWhere(where, limits)
   checkPageLimit(limit, limits)
   const call = part?.call ?? requests.begin(bounds)
-  if (router.isUnheard) await requests.heard(router, call)
+  if (router.isUndiscovered) await requests.heard(router, call)
   checkPosition(after, router.topology)
   const held = replica === undefined ? undefined : await replica.groups(call)
   const records: FoundRecord[] = []
@@ -83,7 +83,7 @@ export async function readQueryPage (
   const start = after ?? { shard: router.topology.shardAt(0), after: null }
   let position: QueryPosition | null = start
   const ahead = part === undefined && replica === undefined
-    ? new QueryAhead({ router, requests, ports, limits }, where, call)
+    ? new QueryPrefetch({ router, requests, ports, limits }, where, call)
     : undefined
   const firstGroup = router.topology.groupOf(positionNow(start, router.topology).shard)
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
@@ -92,21 +92,21 @@ export async function readQueryPage (
     const { shard: from, after: above } = now
     const group = topology.groupOf(from)
     if (held?.has(group) === false) {
-      position = firstOf(group + 1, topology)
+      position = startOfGroup(group + 1, topology)
       continue
     }
-    // The page has gone through whole placement groups, which tell how many matches to expect.
+    // The placement groups that the page has completed give an estimate of how many matches remain.
     if (ahead !== undefined && group > firstGroup && isStartOf(group, now, topology)) {
-      const room = limit - records.length
+      const capacity = limit - records.length
       const expected = records.length / (group - firstGroup) * (topology.shape.groups - group)
-      if (ahead.matchesOf(group) === undefined && expected <= room) {
-        await ahead.readFrom(group, room)
+      if (ahead.matchesOf(group) === undefined && expected <= capacity) {
+        await ahead.readFrom(group, capacity)
       }
       const matches = ahead.matchesOf(group)
-      if (matches !== undefined && matches.records.length <= room) {
+      if (matches !== undefined && matches.records.length <= capacity) {
         records.push(...matches.records)
         bytes += matches.bytes
-        position = firstOf(group + 1, topology)
+        position = startOfGroup(group + 1, topology)
         continue
       }
     }
@@ -121,25 +121,26 @@ export async function readQueryPage (
       limit: limit - records.length
     }
     const asking: Promise<ReadReply<'find'>> = replica === undefined
-      ? requests.askHolder(router, group, 'find', request, call)
+      ? requests.askReplica(router, group, 'find', request, call)
       : requests.ask(replica.node, 'find', request, call)
     const reply: ReadReply<'find'> | undefined = await unlessSplit(router, topology, asking)
     if (reply === undefined) continue
     looked += reply.looked
-    // A node that asks itself waits for no message. Without a pause, nothing else would run before
-    // the page is full. To decode the records costs as much as to find them.
+    // A node that asks itself waits for no message, so without yielding nothing else would run
+    // until the page is full. Decoding the records costs as much as finding them.
     if (looked >= limits.maxQueryRecordsPerTurn) {
       looked = 0
-      await turnsOf(ports).next()
+      await timeSlicerOf(ports).next()
     }
     const found = decodeRecords(reply.records, limit - records.length, limits)
-    records.push(...found.filter(({ key }) => !isGiven(key, now, topology)))
+    records.push(...found.filter(({ key }) => !wasReturned(key, now, topology)))
     bytes += reply.records.length
     position = reply.next === null
-      ? following(left[shards.length], now, topology)
+      ? nextPosition(left[shards.length], now, topology)
       : { ...now, ...checkProgress(reply.next, shards, above) }
     if (part && position && topology.groupOf(position.shard) !== part.group) position = null
-    // A page that looks through a whole cache for little ends in time, and the next one goes on.
+    // A sparse query over a large cache ends its page before the timeout, and the next page
+    // continues.
     if (ports.clock.monotonicMs() >= call.deadlineMs - call.timeoutMs / 2) break
   }
   return { records, next: position }
@@ -183,19 +184,21 @@ async function* queryPages (
   } while (after !== null && left > 0)
 }
 
-/** The start of the next shard of a placement group, or of the next group where that had none. */
-function following (
+/**
+ * The start of the next shard of the placement group, or of the next group after its last shard.
+ */
+function nextPosition (
   next: number | undefined,
   from: QueryPosition,
   topology: Topology
 ): QueryPosition | null {
   return next === undefined
-    ? firstOf(topology.groupOf(from.shard) + 1, topology)
+    ? startOfGroup(topology.groupOf(from.shard) + 1, topology)
     : positionOf(next, from, topology)
 }
 
-/** The start of a placement group, or null behind the last one. */
-function firstOf (group: number, topology: Topology): QueryPosition | null {
+/** The start of a placement group, or null after the last one. */
+function startOfGroup (group: number, topology: Topology): QueryPosition | null {
   const [shard] = topology.shardsOf(group)
   return shard === undefined ? null : { shard, after: null }
 }
@@ -205,7 +208,7 @@ function isStartOf (group: number, position: QueryPosition, topology: Topology):
   return shard === topology.shardsOf(group)[0] && after === null && parent === undefined
 }
 
-/** A holder that answers with a position that is not ahead would have us ask for ever. */
+/** Rejects a position that has not advanced, which would make the query loop forever. */
 function checkProgress (
   next: QueryPosition,
   shards: readonly number[],

@@ -1,6 +1,6 @@
 /**
- * How many bytes of records a reader asks for at a time (SPEC R30). Over a slow link a full reply
- * would outlast its call, and keep the heartbeats back until its node is taken for gone.
+ * Adapts how many bytes of records a reader requests at a time (SPEC R30). Over a slow link, a full
+ * reply would exceed its timeout, and delay the heartbeats until the node is considered dead.
  */
 import { isBytes, isPlainObject } from '../../../engine/checks/plain.js'
 import { TimeoutError } from '../../../engine/errors.js'
@@ -22,12 +22,14 @@ export class ReplySizes extends AnswerSizes {
     })
   }
 
-  /** Replies that are on their way at once share the link, as those to many consumers do. */
+  /**
+   * Replies that are in flight at the same time, such as those to many consumers, share the link.
+   */
   async ask (node: string, request: (maxBytes: number) => Promise<unknown>): Promise<unknown> {
     const { maxBytes, answered, failed } = this.begin(node)
     try {
       const reply = await request(maxBytes)
-      answered(bytesOf(reply))
+      answered(replyBytes(reply))
       return reply
     } catch (error) {
       failed(error instanceof TimeoutError)
@@ -36,10 +38,10 @@ export class ReplySizes extends AnswerSizes {
   }
 }
 
-/** Of the records in a reply that was not checked yet. */
-function bytesOf (reply: unknown): number {
+/** The size of the records in a reply that has not been validated yet. */
+function replyBytes (reply: unknown): number {
   if (isBytes(reply)) return reply.length
   // Pages, or the records of an export: lists of entries, each with its dot.
-  if (Array.isArray(reply)) return reply.reduce((sum: number, part) => sum + bytesOf(part), 0)
-  return isPlainObject(reply) ? bytesOf(reply['records'] ?? reply['changes']) : 0
+  if (Array.isArray(reply)) return reply.reduce((sum: number, part) => sum + replyBytes(part), 0)
+  return isPlainObject(reply) ? replyBytes(reply['records'] ?? reply['changes']) : 0
 }

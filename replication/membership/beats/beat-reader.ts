@@ -1,26 +1,27 @@
 /**
- * Makes a whole heartbeat of each that arrives, whole or partial. The last one of each process
- * life is kept as the base of its next partial one (SPEC R35).
+ * Rebuilds a full heartbeat from each full or partial one that arrives. The last heartbeat of each
+ * incarnation is kept as the base for its next partial one (SPEC R35).
  *
- *   invariants   a heartbeat that is handed out is the one that its node described under that count
- *                a partial heartbeat is laid only over a base of its own name and life, whose count
- *                is not before its `since`
- *                at most limits.maxBeatBases bases are kept
+ * Invariants:
+ * - A returned heartbeat equals the one that its node had under that count.
+ * - A partial heartbeat is applied only to a base with the same name and incarnation, and with a
+ *   count of at least its `since`.
+ * - At most limits.maxBeatBases bases are kept.
  */
 import * as v from '../../../engine/checks/schema.js'
 import type { Limits } from '../../../engine/limits.js'
-import { heartbeatSchema, type CacheState, type Heartbeat, type NodeLife } from '../heartbeat.js'
-import { decodeBeat, type CompactBeat, type ToldCache, type ToldFields } from './compact-beat.js'
+import { heartbeatSchema, type CacheState, type Heartbeat, type NodeIncarnation } from '../heartbeat.js'
+import { decodeHeartbeat, type CompactHeartbeat, type CompactCache, type CompactFields } from './compact-beat.js'
 
-export type BeatReading =
+export type HeartbeatReading =
   | { readonly is: 'read', readonly beat: Heartbeat }
-  /** Partial, and its base is missing: it says no more than that this life is there. */
+  /** A partial heartbeat whose base is missing. It shows only that this incarnation is alive. */
   | { readonly is: 'unread', readonly incarnation: number }
-  /** Partial, and no later than one that was read. */
+  /** A partial heartbeat that is not newer than its base. */
   | { readonly is: 'late' }
   | { readonly is: 'refused' }
 
-interface BeatBase {
+interface HeartbeatBase {
   readonly id: string
   readonly beat: Heartbeat
   readonly count: number
@@ -29,10 +30,10 @@ interface BeatBase {
 
 type FieldSchemas = Readonly<Record<string, v.GenericSchema>>
 
-export class BeatReader {
+export class HeartbeatReader {
   readonly #limits: Limits
   readonly #schema: ReturnType<typeof heartbeatSchema>
-  readonly #bases = new Map<string, BeatBase>()
+  readonly #bases = new Map<string, HeartbeatBase>()
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -40,25 +41,25 @@ export class BeatReader {
   }
 
   /** @param value the content of a message on the subject of the node `id` */
-  read (id: string, value: unknown, nowMs: number): BeatReading {
-    const told = decodeBeat(value, this.#limits)
-    if (told === undefined) return { is: 'refused' }
-    if (told.since === 0) return this.#keep(id, this.#checked(withFieldNames(told)), nowMs)
-    const base = this.#bases.get(keyOf(id, told))
-    if (base !== undefined && told.count <= base.count) return { is: 'late' }
-    if (base === undefined || !this.fits(told, base.count)) {
-      return { is: 'unread', incarnation: told.incarnation }
+  read (id: string, value: unknown, nowMs: number): HeartbeatReading {
+    const compact = decodeHeartbeat(value, this.#limits)
+    if (compact === undefined) return { is: 'refused' }
+    if (compact.since === 0) return this.#keep(id, this.#checked(withFieldNames(compact)), nowMs)
+    const base = this.#bases.get(keyOf(id, compact))
+    if (base !== undefined && compact.count <= base.count) return { is: 'late' }
+    if (base === undefined || !this.fits(compact, base.count)) {
+      return { is: 'unread', incarnation: compact.incarnation }
     }
-    return this.#keep(id, this.#laidOver(base.beat, told), nowMs)
+    return this.#keep(id, this.#applyPartial(base.beat, compact), nowMs)
   }
 
-  /** Whether a partial heartbeat tells all that changed after the heartbeat of this count. */
-  fits ({ since }: CompactBeat, baseCount: number): boolean {
+  /** Whether a partial heartbeat includes all changes after the heartbeat with this count. */
+  fits ({ since }: CompactHeartbeat, baseCount: number): boolean {
     return since <= baseCount
   }
 
-  /** Forgets the bases that were heard before `beforeMs`, except those of members. */
-  forget (beforeMs: number, members: ReadonlyMap<string, NodeLife>): void {
+  /** Forgets the bases that arrived before `beforeMs`, except those of members. */
+  forget (beforeMs: number, members: ReadonlyMap<string, NodeIncarnation>): void {
     for (const [key, { id, beat, heardMs }] of this.#bases) {
       const isMember = members.get(id)?.incarnation === beat.incarnation
       if (heardMs < beforeMs && !isMember) this.#bases.delete(key)
@@ -70,7 +71,7 @@ export class BeatReader {
     return parsed.success ? parsed.output : undefined
   }
 
-  #keep (id: string, beat: Heartbeat | undefined, heardMs: number): BeatReading {
+  #keep (id: string, beat: Heartbeat | undefined, heardMs: number): HeartbeatReading {
     if (beat === undefined) return { is: 'refused' }
     const { count } = beat
     const key = keyOf(id, beat)
@@ -81,35 +82,35 @@ export class BeatReader {
     return { is: 'read', beat }
   }
 
-  /** Only the values that are told are checked: those of the base have been. */
-  #laidOver (base: Heartbeat, told: CompactBeat): Heartbeat | undefined {
+  /** Applies a partial heartbeat. Only its own values are validated, since the base already was. */
+  #applyPartial (base: Heartbeat, compact: CompactHeartbeat): Heartbeat | undefined {
     const { entries } = this.#schema
-    const { count, wallMs, timeMs } = told
+    const { count, wallMs, timeMs } = compact
     const caches = { ...base.caches }
-    for (const cache of told.caches) {
+    for (const cache of compact.caches) {
       const before = Object.hasOwn(caches, cache.name) ? caches[cache.name] : undefined
-      const state = before && cacheOver(before, cache, entries.caches.value.entries)
+      const state = before && applyToCache(before, cache, entries.caches.value.entries)
       if (state === undefined) return undefined
       caches[cache.name] = state
     }
-    const fields = checkedFields({ ...told.fields, wallMs, timeMs }, entries)
+    const fields = checkedFields({ ...compact.fields, wallMs, timeMs }, entries)
     return fields && { ...base, ...fields, count, caches }
   }
 }
 
-function keyOf (id: string, { incarnation }: Pick<NodeLife, 'incarnation'>): string {
+function keyOf (id: string, { incarnation }: Pick<NodeIncarnation, 'incarnation'>): string {
   return `${id} ${incarnation}`
 }
 
-/** A whole heartbeat under the names of its fields, for the schema to check. */
+/** Converts a full heartbeat to an object with named fields, which the schema can validate. */
 function withFieldNames (
-  { fields, caches, incarnation, count, wallMs, timeMs }: CompactBeat
+  { fields, caches, incarnation, count, wallMs, timeMs }: CompactHeartbeat
 ): unknown {
   const states = caches.map(cache => [cache.name, { ...cache.fields, held: cache.groups }] as const)
   return { ...fields, incarnation, count, wallMs, timeMs, caches: Object.fromEntries(states) }
 }
 
-function checkedFields (fields: ToldFields, schemas: FieldSchemas): ToldFields | undefined {
+function checkedFields (fields: CompactFields, schemas: FieldSchemas): CompactFields | undefined {
   const checked: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(fields)) {
     const parsed = v.safeParse(schemas[name] as v.GenericSchema, value)
@@ -119,18 +120,18 @@ function checkedFields (fields: ToldFields, schemas: FieldSchemas): ToldFields |
   return checked
 }
 
-/** @returns undefined unless the groups that are told are groups of the base, in their order */
-function cacheOver (
+/** @returns undefined unless the changed groups all exist in the base, in the same order */
+function applyToCache (
   base: CacheState,
-  { fields, groups }: ToldCache,
+  { fields, groups }: CompactCache,
   schemas: FieldSchemas
 ): CacheState | undefined {
   let next = 0
   const held = base.held.map((before): CacheState['held'][number] => {
-    const told = groups[next]
-    if (told?.[0] !== before[0]) return before
+    const compact = groups[next]
+    if (compact?.[0] !== before[0]) return before
     next++
-    const [group, sequence, root = before[2], cursorRoot = before[3], phase] = told
+    const [group, sequence, root = before[2], cursorRoot = before[3], phase] = compact
     return [group, sequence, root, cursorRoot, phase]
   })
   const checked = checkedFields(fields, schemas)

@@ -6,47 +6,50 @@
  *             goodbye, and at least one in intervals.wholeEveryBeats
  *   partial   only what has changed lately: all others
  */
-import { everyStep } from '../../../engine/base/every-step.js'
+import { runAllSteps } from '../../../engine/base/every-step.js'
 import * as v from '../../../engine/checks/schema.js'
-import { goneByMs } from '../../../engine/ports.js'
-import { changeSpanMs, wholeEveryMs, type Pace } from '../../../engine/timing.js'
+import { elapsedWithSuspendMs } from '../../../engine/ports.js'
+import { changeSpanMs, fullHeartbeatEveryMs, type Pace } from '../../../engine/timing.js'
 import type { ClusterContext } from '../../contexts.js'
 import { tokenFromEnd } from '../../messages/subjects.js'
 import type { Subscription } from '../../transport/transport.js'
-import { Hello, type Heartbeat, type NodeLife } from '../heartbeat.js'
-import { BeatReader } from './beat-reader.js'
-import { BeatWriter } from './beat-writer.js'
-import { encodeBeat } from './compact-beat.js'
-import { UnreadNodes } from './unread-nodes.js'
+import { Hello, type Heartbeat, type NodeIncarnation } from '../heartbeat.js'
+import { HeartbeatReader } from './beat-reader.js'
+import { HeartbeatWriter } from './beat-writer.js'
+import { encodeHeartbeat } from './compact-beat.js'
+import { UndecodedNodes } from './unread-nodes.js'
 
-export interface BeatWireOptions {
-  /** This process, where it is a node. Its name may change. */
-  readonly self: NodeLife | undefined
-  /** By which nodes are judged now. */
+export interface HeartbeatWireOptions {
+  /** This process, if it is a node. Its name may change. */
+  readonly self: NodeIncarnation | undefined
+  /** The heartbeat interval and failure timeout that currently apply. */
   readonly pace: () => Pace
-  /** Is given the work on each heartbeat that arrives. */
+  /** Schedules the work for each heartbeat that arrives. */
   readonly inTurn: (work: () => void) => void
-  readonly onBeat: (id: string, beat: Heartbeat) => void
-  /** A process waits for a heartbeat of this one. A node that is about to join says its name. */
-  readonly onHello: (from: NodeLife | undefined) => void
+  readonly onHeartbeat: (id: string, heartbeat: Heartbeat) => void
+  /**
+   * Called when a process asks for a heartbeat of this one. `from` is set if the hello names its
+   * node.
+   */
+  readonly onHello: (from: NodeIncarnation | undefined) => void
 }
 
-export class BeatWire {
-  readonly unread: UnreadNodes
+export class HeartbeatWire {
+  readonly unread: UndecodedNodes
   readonly #context: ClusterContext
-  readonly #options: BeatWireOptions
-  readonly #reader: BeatReader
-  readonly #writer = new BeatWriter()
+  readonly #options: HeartbeatWireOptions
+  readonly #reader: HeartbeatReader
+  readonly #writer = new HeartbeatWriter()
   readonly #subscriptions: Subscription[]
-  #isWholeDue = false
-  /** When the last whole heartbeat left, on the monotonic clock. */
-  #wholeAtMs = -Infinity
+  #isFullDue = false
+  /** When the last full heartbeat was sent, on the monotonic clock. */
+  #fullAtMs = -Infinity
 
-  constructor (context: ClusterContext, options: BeatWireOptions) {
+  constructor (context: ClusterContext, options: HeartbeatWireOptions) {
     const { messenger, subjects, limits, ports } = this.#context = context
     this.#options = options
-    this.#reader = new BeatReader(limits)
-    this.unread = new UnreadNodes({
+    this.#reader = new HeartbeatReader(limits)
+    this.unread = new UndecodedNodes({
       ports,
       limits,
       pace: options.pace,
@@ -56,33 +59,37 @@ export class BeatWire {
       messenger.on(
         subjects.heartbeats,
         'heartbeat',
-        (value, subject) => this.#heard(tokenFromEnd(subject, 0), value),
+        (value, subject) => this.#onHeartbeat(tokenFromEnd(subject, 0), value),
         options.inTurn
       ),
-      messenger.on(subjects.hello, 'hello', value => this.#greeted(value))
+      messenger.on(subjects.hello, 'hello', value => this.#onHello(value))
     ]
   }
 
-  /** Somebody may lack the base of a partial heartbeat. */
-  wholeNext (): void {
-    this.#isWholeDue = true
+  /**
+   * Makes the next heartbeat a full one, because a receiver may lack the base for a partial one.
+   */
+  sendFullNext (): void {
+    this.#isFullDue = true
   }
 
-  send (id: string, beat: Heartbeat): void {
+  send (id: string, heartbeat: Heartbeat): void {
     const { messenger, subjects, timing, ports: { clock } } = this.#context
     const nowMs = clock.monotonicMs()
-    const isWhole = this.#isWholeDue || beat.leaving ||
-      nowMs - this.#wholeAtMs >= wholeEveryMs(timing)
-    this.#isWholeDue = false
-    if (isWhole) this.#wholeAtMs = nowMs
-    const compact = this.#writer.write(beat, isWhole, nowMs, changeSpanMs(this.#options.pace()))
-    messenger.send(subjects.heartbeat(id), 'heartbeat', encodeBeat(compact))
+    const isFull = this.#isFullDue || heartbeat.leaving ||
+      nowMs - this.#fullAtMs >= fullHeartbeatEveryMs(timing)
+    this.#isFullDue = false
+    if (isFull) this.#fullAtMs = nowMs
+    const compact = this.#writer.write(heartbeat, isFull, nowMs, changeSpanMs(this.#options.pace()))
+    messenger.send(subjects.heartbeat(id), 'heartbeat', encodeHeartbeat(compact))
   }
 
-  /** Asks every node for a whole heartbeat. This process is new, renamed, or was cut off. */
+  /**
+   * Asks every node for a full heartbeat. Call it if this process is new, renamed, or was cut off.
+   */
   hello (): void {
     const { self } = this.#options
-    this.wholeNext()
+    this.sendFullNext()
     this.#sayHello(self === undefined ? {} : { id: self.id, incarnation: self.incarnation })
   }
 
@@ -91,38 +98,41 @@ export class BeatWire {
     messenger.send(subjects.hello, 'hello', hello)
   }
 
-  #greeted (value: unknown): void {
+  #onHello (value: unknown): void {
     const { self, onHello } = this.#options
     const hello = v.safeParse(Hello, value)
     const { id, incarnation = 0, of } = hello.success ? hello.output : {}
     if (of !== undefined && (self === undefined || !of.includes(self.id))) return
-    this.wholeNext()
+    this.sendFullNext()
     onHello(id === undefined ? undefined : { id, incarnation })
   }
 
-  #heard (id: string, value: unknown): void {
+  #onHeartbeat (id: string, value: unknown): void {
     const { subjects, ports: { clock }, onEvent } = this.#context
-    const { self, onBeat } = this.#options
-    const reading = this.#reader.read(id, value, goneByMs(clock))
+    const { self, onHeartbeat } = this.#options
+    const reading = this.#reader.read(id, value, elapsedWithSuspendMs(clock))
     if (reading.is === 'refused') {
       onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason: 'shape' })
     } else if (reading.is === 'read') {
       this.unread.delete(id)
-      onBeat(id, reading.beat)
+      onHeartbeat(id, reading.beat)
     } else if (reading.is === 'unread' && reading.incarnation !== self?.incarnation) {
       this.unread.add({ id, incarnation: reading.incarnation })
     }
   }
 
-  /** Forgets the nodes that are silent. No base that is older than two spans fits any more. */
-  sweep (members: ReadonlyMap<string, NodeLife>): void {
-    const nowMs = goneByMs(this.#context.ports.clock)
+  /**
+   * Forgets silent nodes. No partial heartbeat applies to a base that is older than two change
+   * spans.
+   */
+  sweep (members: ReadonlyMap<string, NodeIncarnation>): void {
+    const nowMs = elapsedWithSuspendMs(this.#context.ports.clock)
     this.#reader.forget(nowMs - 2 * changeSpanMs(this.#options.pace()), members)
     this.unread.sweep()
   }
 
   close (): void {
     this.unread.close()
-    everyStep(this.#subscriptions.map(subscription => () => subscription.close()))
+    runAllSteps(this.#subscriptions.map(subscription => () => subscription.close()))
   }
 }

@@ -1,22 +1,22 @@
 /**
- * A heartbeat without the names of its fields, and with only what changed after an earlier one
- * (SPEC R35). It is one CBOR array:
+ * The wire form of a heartbeat. It numbers the fields instead of naming them, and may include only
+ * what changed after an earlier heartbeat (SPEC R35). It is one CBOR array:
  *
  *   [incarnation, count, since, wallMs, timeMs, fields, caches]
  *
- *   since    it tells everything that changed after the heartbeat of this count. 0: it is whole
- *   fields   [number, value] for each field that is told
- *   caches   [name, fields, placement groups (held-bytes.ts)] for each cache of which any is told
+ *   since    it includes all changes after the heartbeat with this count. 0 means that it is full
+ *   fields   [number, value] for each included field
+ *   caches   [name, fields, placement groups (see encodeHeld)] for each cache with a change
  *
- * A partial heartbeat only changes values. A field, cache or placement group comes or goes with a
- * whole one.
+ * A partial heartbeat only changes values. Adding or removing a field, cache or placement group
+ * takes a full one.
  */
 import * as v from '../../../engine/checks/schema.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { CacheState, Heartbeat } from '../heartbeat.js'
-import { decodeHeld, encodeHeld, type ToldGroup } from './held-bytes.js'
+import { decodeHeld, encodeHeld, type CompactGroup } from './held-bytes.js'
 
-type InEveryBeat = 'incarnation' | 'count' | 'wallMs' | 'timeMs'
+type InEveryHeartbeat = 'incarnation' | 'count' | 'wallMs' | 'timeMs'
 
 /** A reader ignores a field whose number it does not know. */
 export const NODE_FIELDS = {
@@ -29,7 +29,7 @@ export const NODE_FIELDS = {
   weight: 6,
   timing: 7,
   shelved: 8
-} as const satisfies Record<Exclude<keyof Heartbeat, InEveryBeat | 'caches'>, number>
+} as const satisfies Record<Exclude<keyof Heartbeat, InEveryHeartbeat | 'caches'>, number>
 
 export const CACHE_FIELDS = {
   shards: 0,
@@ -47,55 +47,55 @@ export const CACHE_FIELDS = {
   stats: 12
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
-/** By name. The values of one that was decoded are not checked yet. */
-export type ToldFields = Readonly<Record<string, unknown>>
+/** Field values by name. After decoding, they are not validated yet. */
+export type CompactFields = Readonly<Record<string, unknown>>
 
-export interface ToldCache {
+export interface CompactCache {
   readonly name: string
-  readonly fields: ToldFields
-  readonly groups: readonly ToldGroup[]
+  readonly fields: CompactFields
+  readonly groups: readonly CompactGroup[]
 }
 
-export interface CompactBeat {
+export interface CompactHeartbeat {
   readonly incarnation: number
   readonly count: number
   readonly since: number
   readonly wallMs: unknown
   readonly timeMs: unknown
-  readonly fields: ToldFields
-  readonly caches: readonly ToldCache[]
+  readonly fields: CompactFields
+  readonly caches: readonly CompactCache[]
 }
 
 type FieldNumbers = Readonly<Record<string, number>>
 
-export function encodeBeat (beat: CompactBeat): unknown[] {
-  const { incarnation, count, since, wallMs = null, timeMs = null } = beat
-  const caches = beat.caches.map((
+export function encodeHeartbeat (heartbeat: CompactHeartbeat): unknown[] {
+  const { incarnation, count, since, wallMs = null, timeMs = null } = heartbeat
+  const caches = heartbeat.caches.map((
     { name, fields, groups }
   ) => [name, numbered(fields, CACHE_FIELDS), encodeHeld(groups)])
-  return [incarnation, count, since, wallMs, timeMs, numbered(beat.fields, NODE_FIELDS), caches]
+  return [incarnation, count, since, wallMs, timeMs, numbered(heartbeat.fields, NODE_FIELDS), caches]
 }
 
-function numbered (fields: ToldFields, numbers: FieldNumbers): unknown[] {
+function numbered (fields: CompactFields, numbers: FieldNumbers): unknown[] {
   return Object.entries(fields).map(([name, value]) => [numbers[name], value])
 }
 
 const NumberedFields = v.array(v.tuple([v.count, v.unknown()]))
-const BeatArray = v.tuple([v.number(), v.count, v.count, v.unknown(), v.unknown(), NumberedFields,
+const HeartbeatArray = v.tuple([v.number(), v.count, v.count, v.unknown(), v.unknown(), NumberedFields,
   v.array(v.tuple([v.string(), NumberedFields, v.bytes]))])
 
 const namesOf = (numbers: FieldNumbers): ReadonlyMap<number, string> =>
   new Map(Object.entries(numbers).map(([name, number]) => [number, name]))
 const [NODE_NAMES, CACHE_NAMES] = [namesOf(NODE_FIELDS), namesOf(CACHE_FIELDS)]
 
-/** @returns undefined for a value that is no compact heartbeat */
-export function decodeBeat (value: unknown, limits: Limits): CompactBeat | undefined {
-  const parsed = v.safeParse(BeatArray, value)
+/** @returns undefined if the value is not a valid compact heartbeat */
+export function decodeHeartbeat (value: unknown, limits: Limits): CompactHeartbeat | undefined {
+  const parsed = v.safeParse(HeartbeatArray, value)
   if (!parsed.success) return undefined
-  const [incarnation, count, since, wallMs, timeMs, fields, told] = parsed.output
-  if (since >= count || told.length > limits.maxCaches) return undefined
+  const [incarnation, count, since, wallMs, timeMs, fields, encodedCaches] = parsed.output
+  if (since >= count || encodedCaches.length > limits.maxCaches) return undefined
   try {
-    const caches = told.map(([name, ofCache, held]) => ({
+    const caches = encodedCaches.map(([name, ofCache, held]) => ({
       name,
       fields: named(ofCache, CACHE_NAMES),
       groups: decodeHeld(held, limits.maxGroups)
@@ -110,7 +110,7 @@ export function decodeBeat (value: unknown, limits: Limits): CompactBeat | undef
 function named (
   fields: v.InferOutput<typeof NumberedFields>,
   names: ReadonlyMap<number, string>
-): ToldFields {
+): CompactFields {
   const known: Record<string, unknown> = {}
   for (const [number, value] of fields) {
     const name = names.get(number)

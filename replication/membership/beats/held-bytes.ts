@@ -1,19 +1,19 @@
 /**
- * The placement groups of a compact heartbeat, as bytes behind each other. A group that is written
- * to takes about 13 bytes.
+ * The placement groups of a compact heartbeat, as consecutive bytes. A group that receives writes
+ * takes about 13 bytes.
  *
  *   count   the placement group
- *   byte    bits 0 to 2: its phase, as an index into PHASES.
- *           Bits 3 and 4: the form of its root. Bits 5 and 6: that of the root of its cursors
+ *   byte    bits 0 to 2: its phase, as an index into PHASES
+ *           bits 3 and 4: the form of its root digest. Bits 5 and 6: that of its cursor digest
  *   count   the last published sequence
- *   ...     the root and the root of the cursors, as far as the byte announces them
+ *   ...     the root digest and the cursor digest, if the byte announces them
  */
 import { bufferOf, ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import { PHASES, type Phase } from '../phase-names.js'
 
-/** As a group stands in a heartbeat, with undefined in the place of a root that is not told. */
-export type ToldGroup = readonly [
+/** A placement group in a compact heartbeat. A digest that is left out is undefined. */
+export type CompactGroup = readonly [
   group: number,
   sequence: number,
   root: string | undefined,
@@ -21,17 +21,19 @@ export type ToldGroup = readonly [
   phase: Phase
 ]
 
-/** The forms of a root. A group that is parting has an empty text for one. */
-const [UNTOLD, BINARY, TEXT] = [0, 1, 2]
+/**
+ * The encodings of a digest. A group that is about to be dropped has an empty string as its digest.
+ */
+const [OMITTED, BINARY, TEXT] = [0, 1, 2]
 const ROOT_BYTES = 8
 const HEX_ROOT = /^[0-9a-f]{16}$/
 const PHASE_MASK = 7
 const [ROOT_BIT, CURSOR_ROOT_BIT] = [3, 5]
 
-/** One root on its way from digits to bytes. */
+/** A buffer for converting one digest from hex to bytes. */
 const scratch = Buffer.alloc(ROOT_BYTES)
 
-export function encodeHeld (groups: readonly ToldGroup[]): Uint8Array {
+export function encodeHeld (groups: readonly CompactGroup[]): Uint8Array {
   const writer = ByteWriter.begin()
   for (const [group, sequence, root, cursorRoot, phase] of groups) {
     const [ofRoot, ofCursors] = [formOf(root), formOf(cursorRoot)]
@@ -45,7 +47,7 @@ export function encodeHeld (groups: readonly ToldGroup[]): Uint8Array {
 }
 
 function formOf (root: string | undefined): number {
-  if (root === undefined) return UNTOLD
+  if (root === undefined) return OMITTED
   return HEX_ROOT.test(root) ? BINARY : TEXT
 }
 
@@ -56,27 +58,27 @@ function writeRoot (writer: ByteWriter, form: number, root = ''): void {
   writer.bare(scratch)
 }
 
-/** @throws RangeError where the bytes are not up to `maxGroups` groups of this form */
-export function decodeHeld (bytes: Uint8Array, maxGroups: number): ToldGroup[] {
+/** @throws RangeError if the bytes are malformed, or hold more than `maxGroups` groups */
+export function decodeHeld (bytes: Uint8Array, maxGroups: number): CompactGroup[] {
   const buffer = bufferOf(bytes)
   const reader = new ByteReader(buffer)
-  const groups: ToldGroup[] = []
+  const groups: CompactGroup[] = []
   while (reader.left > 0) {
     if (groups.length === maxGroups) throw new RangeError(`more than ${maxGroups} placement groups`)
     const group = reader.count()
-    const marks = reader.byte()
-    const phase = PHASES[marks & PHASE_MASK]
+    const flags = reader.byte()
+    const phase = PHASES[flags & PHASE_MASK]
     if (phase === undefined) throw new RangeError(`placement group ${group} has no phase`)
     const sequence = reader.count()
-    const root = readRoot(reader, buffer, marks >> ROOT_BIT & 3)
-    const cursorRoot = readRoot(reader, buffer, marks >> CURSOR_ROOT_BIT)
+    const root = readRoot(reader, buffer, flags >> ROOT_BIT & 3)
+    const cursorRoot = readRoot(reader, buffer, flags >> CURSOR_ROOT_BIT)
     groups.push([group, sequence, root, cursorRoot, phase])
   }
   return groups
 }
 
 function readRoot (reader: ByteReader, buffer: Buffer, form: number): string | undefined {
-  if (form === UNTOLD) return undefined
+  if (form === OMITTED) return undefined
   if (form === TEXT) return reader.text()
   if (form !== BINARY) throw new RangeError(`a digest has the unknown format ${form}`)
   const from = buffer.length - reader.left

@@ -1,110 +1,113 @@
 /**
- * The nodes whose partial heartbeats arrive here without their base. Such a node is there, and what
- * it holds is not known (SPEC R35). It is asked for a whole heartbeat. Until that comes it is not
- * taken for gone, and the time counts as nobody's absence.
+ * The nodes whose partial heartbeats cannot be decoded here, because the base is missing. Such a
+ * node is alive, but its state is unknown (SPEC R35), so it is asked for a full heartbeat. Until
+ * that arrives, the node is not declared failed, and the time does not count towards any store's
+ * absence.
  *
- *   heard --a partial heartbeat without its base--> unread --any heartbeat that is read--> heard
- *                                                     '--the failure timeout without one--> silent
+ *   known --a partial heartbeat without its base--> undecoded --a decoded heartbeat--> known
+ *                                                      '--none for the failure timeout--> silent
  *
- *   invariants   at most limits.maxMembers nodes are noted
- *                this process asks once in answerRestMs at most: each node hears each question
+ * Invariants:
+ * - At most limits.maxMembers nodes are tracked.
+ * - This process asks at most once in helloLingerMs, because every node receives every request.
  */
 import type { Limits } from '../../../engine/limits.js'
-import { goneByMs, type Ports, type Timer } from '../../../engine/ports.js'
-import { answerRestMs, type Pace } from '../../../engine/timing.js'
-import type { NodeLife } from '../heartbeat.js'
+import { elapsedWithSuspendMs, type Ports, type Timer } from '../../../engine/ports.js'
+import { helloLingerMs, type Pace } from '../../../engine/timing.js'
+import type { NodeIncarnation } from '../heartbeat.js'
 
-export interface UnreadNodesOptions {
+export interface UndecodedNodesOptions {
   readonly ports: Pick<Ports, 'clock' | 'timers'>
   readonly limits: Pick<Limits, 'maxMembers' | 'maxNamesTold'>
-  /** By which nodes are judged now. */
+  /** The heartbeat interval and failure timeout that currently apply. */
   readonly pace: () => Pace
-  /** @param ids the nodes that are to send a whole heartbeat; undefined for all */
+  /** @param ids the nodes that should send a full heartbeat; undefined for all */
   readonly ask: (ids: string[] | undefined) => void
 }
 
-interface UnreadLife {
+interface UndecodedIncarnation {
   readonly incarnation: number
-  /** When its last partial heartbeat was heard (goneByMs). */
+  /** When its last partial heartbeat arrived (elapsedWithSuspendMs). */
   readonly heardMs: number
 }
 
-export class UnreadNodes {
-  readonly #options: UnreadNodesOptions
-  readonly #unread = new Map<string, UnreadLife>()
-  /** Those that were heard since the last question. */
+export class UndecodedNodes {
+  readonly #options: UndecodedNodesOptions
+  readonly #undecoded = new Map<string, UndecodedIncarnation>()
+  /** The nodes that sent an undecodable heartbeat since the last request. */
   readonly #toAsk = new Set<string>()
-  #rest: Timer | undefined
+  #cooldown: Timer | undefined
   #unreadMs = 0
-  /** Up to when that time is counted (goneByMs). */
+  /** The time up to which `#unreadMs` has been counted (elapsedWithSuspendMs). */
   #countedMs = -Infinity
 
-  constructor (options: UnreadNodesOptions) {
+  constructor (options: UndecodedNodesOptions) {
     this.#options = options
   }
 
   /**
-   * For how long in all any node was there and unread: from one of its partial heartbeats to the
-   * next. A single one may be a late one of a process that has ended.
+   * The total time during which some node was alive but undecodable. Only the time between two of
+   * its partial heartbeats counts, because a single one may be a late message of a process that has
+   * ended.
    */
   get unreadMs (): number {
     return this.#unreadMs
   }
 
-  /** Whether any node is there and unread. */
+  /** Whether any node is alive but undecodable. */
   get isAny (): boolean {
-    return [...this.#unread.values()].some(life => this.#isRecent(life))
+    return [...this.#undecoded.values()].some(incarnation => this.#isRecent(incarnation))
   }
 
-  /** Whether this process life is there and unread. */
-  has ({ id, incarnation }: NodeLife): boolean {
-    const life = this.#unread.get(id)
-    return life?.incarnation === incarnation && this.#isRecent(life)
+  /** Whether this incarnation is alive but undecodable. */
+  has ({ id, incarnation }: NodeIncarnation): boolean {
+    const node = this.#undecoded.get(id)
+    return node?.incarnation === incarnation && this.#isRecent(node)
   }
 
-  /** A partial heartbeat came without its base. */
-  add (life: NodeLife): void {
+  /** Records a partial heartbeat whose base is missing. */
+  add (node: NodeIncarnation): void {
     const { ports: { clock }, limits } = this.#options
-    const { id, incarnation } = life
-    const before = this.#unread.get(id)
-    if (before === undefined && this.#unread.size >= limits.maxMembers) return
-    const heardMs = goneByMs(clock)
-    if (before !== undefined && this.has(life)) {
+    const { id, incarnation } = node
+    const before = this.#undecoded.get(id)
+    if (before === undefined && this.#undecoded.size >= limits.maxMembers) return
+    const heardMs = elapsedWithSuspendMs(clock)
+    if (before !== undefined && this.has(node)) {
       this.#unreadMs += heardMs - Math.max(before.heardMs, this.#countedMs)
       this.#countedMs = heardMs
     }
-    this.#unread.set(id, { incarnation, heardMs })
+    this.#undecoded.set(id, { incarnation, heardMs })
     this.#toAsk.add(id)
-    if (this.#rest === undefined) this.#ask()
+    if (this.#cooldown === undefined) this.#ask()
   }
 
-  /** A heartbeat under this name was read. */
+  /** Call this when a heartbeat with this name was decoded. */
   delete (id: string): void {
-    this.#unread.delete(id)
+    this.#undecoded.delete(id)
     this.#toAsk.delete(id)
   }
 
   /** Forgets the nodes that have fallen silent. */
   sweep (): void {
-    for (const [id, life] of this.#unread) if (!this.#isRecent(life)) this.delete(id)
+    for (const [id, incarnation] of this.#undecoded) if (!this.#isRecent(incarnation)) this.delete(id)
   }
 
-  #isRecent ({ heardMs }: UnreadLife): boolean {
+  #isRecent ({ heardMs }: UndecodedIncarnation): boolean {
     const { ports: { clock }, pace } = this.#options
-    return goneByMs(clock) - heardMs <= pace().failureTimeoutMs
+    return elapsedWithSuspendMs(clock) - heardMs <= pace().failureTimeoutMs
   }
 
   #ask (): void {
     const { ports: { timers }, limits, pace, ask } = this.#options
-    this.#rest = undefined
+    this.#cooldown = undefined
     if (this.#toAsk.size === 0) return
     const ids = [...this.#toAsk]
     this.#toAsk.clear()
-    this.#rest = timers.after(answerRestMs(pace()), () => this.#ask())
+    this.#cooldown = timers.after(helloLingerMs(pace()), () => this.#ask())
     ask(ids.length > limits.maxNamesTold ? undefined : ids)
   }
 
   close (): void {
-    this.#rest?.cancel()
+    this.#cooldown?.cancel()
   }
 }

@@ -1,79 +1,80 @@
 /**
- * The questions of one cache under the limits of its node (repair-rates.ts): which of them wait,
- * and what is counted. An answer counts with all its bytes as CBOR, whatever its operation.
+ * Applies the node's rate limits (repair-rates.ts) to the requests of one cache. A reply counts
+ * with its full CBOR size, whatever the operation.
  */
 import { encodeCbor } from '../../../engine/bytes/cbor.js'
 import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../contexts.js'
-import type { NodeLife } from '../../membership/heartbeat.js'
+import type { NodeIncarnation } from '../../membership/heartbeat.js'
 import { zoneOf } from '../../places/nearness.js'
 import type { PeerOp } from '../peer-protocol.js'
-import type { RatedPeer, RepairRates } from './repair-rates.js'
+import type { RatedPeer, RepairRateLimiter } from './repair-rates.js'
 
 /**
- * Every other operation waits for the limits, a new one too. `resend` brings live deltas that were
- * lost. The others bring no records, and proofs and durable writes wait for them.
+ * Operations that bypass the rate limits. All others wait, including any that are added later.
+ * `resend` recovers lost live deltas. The rest carry no records, and syncing and durable writes
+ * wait for them.
  */
 const NEVER_WAIT: ReadonlySet<PeerOp> = new Set(
   ['resend', 'covers', 'takes', 'vectors', 'salvages', 'roster', 'knows'] as const
 )
 
-/** Since the node started. */
-export interface RateFigures {
-  /** The sum over all questions. */
+/** Totals since the node started. */
+export interface RateLimitStats {
+  /** The sum over all requests. */
   waitedMs: number
-  /** Of answers that would have waited, had they not been urgent. */
+  /** Bytes of replies that bypassed the limits because they were urgent. */
   urgentBytes: number
 }
 
-export class RatedQuestions {
-  readonly figures: RateFigures = { waitedMs: 0, urgentBytes: 0 }
-  /** Whether no question of the cache is to wait now (urgency.ts). */
+export class RateLimitedRequests {
+  readonly figures: RateLimitStats = { waitedMs: 0, urgentBytes: 0 }
+  /** Whether all requests of the cache should bypass the limits now (urgency.ts). */
   isUrgent: () => boolean = () => false
   readonly #context: CacheContext
-  readonly #rates: RepairRates
+  readonly #rates: RepairRateLimiter
   #closed = false
 
-  constructor (context: CacheContext, rates: RepairRates) {
+  constructor (context: CacheContext, rates: RepairRateLimiter) {
     this.#context = context
     this.#rates = rates
   }
 
-  applyTo (peer: NodeLife, op: PeerOp): boolean {
+  applyTo (peer: NodeIncarnation, op: PeerOp): boolean {
     return !NEVER_WAIT.has(op) && this.answerBytes(peer) < Infinity
   }
 
-  answerBytes (peer: NodeLife): number {
-    return this.#rates.answerBytes(this.#placed(peer))
+  answerBytes (peer: NodeIncarnation): number {
+    return this.#rates.answerBytes(this.#withZone(peer))
   }
 
-  /** A larger diff would keep the other placement groups waiting for the limit. */
-  promptBytes (peer: NodeLife): number {
-    return this.#rates.bytesPerSecond(this.#placed(peer)) * intervals.promptDiffMs / 1000
+  /** A diff larger than this would keep the other placement groups waiting for the rate limit. */
+  promptBytes (peer: NodeIncarnation): number {
+    return this.#rates.bytesPerSecond(this.#withZone(peer)) * intervals.promptDiffMs / 1000
   }
 
-  /** Whether a question of any cache to this peer waits for the limits. */
+  /** Whether a request of any cache to this peer waits for the limits. */
   hasWaiting (peer: string): boolean {
     return this.#rates.hasWaiting(peer)
   }
 
   /**
-   * Sends a question when it has its turn.
-   * @param bytes that its answer is asked to have at most; 0 where that cannot be asked
-   * @param send is given these bytes, or Infinity for a question that is urgent
-   * @throws UnavailableError when the peer has left meanwhile, or this node closes; BusyError; as
-   *   `send` does
+   * Sends a request once the rate limits allow it.
+   * @param bytes the requested maximum size of the reply, or 0 if the operation has none
+   * @param send receives `bytes`, or Infinity if the request is urgent
+   * @throws UnavailableError if the peer leaves or this node closes meanwhile; BusyError; whatever
+   *   `send` throws
    */
   async inTurn<T> (
-    peer: NodeLife,
+    peer: NodeIncarnation,
     { bytes, isUrgent }: { readonly bytes: number, readonly isUrgent: boolean },
     send: (mostBytes: number) => Promise<T>
   ): Promise<T> {
     const { ports: { clock }, membership } = this.#context
     const fromMs = clock.monotonicMs()
     const turn = await this.#rates.turn({
-      peer: this.#placed(peer),
+      peer: this.#withZone(peer),
       bytes,
       state: () => {
         const isThere = membership.members.get(peer.id)?.incarnation === peer.incarnation
@@ -88,7 +89,7 @@ export class RatedQuestions {
       )
     }
     const answer = await send(turn === 'urgent' ? Infinity : bytes).catch((error: unknown) => {
-      // An answer that is late may still take the link.
+      // A reply that timed out may still occupy the link.
       if (turn !== 'urgent') turn(error instanceof TimeoutError ? bytes : 0)
       throw error
     })
@@ -98,8 +99,8 @@ export class RatedQuestions {
     return answer
   }
 
-  /** Zones are those of placement (SPEC R40). */
-  #placed ({ id }: NodeLife): RatedPeer {
+  /** Uses the same zones as placement (SPEC R40). */
+  #withZone ({ id }: NodeIncarnation): RatedPeer {
     const { membership, self } = this.#context
     const zone = zoneOf(membership.members.get(id) ?? { id })
     return { id, otherZone: zone === zoneOf(self) ? undefined : zone }

@@ -1,6 +1,6 @@
 /**
  * How many bytes per second a node fetches from each peer, and from each other zone (SPEC R42). A
- * question waits here before it is sent, so its timeout has not begun.
+ * request waits here before it is sent, so its timeout has not begun.
  *
  *   waits --its peer and its zone are out of debt--> sent: the size that it asks for is booked
  *     |                                                '--> answered: the true size replaces that
@@ -8,12 +8,12 @@
  *     '--it is wanted no longer--> ended
  *
  * An account may go into debt, so an answer of any size has its turn. The peers of a zone take
- * turns, however many questions each has. The questions to one peer go in their order.
+ * turns, however many requests each has. The requests to one peer go in their order.
  *
  *   invariants   in any time T, the booked answers of an account have at most rate * T bytes, and
- *                one answer more for each question that was on its way
+ *                one answer more for each request that was on its way
  *                an account that rests saves nothing up
- *                at most limits.maxRepairWaiters questions wait, and a timer runs only for them
+ *                at most limits.maxRepairWaiters requests wait, and a timer runs only for them
  */
 import { BusyError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -27,24 +27,24 @@ export interface RepairRateSettings {
 
 export interface RatedPeer {
   readonly id: string
-  /** Where it is not the zone of this node. */
+  /** The peer's zone, unless it is the zone of this node. */
   readonly otherZone: string | undefined
 }
 
-/** Is told the bytes of the answer, once. */
+/** Must be called once, with the actual size of the reply. */
 export type SettleBytes = (bytes: number) => void
-export type RatedTurn = SettleBytes | 'urgent' | 'ended'
+export type RatePermit = SettleBytes | 'urgent' | 'ended'
 
-export interface RatedQuestion {
+export interface RatedRequest {
   readonly peer: RatedPeer
-  /** As far as they are known before. */
+  /** The expected size of the reply. */
   readonly bytes: number
-  /** Is asked again and again while it waits. */
+  /** Polled while the request waits. */
   readonly state: () => 'waits' | 'urgent' | 'ended'
 }
 
-interface RateWaiter extends RatedQuestion {
-  readonly go: (turn: RatedTurn) => void
+interface RateWaiter extends RatedRequest {
+  readonly go: (turn: RatePermit) => void
 }
 
 type RateAccount = readonly [name: string, bytesPerSecond: number]
@@ -54,21 +54,21 @@ interface RatesContext {
   readonly limits: Pick<Limits, 'maxRepairWaiters' | 'minAnswerBytes' | 'maxDiffReplyBytes'>
 }
 
-/** The caches of a node share them. Undefined where nothing is limited. */
-export function repairRatesOf (
+/** Creates the limiter that all caches of a node share. Returns undefined if no limit is set. */
+export function repairRateLimiterOf (
   context: RatesContext,
   settings: RepairRateSettings = {}
-): RepairRates | undefined {
+): RepairRateLimiter | undefined {
   const isLimited = (settings.peerBytesPerSecond ?? settings.zoneBytesPerSecond) !== undefined
-  return isLimited ? new RepairRates(context, settings) : undefined
+  return isLimited ? new RepairRateLimiter(context, settings) : undefined
 }
 
-export class RepairRates {
+export class RepairRateLimiter {
   readonly #context: RatesContext
   readonly #settings: RepairRateSettings
-  /** By account in debt, when the debt is paid. */
+  /** For each account in debt, when the debt will be paid off. */
   readonly #paidAtMs = new Map<string, number>()
-  /** By peer, the one whose turn is next first. */
+  /** By peer, in the order in which the peers are served. */
   readonly #waiting = new Map<string, RateWaiter[]>()
   #waiters = 0
   #timer: Timer | undefined
@@ -79,9 +79,9 @@ export class RepairRates {
   }
 
   /**
-   * The size of an answer after which the next question has its turn within answerOnLinkMs.
-   * Infinity where the peer is not limited. Else it is below the largest answer: to a transfer the
-   * peer is then a slow one, whose rest may come in several answers (repair/transfers.ts).
+   * The reply size that lets the next request go within answerOnLinkMs, or Infinity if the peer is
+   * not limited. A finite result is always below the largest reply. A transfer then treats the peer
+   * as slow, and lets the last part of a diff span several replies (repair/transfers.ts).
    */
   answerBytes (peer: RatedPeer): number {
     const { minAnswerBytes, maxDiffReplyBytes } = this.#context.limits
@@ -90,7 +90,7 @@ export class RepairRates {
     return Math.floor(Math.max(minAnswerBytes, Math.min(bytes, maxDiffReplyBytes / 2)))
   }
 
-  /** Infinity where the peer is not limited. */
+  /** Infinity if the peer is not limited. */
   bytesPerSecond (peer: RatedPeer): number {
     return Math.min(...this.#accountsOf(peer).map(([, rate]) => rate))
   }
@@ -99,33 +99,33 @@ export class RepairRates {
     return this.#waiting.has(peer)
   }
 
-  /** Resolves when the question may be sent, or is wanted no longer. @throws BusyError */
-  async turn (question: RatedQuestion): Promise<RatedTurn> {
+  /** Resolves when the request may be sent, or is no longer wanted. @throws BusyError */
+  async turn (request: RatedRequest): Promise<RatePermit> {
     if (this.#waiters >= this.#context.limits.maxRepairWaiters) {
       throw new BusyError(
         `${this.#waiters} requests are already waiting for the rate limit of repair`
       )
     }
     return await new Promise(go => {
-      const { id } = question.peer
-      this.#waiting.set(id, [...this.#waiting.get(id) ?? [], { ...question, go }])
+      const { id } = request.peer
+      this.#waiting.set(id, [...this.#waiting.get(id) ?? [], { ...request, go }])
       this.#waiters++
       this.look()
     })
   }
 
-  /** Lets those go that may. Call it when the state of a question has changed. */
+  /** Releases the requests that may go now. Call it when the state of a request has changed. */
   look (): void {
     const { clock, timers } = this.#context.ports
     const nowMs = clock.monotonicMs()
     for (const [name, atMs] of this.#paidAtMs) if (atMs <= nowMs) this.#paidAtMs.delete(name)
     let nextMs = nowMs + intervals.rateLookMs
-    // A copy: a peer that is served goes to the end of the map.
+    // Iterate over a copy, because a peer that is served moves to the end of the map.
     for (const [id, all] of Array.from(this.#waiting)) {
-      const waiters = all.filter(waiter => this.#stays(waiter))
+      const waiters = all.filter(waiter => this.#keepsWaiting(waiter))
       while (waiters[0] !== undefined && this.#freeAtMs(waiters[0].peer) <= nowMs) {
         const { peer, bytes, go } = waiters.shift() as RateWaiter
-        go(this.#booked(peer, bytes, nowMs))
+        go(this.#reserve(peer, bytes, nowMs))
         this.#waiting.delete(id)
       }
       this.#waiters -= all.length - waiters.length
@@ -139,21 +139,21 @@ export class RepairRates {
     if (this.#waiters > 0) this.#timer = timers.after(Math.ceil(nextMs - nowMs), () => this.look())
   }
 
-  #stays ({ state, go }: RateWaiter): boolean {
+  #keepsWaiting ({ state, go }: RateWaiter): boolean {
     const now = state()
     if (now !== 'waits') go(now)
     return now === 'waits'
   }
 
-  #booked (peer: RatedPeer, bookedBytes: number, nowMs: number): SettleBytes {
-    this.#book(peer, bookedBytes, nowMs)
+  #reserve (peer: RatedPeer, bookedBytes: number, nowMs: number): SettleBytes {
+    this.#charge(peer, bookedBytes, nowMs)
     return bytes => {
-      this.#book(peer, bytes - bookedBytes, this.#context.ports.clock.monotonicMs())
+      this.#charge(peer, bytes - bookedBytes, this.#context.ports.clock.monotonicMs())
       if (this.#waiters > 0) this.look()
     }
   }
 
-  #book (peer: RatedPeer, bytes: number, nowMs: number): void {
+  #charge (peer: RatedPeer, bytes: number, nowMs: number): void {
     for (const [name, rate] of this.#accountsOf(peer)) {
       const fromMs = Math.max(nowMs, this.#paidAtMs.get(name) ?? nowMs)
       this.#paidAtMs.set(name, fromMs + bytes * 1000 / rate)

@@ -1,21 +1,21 @@
 /**
- * When the limits of repair give way, because a caller would fail while they hold (SPEC R43):
+ * Urgency: the rate limits of repair are lifted if a caller would fail otherwise (SPEC R43).
  *
- *   a writer is overdue     its holder says so in a batch, and batches before it are lacking here
- *   nobody is proven        no node answers for a placement group until this one has fetched
- *   a peer hands over       it ends after drainTimeoutMs, with or without a successor
+ *   a writer is overdue     its replica says so in a batch, and earlier batches are missing here
+ *   no replica is in sync   no node can serve a placement group until this one has fetched it
+ *   a peer is draining      it stops after drainTimeoutMs, with or without a successor
  *
- * They give way for the whole cache. The fetch that is needed may stand behind any other one, and
- * may go to another peer than the one that waits.
+ * The limits are lifted for the whole cache, because the fetch that is needed may be queued behind
+ * any other, and may go to a different peer than the one that is waiting.
  */
 import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../contexts.js'
 import type { Inbox } from '../../deltas/inbox.js'
 import { CachePeers } from '../../groups/cache-peers.js'
 import type { HeldGroups } from '../../groups/held-groups.js'
-import type { NodeLife } from '../../membership/heartbeat.js'
+import type { NodeIncarnation } from '../../membership/heartbeat.js'
 
-/** One reminder may get lost. */
+/** Two, because one reminder may get lost. */
 const REMINDERS = 2
 
 export interface UrgencyParts {
@@ -27,9 +27,9 @@ export class Urgency {
   readonly #context: CacheContext
   readonly #parts: UrgencyParts
   readonly #peers: CachePeers
-  /** By placement group, the holder that has said so last. */
-  readonly #overdue = new Map<number, NodeLife & { readonly untilMs: number }>()
-  #unproven = { viewVersion: -1, isStale: false, syncing: [] as readonly number[] }
+  /** By placement group, the replica that last reported an overdue writer. */
+  readonly #overdue = new Map<number, NodeIncarnation & { readonly untilMs: number }>()
+  #notInSync = { viewVersion: -1, isStale: false, syncing: [] as readonly number[] }
 
   constructor (context: CacheContext, parts: UrgencyParts) {
     this.#context = context
@@ -37,15 +37,15 @@ export class Urgency {
     this.#peers = new CachePeers(context)
   }
 
-  /** A writer at this peer has waited for long, and waits on. */
-  overdue ({ id, incarnation }: NodeLife, group: number): void {
+  /** Notes that a writer at this peer has been waiting for a long time. */
+  overdue ({ id, incarnation }: NodeIncarnation, group: number): void {
     const { ports, membership } = this.#context
     const forMs = REMINDERS * (intervals.minReminderMs + membership.pace.heartbeatMs)
     this.#overdue.set(group, { id, incarnation, untilMs: ports.clock.monotonicMs() + forMs })
   }
 
   get isUrgent (): boolean {
-    return this.#isWriterOverdue() || this.#isNobodyProven() ||
+    return this.#isWriterOverdue() || this.#hasNoInSyncReplica() ||
       this.#peers.all().some(({ weight }) => weight === 0)
   }
 
@@ -60,20 +60,23 @@ export class Urgency {
     return false
   }
 
-  /** No fetch helps a syncing group that waits for a store or node, and that may take days. */
-  #isNobodyProven (): boolean {
+  /**
+   * Ignores syncing groups that wait for a store or node: no fetch helps them, and it may take
+   * days.
+   */
+  #hasNoInSyncReplica (): boolean {
     const { held } = this.#parts
     const { viewVersion } = this.#context.membership
-    if (this.#unproven.viewVersion !== viewVersion) {
+    if (this.#notInSync.viewVersion !== viewVersion) {
       const all = this.#peers.all()
-      const hasNone = (group: number): boolean => this.#peers.provenAt(group, all).length === 0
+      const hasNone = (group: number): boolean => this.#peers.inSyncAt(group, all).length === 0
       const [stale, syncing] = [held.in('stale'), held.in('syncing')]
-      this.#unproven = {
+      this.#notInSync = {
         viewVersion,
         isStale: stale.some(hasNone),
         syncing: syncing.filter(hasNone)
       }
     }
-    return this.#unproven.isStale || this.#unproven.syncing.some(group => !held.waits(group))
+    return this.#notInSync.isStale || this.#notInSync.syncing.some(group => !held.waits(group))
   }
 }

@@ -1,8 +1,8 @@
 /**
- * One end of an in-process network: the Transport a node gets instead of a NATS connection.
+ * One end of an in-process network: the Transport that a node gets in place of a NATS connection.
  *
- * A connection keeps its own state, its subscriptions and the count of messages it dropped.
- * Everything between connections is left to the network, which a connection sees as a Wire.
+ * A connection keeps its own state, its subscriptions and the count of messages that it dropped.
+ * Routing between connections is left to the network, which a connection sees as a Wire.
  */
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -36,11 +36,9 @@ export interface InProcessSubscription extends Subscription {
 }
 
 export class InProcessConnection implements Transport {
-  /**
-   * How often the connection was lost: a message sent to it before a loss does not arrive after.
-   */
+  /** Counts connection losses. A message that is in flight to it during a loss does not arrive. */
   losses = 0
-  /** Bytes this connection sent that are still under way. */
+  /** Bytes that this connection has sent and that are still in flight. */
   queuedBytes = 0
   readonly isWhole = true
   #dropped = 0
@@ -111,7 +109,9 @@ export class InProcessConnection implements Transport {
     return this.#leaving
   }
 
-  /** Hands one message over, for the network. An exception in the handler ends here. */
+  /**
+   * The network calls this to deliver one message. An exception in the handler goes to `onProblem`.
+   */
   receive (subscription: InProcessSubscription, message: IncomingMessage): void {
     if (!this.#subscriptions.has(subscription)) return
     try {
@@ -121,7 +121,7 @@ export class InProcessConnection implements Transport {
     }
   }
 
-  /** The network took the connection away, or gave it back. */
+  /** The network calls this to interrupt or restore the connection. */
   setConnected (connected: boolean): void {
     if (this.#state === 'closed' || connected === this.connected) return
     this.#state = connected ? 'up' : 'down'
@@ -129,7 +129,7 @@ export class InProcessConnection implements Transport {
     this.#listeners.tell(connected)
   }
 
-  /** Ends the connection as when its process dies: without flushing, telling no listener. */
+  /** Ends the connection as if its process had died: it neither flushes nor calls a listener. */
   abandon (): void {
     this.#state = 'closed'
     this.losses++

@@ -1,9 +1,7 @@
 /**
- * The messages under way in an in-process network: one Delivery per receiving connection, sharing
- * one Payload per message.
- *
- * However many connections a message goes to, its bytes are kept once while they wait, and counted
- * once against the sender. Every subscription still gets bytes of its own.
+ * Messages in flight. A message has one Delivery for each receiving connection, and these share one
+ * Payload. So its bytes are kept once and counted once against the sender, however many receivers
+ * it has. Each subscription still gets its own copy on delivery.
  */
 import type { InProcessConnection, InProcessSubscription } from './connection.js'
 
@@ -13,7 +11,9 @@ const MESSAGE_OVERHEAD_BYTES = 256
 export interface Delivery {
   readonly from: string
   readonly to: InProcessConnection
-  /** The receiver's losses when this was sent: one more, and it does not arrive. */
+  /**
+   * The receiver's count of losses at send time. If that has grown on arrival, the message is lost.
+   */
   readonly losses: number
   readonly subscriptions: readonly InProcessSubscription[]
   readonly subject: string
@@ -27,7 +27,7 @@ export class Payload {
   readonly #sender: InProcessConnection
   readonly #bytes: Uint8Array
 
-  /** Takes the bytes over: the caller must not keep them. */
+  /** Takes ownership of the bytes: the caller must not keep them. */
   constructor (sender: InProcessConnection, bytes: Uint8Array) {
     this.#sender = sender
     this.#bytes = bytes

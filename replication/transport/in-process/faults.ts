@@ -1,8 +1,7 @@
 /**
- * The faults between two connections of an in-process network, and the dice that decide on them.
- *
- * Every decision is drawn from the injected Random, so one seed gives one run. Nothing is drawn for
- * a fault that is switched off, so a run without faults does not depend on the seed at all.
+ * Fault injection. Every decision is drawn from the injected Random, so one seed gives one run.
+ * Nothing is drawn for a fault that is switched off, so a run without faults does not depend on the
+ * seed at all.
  */
 import { assertKnown } from '../../../engine/checks/known.js'
 import { describe } from '../../../engine/checks/plain.js'
@@ -27,11 +26,11 @@ export interface Faults {
 /** No faults, which is the initial state of a network. */
 export const NO_FAULTS: Faults = { loss: 0, duplicate: 0, reorder: 0, delayMs: [0, 0] }
 
-const KNOWN: ReadonlySet<string> = new Set(Object.keys(NO_FAULTS))
+const FAULT_NAMES: ReadonlySet<string> = new Set(Object.keys(NO_FAULTS))
 
 function assertFaults (faults: Faults): void {
   for (const name of ['loss', 'duplicate', 'reorder'] as const) {
-    if (!isFromZero(faults[name]) || faults[name] > 1) {
+    if (!isNonNegative(faults[name]) || faults[name] > 1) {
       throw new TypeError(
         `${name} must be a probability between 0 and 1, got ${describe(faults[name])}`
       )
@@ -39,7 +38,7 @@ function assertFaults (faults: Faults): void {
   }
   const delayMs: unknown = faults.delayMs
   const [min, max] = Array.isArray(delayMs) ? delayMs as unknown[] : []
-  if (!isFromZero(min) || !isFromZero(max) || min > max) {
+  if (!isNonNegative(min) || !isNonNegative(max) || min > max) {
     const got = Array.isArray(delayMs)
       ? `[${describe(min)}, ${describe(max)}]`
       : describe(delayMs)
@@ -47,14 +46,14 @@ function assertFaults (faults: Faults): void {
   }
 }
 
-function isFromZero (given: unknown): given is number {
+function isNonNegative (given: unknown): given is number {
   return Number.isFinite(given) && (given as number) >= 0
 }
 
 /** The faults in force and the partitions. */
 export class FaultPlan {
   #faults: Faults = NO_FAULTS
-  /** Sender, then the receivers its messages do not reach. */
+  /** For each sender, the receivers that its messages do not reach. */
   readonly #cut = new Map<string, Set<string>>()
   readonly #random: Random
 
@@ -68,7 +67,7 @@ export class FaultPlan {
   }
 
   set (faults: Partial<Faults>): void {
-    assertKnown(faults, KNOWN, 'faults')
+    assertKnown(faults, FAULT_NAMES, 'faults')
     const next = { ...this.#faults, ...faults }
     assertFaults(next)
     this.#faults = next
@@ -88,7 +87,7 @@ export class FaultPlan {
     return this.#cut.get(from)?.has(to) === true
   }
 
-  /** How long each copy of one message is under way; an empty list means that it is lost. */
+  /** The delay of each copy of one message. An empty list means that the message is lost. */
   delaysMs (): readonly number[] {
     if (this.#chance(this.#faults.loss)) return []
     return this.#chance(this.#faults.duplicate)

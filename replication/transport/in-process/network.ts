@@ -11,7 +11,7 @@
  * and chance come only from the ports.
  */
 import { assertBounds } from '../../../engine/checks/bounds.js'
-import { assertCalls } from '../../../engine/checks/has-calls.js'
+import { assertMethods } from '../../../engine/checks/has-calls.js'
 import { describe, shortened } from '../../../engine/checks/plain.js'
 import { ConfigConflictError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -267,7 +267,7 @@ export class InProcessNetwork implements Wire {
 }
 
 function checkOptions (options: InProcessNetworkOptions): void {
-  assertCalls('InProcessNetwork', options, ['timers.after', 'random.uint32'])
+  assertMethods('InProcessNetwork', options, ['timers.after', 'random.uint32'])
   const { limits, maxMessageBytes = 1, maxQueuedBytes = 1 } = options
   assertBounds(limits, ['maxPartBytes', 'maxUnflushedBytes', 'maxSubjectBytes',
     'maxRememberedSubjects'])

@@ -1,15 +1,14 @@
 /**
- * The tasks of an in-process network, run in the order in which they came, a slice at a time:
- * between two slices timers and input get their turn.
+ * The delivery queue. Tasks run in order, one slice at a time, so that timers and I/O can run
+ * between two slices.
  */
 import type { Timers } from '../../../engine/ports.js'
 
-/** Tasks run in one go. */
 const TASKS_PER_SLICE = 256
 
 export class TaskQueue {
   readonly #timers: Timers
-  /** Tasks of the current slices, and tasks that have come in since. */
+  /** `#queue` is being drained, and `#next` collects the tasks that are added meanwhile. */
   #queue: (() => void)[] = []
   #next: (() => void)[] = []
   #at = 0
@@ -41,7 +40,7 @@ export class TaskQueue {
       this.#at = 0
     }
     const end = Math.min(this.#at + TASKS_PER_SLICE, this.#queue.length)
-    // Scheduled before the work: should a task throw after all, the rest still gets its turn.
+    // Schedule first, so that the remaining tasks still run if one throws.
     if (end < this.#queue.length) this.#schedule()
     while (this.#at < end) this.#queue[this.#at++]?.()
     if (this.#next.length > 0) this.#schedule()

@@ -10,9 +10,11 @@ import type { Socket } from 'node:net'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
 import { HUNG_UP, SOCKET_CLOSED, type DialStage } from './nats-errors.js'
 
-/** A server as the client knows it: given, advertised, or an address of the name of such a one. */
+/**
+ * A server in the client's pool: configured, advertised, or resolved from the host name of either.
+ */
 export interface DialledServer {
-  /** As it was given or advertised. */
+  /** The URL as it was configured or advertised. */
   readonly src: string
   /** The host name that its certificate has to have; empty if it is that of `src`. */
   readonly tlsName: string
@@ -32,14 +34,14 @@ export interface DialListener {
   /** The host name of the last server that was reached by name. */
   readonly hostName: string | undefined
   started(dial: Dial): void
-  /** The server has greeted, and is about to be given the login. */
+  /** The server has sent its greeting, and the login is about to be sent. */
   greeted(dial: Dial): void
   loggedIn(dial: Dial): void
   /** The dial has failed, or its connection has ended. */
   ended(dial: Dial, cause: unknown): void
 }
 
-/** The client's NodeTransport, of which it makes one for each dial. */
+/** The client's NodeTransport. The client creates one for each dial. */
 interface ClientTransport {
   readonly connected: boolean
   readonly done: boolean
@@ -80,7 +82,7 @@ export function protocolOf (connection: object): ClientProtocol {
 
 let isPatched = false
 
-/** Call it before a dial; further calls do nothing. */
+/** Call this before the first dial. Further calls do nothing. */
 export function patchClient (protocolClass: { readonly prototype: object }): void {
   if (isPatched) return
   isPatched = true
@@ -102,7 +104,7 @@ class PatchedDial implements Dial {
   stage: DialStage = 'connect'
   readonly #transport: ClientTransport
   #fail: (error: Error) => void = () => {}
-  /** The server demands a client certificate, and has sent nothing yet within TLS. */
+  /** Set while the server requires a client certificate and has sent nothing over TLS yet. */
   #isUnverified = false
   /** What the server has sent before TLS, which is used only to explain a failure. */
   #cleartext = ''
@@ -150,7 +152,7 @@ class PatchedDial implements Dial {
   }
 
   #causeOf (error: Error | undefined): Error {
-    // In TLS 1.3 a certificate is refused after the handshake, and a reset may lose the alert.
+    // TLS 1.3 rejects a client certificate after the handshake, and a TCP reset may lose the alert.
     const { code = '' } = (error ?? {}) as { readonly code?: string }
     if (this.#isUnverified && ['ECONNRESET', 'EPIPE'].includes(code)) {
       return new Error(HUNG_UP, { cause: error })
@@ -167,7 +169,7 @@ class PatchedDial implements Dial {
       this.stage = 'greeting'
       return socket
     }
-    // The client's own version connects and shakes hands in one step, which hides the stage.
+    // The client's own version connects and does the handshake in one step, which hides the stage.
     transport.tlsFirst = async server => {
       transport.socket = await transport.dial(server)
       const socket = await transport.startTLS()
@@ -176,7 +178,10 @@ class PatchedDial implements Dial {
     }
   }
 
-  /** SPEC N7 */
+  /**
+   * Requires TLS if the cleartext greeting offers it, because that greeting is not trusted (SPEC
+   * N7).
+   */
   #distrustCleartext (): void {
     const transport = this.#transport
     const { peekInfo } = transport

@@ -1,8 +1,8 @@
 /**
- * The login of a NATS connection (SPEC N3, N4). Files are read anew for each dial, so a secret or
+ * The login of a NATS connection (SPEC N3, N4). Files are read again for each dial, so a secret or
  * a certificate is rotated by replacing its file.
  *
- *   invariants   no error has a secret in it
+ * Invariant: no error message contains a secret.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -24,7 +24,7 @@ export interface NatsTls {
 }
 
 /** The fields of a login in the NATS protocol. */
-export type NatsProof = Partial<
+export type NatsLogin = Partial<
   Record<'user' | 'pass' | 'auth_token' | 'nkey' | 'sig' | 'jwt', string | undefined>
 >
 
@@ -33,7 +33,7 @@ export type NatsProof = Partial<
  * refused. The type allows a promise only so that the authenticators of `@nats-io/transport-node`
  * fit.
  */
-export type NatsAuthenticator = (nonce?: string) => NatsProof | void | Promise<NatsProof | void>
+export type NatsAuthenticator = (nonce?: string) => NatsLogin | void | Promise<NatsLogin | void>
 
 /**
  * Use at most one login method. The exception is `credsFile`, which can be combined with a token.
@@ -55,7 +55,7 @@ export interface NatsCredentials {
   readonly tls?: NatsTls | undefined
 }
 
-/** Signs with the seed of an nkey. @throws where that is none */
+/** Creates an authenticator that signs with an nkey seed. @throws if the seed is invalid */
 export type SignerOf = (seed: Uint8Array) => NatsAuthenticator
 
 export const LOGIN_SECRETS = ['pass', 'passFile', 'token', 'tokenFile', 'nkeyFile', 'credsFile',
@@ -81,19 +81,19 @@ export function assertCredentials (given: NatsCredentials, signerOf: SignerOf): 
   if (given.user !== undefined && first !== undefined && !hasPass) {
     throw new ConfigError(`nats.user and nats.${first} are both set. Remove one of them`)
   }
-  if (given.authenticator === undefined) proofOf(given, signerOf)
+  if (given.authenticator === undefined) loginOf(given, signerOf)
   assertTls(given.tls ?? {})
 }
 
 /** @throws ConfigError */
-export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: string): NatsProof {
+export function loginOf (given: NatsCredentials, signerOf: SignerOf, nonce?: string): NatsLogin {
   const { user, passFile, tokenFile, nkeyFile, credsFile, authenticator } = given
-  if (authenticator !== undefined) return ownProof(authenticator, nonce)
-  const signed = (name: string, file: string, text: string): NatsProof => {
+  if (authenticator !== undefined) return customLogin(authenticator, nonce)
+  const signed = (name: string, file: string, text: string): NatsLogin => {
     try {
-      return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) as NatsProof
+      return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) as NatsLogin
     } catch {
-      throw faultOf(name, file, 'has no user seed (a line that starts with SU)')
+      throw fileError(name, file, 'has no user seed (a line that starts with SU)')
     }
   }
   if (nkeyFile !== undefined) return signed('nkeyFile', nkeyFile, read('nkeyFile', nkeyFile))
@@ -102,22 +102,22 @@ export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: str
   if (credsFile !== undefined) {
     const text = read('credsFile', credsFile)
     const jwt = JWT.exec(text)?.[1]
-    if (jwt === undefined) throw faultOf('credsFile', credsFile, 'has no JWT')
+    if (jwt === undefined) throw fileError('credsFile', credsFile, 'has no JWT')
     return { ...signed('credsFile', credsFile, text), jwt, auth_token: token }
   }
   const pass = passFile === undefined ? given.pass : line('passFile', passFile)
   return { user, pass, auth_token: token }
 }
 
-function ownProof (authenticator: NatsAuthenticator, nonce?: string): NatsProof {
-  let proof: unknown
+function customLogin (authenticator: NatsAuthenticator, nonce?: string): NatsLogin {
+  let login: unknown
   try {
-    proof = authenticator(nonce) ?? {}
+    login = authenticator(nonce) ?? {}
   } catch (error) {
     throw new ConfigError(`nats.authenticator threw an error: ${messageOf(error)}`, error)
   }
-  if (isPlainObject(proof)) return proof
-  if (proof instanceof Promise) proof.catch(() => {})
+  if (isPlainObject(login)) return login
+  if (login instanceof Promise) login.catch(() => {})
   throw new ConfigError(
     'nats.authenticator must return the login fields synchronously, not as a promise'
   )
@@ -135,29 +135,30 @@ function assertTls ({ caFile, certFile, keyFile }: NatsTls): void {
     createSecureContext({ cert, key })
   } catch (error) {
     const fault = `is not the unencrypted key of ${certFile} (${messageOf(error)})`
-    throw faultOf('tls.keyFile', keyFile, fault)
+    throw fileError('tls.keyFile', keyFile, fault)
   }
 }
 
 /**
- * A server says no more than that it refuses. Only then is this asked: the clock may be wrong.
- * @returns in words, a credential of this side whose time is over
+ * Finds a local credential that has expired. A server gives no reason when it refuses a login. Call
+ * this only to explain a refusal, because the local clock may be wrong.
+ * @returns a description of the expired credential, if there is one
  */
-export function expiredOf ({ credsFile, tls }: NatsCredentials, nowMs: number): string | undefined {
-  const told = (name: string, file: string | undefined, endOf: (file: string) => number) => {
+export function expiredCredential ({ credsFile, tls }: NatsCredentials, nowMs: number): string | undefined {
+  const ifExpired = (name: string, file: string | undefined, endOf: (file: string) => number) => {
     try {
       const endMs = file === undefined ? NaN : endOf(file)
       return endMs <= nowMs
-        ? faultOf(name, file as string, `expired at ${new Date(endMs).toISOString()}`).message
+        ? fileError(name, file as string, `expired at ${new Date(endMs).toISOString()}`).message
         : undefined
     } catch {
-      return undefined // the next dial tells of that
+      return undefined // the next dial reports an unreadable file
     }
   }
-  return told('credsFile', credsFile, file => {
+  return ifExpired('credsFile', credsFile, file => {
     const claims = Buffer.from(JWT.exec(read('credsFile', file))?.[2] ?? '', 'base64url')
     return ((JSON.parse(String(claims)) as { exp?: number }).exp || NaN) * 1000
-  }) ?? told('tls.certFile', tls?.certFile, file => Date.parse(certificateIn('', file).validTo))
+  }) ?? ifExpired('tls.certFile', tls?.certFile, file => Date.parse(certificateIn('', file).validTo))
 }
 
 function certificateIn (name: string, file: string): X509Certificate {
@@ -165,7 +166,7 @@ function certificateIn (name: string, file: string): X509Certificate {
   try {
     return new X509Certificate(text)
   } catch {
-    throw faultOf(name, file, 'has no certificate in PEM format')
+    throw fileError(name, file, 'has no certificate in PEM format')
   }
 }
 
@@ -174,12 +175,12 @@ function read (name: string, file: string): string {
     return readFileSync(file, 'utf8')
   } catch (error) {
     const { code } = error as { readonly code?: string }
-    // A secret that was given in the place of its file must not be printed.
+    // If a secret was passed in place of its file name, it must not be printed.
     const shown = /SU[A-Z2-7]{56}|eyJ[\w-]{20,}\./.test(file) ? 'a secret, not a path' : file
-    throw faultOf(name, shown, code === 'ENOENT' ? 'does not exist' : `cannot be read (${code})`)
+    throw fileError(name, shown, code === 'ENOENT' ? 'does not exist' : `cannot be read (${code})`)
   }
 }
 
-function faultOf (name: string, file: string, fault: string): ConfigError {
+function fileError (name: string, file: string, fault: string): ConfigError {
   return new ConfigError(`nats.${name} ${JSON.stringify(file)} ${fault}`)
 }

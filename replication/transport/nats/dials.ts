@@ -9,22 +9,24 @@ import { ConfigError, type ConnectionError } from '../../../engine/errors.js'
 import type { Timer } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
 import type { Dial, DialledServer, DialListener } from './client-patches.js'
-import { expiredOf, proofOf, type NatsProof, type SignerOf } from './credentials.js'
+import { expiredCredential, loginOf, type NatsLogin, type SignerOf } from './credentials.js'
 import { cannotConnect, isLoginRefusal, isServerFull, isTlsRefusal, loginRefused,
   type DialStage } from './nats-errors.js'
 import type { NatsOptions } from './nats-options.js'
 
-/** From the least to the most informative. Dialling again does not help after a refusal. */
-const RANKS = { unreachable: 0, unfinished: 1, full: 2, refused: 3 } as const
+/**
+ * Kinds of failure, from the least to the most informative. Retrying does not help after a refusal.
+ */
+const FAILURE_RANKS = { unreachable: 0, unfinished: 1, full: 2, refused: 3 } as const
 
 interface Failure {
   readonly rank: number
   readonly error: ConfigError | ConnectionError
 }
 
-export class Dials implements DialListener {
+export class Dialer implements DialListener {
   hostName: string | undefined
-  /** Receives each new reason for which a lost connection does not come back. */
+  /** Receives each new reason why a reconnect fails. */
   onFailure: (error: Error) => void = () => {}
   /** The total time for the first connection, and the longest that a later login may take. */
   readonly timeoutMs: number
@@ -32,7 +34,10 @@ export class Dials implements DialListener {
   #reasonToLeave: string | undefined
   /** By server, the last failure since the last login. */
   readonly #failures = new Map<string, Failure>()
-  /** By server, the last reported message: servers that refuse in turn are reported once each. */
+  /**
+   * The last reported message for each server, so that servers that alternate are reported once
+   * each.
+   */
   readonly #reported = new Map<string, string>()
   #unreadable: ConfigError | undefined
   #reached: string | undefined
@@ -53,13 +58,13 @@ export class Dials implements DialListener {
   }
 
   /**
-   * The login. It is empty if a file cannot be read, because the client would end the connection
-   * for good on an exception. The server refuses the empty login, and is dialled again.
+   * The login fields. They are empty if a file cannot be read, because an exception would make the
+   * client close the connection for good. The server refuses the empty login, and is dialled again.
    */
-  proof (nonce?: string): NatsProof {
+  proof (nonce?: string): NatsLogin {
     this.#unreadable = undefined
     try {
-      return proofOf(this.options, this.signerOf, nonce)
+      return loginOf(this.options, this.signerOf, nonce)
     } catch (error) {
       if (!(error instanceof ConfigError)) throw error
       this.#unreadable = error
@@ -67,7 +72,7 @@ export class Dials implements DialListener {
     }
   }
 
-  /** The server that has greeted last; before that, all that were given. */
+  /** The server that sent the last greeting. Before any greeting, all configured servers. */
   get present (): readonly string[] {
     return this.#reached === undefined ? this.servers : [this.#reached]
   }
@@ -78,7 +83,7 @@ export class Dials implements DialListener {
 
   /** Whether a server has refused the login or the TLS settings. */
   get isRefused (): boolean {
-    return [...this.#failures.values()].some(({ rank }) => rank === RANKS.refused)
+    return [...this.#failures.values()].some(({ rank }) => rank === FAILURE_RANKS.refused)
   }
 
   started (dial: Dial): void {
@@ -95,7 +100,7 @@ export class Dials implements DialListener {
     this.options.onSocket?.(this.#reached)
   }
 
-  /** The reason to report when the present connection ends, in place of the socket's. */
+  /** Sets the reason to report when the current connection ends, in place of the socket's error. */
   leaveBecause (reason: string): void {
     this.#reasonToLeave = reason
   }
@@ -119,18 +124,20 @@ export class Dials implements DialListener {
     else this.#record(name, this.#failureOf(name, stage, cause))
   }
 
-  /** The present server has refused the login, or has ended one that it had accepted. */
+  /**
+   * Records that the current server has refused the login, or has revoked one that it had accepted.
+   */
   refused (cause: unknown): void {
     const { present, options } = this
-    const rank = RANKS.refused
+    const rank = FAILURE_RANKS.refused
     if (this.#unreadable !== undefined) return this.#record('', { rank, error: this.#unreadable })
     const error = loginRefused(present, cause, options, this.#expired)
     this.#record(present.join(), { rank, error })
   }
 
   /**
-   * Every server has failed once more during the first connection. If one was slow to greet, the
-   * next round waits longer. Reconnects keep the limit that has worked.
+   * Call this each time all servers have failed during the first connection. If one was slow to
+   * send its greeting, the next round waits longer. Reconnects keep the limit that has worked.
    */
   nextRound (): void {
     if (this.#wasGreetingLate) this.#greetingMs = this.#doubled(this.#greetingMs)
@@ -144,8 +151,8 @@ export class Dials implements DialListener {
   }
 
   /**
-   * The most informative error for a first connection that is given up.
-   * @param cause the client's last error, which is all there is if no name could be resolved
+   * The most informative error for a first connection that has failed.
+   * @param cause the client's last error, which is the only information if no host name resolved
    */
   errorOf (cause: unknown): ConfigError | ConnectionError {
     const failures = [...this.#failures.values()]
@@ -155,7 +162,7 @@ export class Dials implements DialListener {
       failures.push(this.#failureOf(this.#nameOf(server), stage, late))
     }
     const [best] = failures.sort((a, b) => b.rank - a.rank)
-    return best !== undefined && best.rank > RANKS.unreachable
+    return best !== undefined && best.rank > FAILURE_RANKS.unreachable
       ? best.error
       : cannotConnect(this.servers, cause ?? late)
   }
@@ -174,13 +181,13 @@ export class Dials implements DialListener {
 
   #failureOf (name: string, stage: DialStage, cause: unknown): Failure {
     const error = cannotConnect([name], cause, stage, this.options.tls, this.#expired)
-    if (isTlsRefusal(cause)) return { rank: RANKS.refused, error }
-    if (isServerFull(cause)) return { rank: RANKS.full, error }
-    return { rank: stage === 'connect' ? RANKS.unreachable : RANKS.unfinished, error }
+    if (isTlsRefusal(cause)) return { rank: FAILURE_RANKS.refused, error }
+    if (isServerFull(cause)) return { rank: FAILURE_RANKS.full, error }
+    return { rank: stage === 'connect' ? FAILURE_RANKS.unreachable : FAILURE_RANKS.unfinished, error }
   }
 
   get #expired (): string | undefined {
-    return expiredOf(this.options, Date.now())
+    return expiredCredential(this.options, Date.now())
   }
 
   #nameOf ({ src, tlsName }: DialledServer): string {
@@ -188,17 +195,17 @@ export class Dials implements DialListener {
   }
 
   #record (server: string, failure: Failure): void {
-    // A host name may have new addresses without end.
+    // Bound the maps: a host name may keep resolving to new addresses.
     if (this.#failures.size >= this.options.limits.maxStatusItems) {
       this.#failures.clear()
       this.#reported.clear()
     }
-    // A reset can overtake the message of a full server.
-    const isStillFull = failure.rank === RANKS.unfinished &&
-      this.#failures.get(server)?.rank === RANKS.full
+    // A TCP reset can arrive before the error message of a full server.
+    const isStillFull = failure.rank === FAILURE_RANKS.unfinished &&
+      this.#failures.get(server)?.rank === FAILURE_RANKS.full
     if (!isStillFull) this.#failures.set(server, failure)
-    // A server that is down or silent needs no report: the lost connection says that.
-    if (failure.rank < RANKS.full || this.#reported.get(server) === failure.error.message) return
+    // A server that is down or silent needs no report, because the connection loss is reported.
+    if (failure.rank < FAILURE_RANKS.full || this.#reported.get(server) === failure.error.message) return
     this.#reported.set(server, failure.error.message)
     if (!this.#isStopped) this.onFailure(failure.error)
   }

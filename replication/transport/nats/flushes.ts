@@ -1,23 +1,22 @@
 /**
- * The flushes of one NATS connection, and the bytes handed over that no flush has confirmed yet.
+ * Bounds the send buffer. The NATS client buffers without a limit if the server does not read.
  *
- * The NATS client buffers without a bound: 500 MB queued up in front of a server that did not read.
- * A completed flush proves that everything handed over before it has arrived, so at most the bytes
- * since then still sit in a buffer. Every flush settles: with its answer, or with the loss of the
- * connection.
+ * A completed flush proves that everything published before it has arrived, so only the bytes
+ * published since then can still be buffered. Every flush settles, with its reply or with the loss
+ * of the connection.
  */
 import { asError } from '../../../engine/base/thrown.js'
 
 /**
- * A flush is due after this many bytes: often enough to notice a stuck server early, and too rarely
- * to cost anything.
+ * A flush is due after this many bytes: often enough to notice a stuck server early, and rarely
+ * enough to cost nothing.
  */
 const FLUSH_EVERY_BYTES = 1024 * 1024
 
-export class Flushes {
-  #handed = 0
-  #confirmed = 0
-  #marked = 0
+export class FlushTracker {
+  #publishedBytes = 0
+  #confirmedBytes = 0
+  #flushStartedAtBytes = 0
   readonly #pending = new Set<(error?: Error) => void>()
   readonly #maxBytes: number
   readonly #flushEveryBytes: number
@@ -33,27 +32,24 @@ export class Flushes {
   }
 
   get full (): boolean {
-    return this.#handed - this.#confirmed >= this.#maxBytes
+    return this.#publishedBytes - this.#confirmedBytes >= this.#maxBytes
   }
 
-  /**
-   * Counts bytes that were handed over, and flushes in the background when enough have come
-   * together.
-   */
+  /** Counts published bytes, and starts a background flush once enough have accumulated. */
   add (bytes: number): void {
-    this.#handed += bytes
-    // A flush fails only when the connection is lost, of which the listeners hear then.
-    if (this.#handed - this.#marked >= this.#flushEveryBytes) this.start().catch(() => undefined)
+    this.#publishedBytes += bytes
+    // A flush fails only if the connection is lost, which the connection listeners report.
+    if (this.#publishedBytes - this.#flushStartedAtBytes >= this.#flushEveryBytes) this.start().catch(() => undefined)
   }
 
   start (): Promise<void> {
-    const mark = this.#handed
-    this.#marked = mark
+    const mark = this.#publishedBytes
+    this.#flushStartedAtBytes = mark
     return new Promise((resolve, reject) => {
       const settle = (error?: Error): void => {
         if (!this.#pending.delete(settle)) return
         if (error !== undefined) return reject(error)
-        this.#confirmed = Math.max(this.#confirmed, mark)
+        this.#confirmedBytes = Math.max(this.#confirmedBytes, mark)
         resolve()
       }
       this.#pending.add(settle)
@@ -64,10 +60,10 @@ export class Flushes {
     })
   }
 
-  /** The connection was lost, and its buffers with it. */
+  /** Call this when the connection is lost. Its buffers are lost with it. */
   lost (error: Error): void {
-    this.#marked = this.#handed
-    this.#confirmed = this.#handed
+    this.#flushStartedAtBytes = this.#publishedBytes
+    this.#confirmedBytes = this.#publishedBytes
     for (const settle of [...this.#pending]) settle(error)
   }
 }

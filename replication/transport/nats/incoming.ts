@@ -1,11 +1,11 @@
-/** A message of the NATS client as the Transport hands it on. */
+/** Converts a message of the NATS client to an IncomingMessage. */
 import type { IncomingMessage } from '../transport.js'
 
-/** The subjects before a message that came alone. */
+/** Allowance for the protocol line in a buffer that holds just one message. */
 const SPARE_BYTES = 256
 
-/** As much of the client's message as is read here. */
-interface Delivered {
+/** The fields of the client's message that are read here. */
+interface ClientMessage {
   readonly subject: string
   readonly reply?: string
   readonly data: Uint8Array
@@ -16,11 +16,12 @@ interface Delivered {
   }
 }
 
-export function incoming ({ subject, reply, data, headers: head }: Delivered): IncomingMessage {
+export function toIncomingMessage ({ subject, reply, data, headers: head }: ClientMessage): IncomingMessage {
   if (data.length === 0 && head?.code === 503) {
     return { subject, bytes: new Uint8Array(0), noResponders: true }
   }
-  // The client uses no buffer twice. But a view that is kept would keep all that came with it.
+  // The client never reuses a buffer, so a view is safe. But a retained view would pin the whole
+  // buffer, so a small part of a large buffer is copied.
   const { buffer, byteOffset, length } = data
   const bytes = buffer.byteLength <= length * 2 + SPARE_BYTES
     ? new Uint8Array(buffer, byteOffset, length)

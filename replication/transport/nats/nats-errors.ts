@@ -1,4 +1,6 @@
-/** The errors of a NATS connection, in words: where it failed, why, and what to do about it. */
+/**
+ * Error messages for a NATS connection. Each says where it failed, why, and what to do about it.
+ */
 import { shortened } from '../../../engine/checks/plain.js'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { ConnectionError } from '../../../engine/errors.js'
@@ -7,7 +9,7 @@ import { LOGIN_SECRETS, type NatsCredentials, type NatsTls } from './credentials
 /** How far a dial has come. With `handshakeFirst`, the TLS handshake precedes the greeting. */
 export type DialStage = 'connect' | 'greeting' | 'handshake' | 'login' | 'connected'
 
-/** @param expired in words, a credential whose time is over */
+/** @param expired the description of a credential that has expired */
 export function loginRefused (
   servers: readonly string[],
   cause: unknown,
@@ -32,9 +34,9 @@ export function cannotConnect (
   tls?: NatsTls,
   expired?: string
 ): ConnectionError {
-  // OpenSSL puts its own source file around the reason.
-  const said = messageOf(cause).replace(/^.*SSL routines:[^:]*:([^:]+):.*$/s, '$1')
-  const reason = isOfOwnCertificate(said) ? HUNG_UP : said
+  // OpenSSL wraps the reason in a location in its own source code.
+  const detail = messageOf(cause).replace(/^.*SSL routines:[^:]*:([^:]+):.*$/s, '$1')
+  const reason = isClientCertificateError(detail) ? HUNG_UP : detail
   const advice = isTlsRefusal(cause)
     ? adviceOnTls(reason, tls, expired)
     : isServerFull(cause)
@@ -51,7 +53,7 @@ export const HUNG_UP = 'it closed the connection after it saw the client certifi
 
 export const SOCKET_CLOSED = 'the socket was closed'
 
-/** Not 'Authentication Timeout', which says that the login was slow and may succeed next time. */
+/** 'Authentication Timeout' is no refusal: the login was slow, and may succeed next time. */
 export function isLoginRefusal (cause: unknown): boolean {
   return /authorization violation|authentication (?:expired|revoked)/i.test(messageOf(cause))
 }
@@ -69,13 +71,13 @@ export function subscriptionLimitReason (error: Error): string {
   return `${error.message}; raise max_subscriptions of the server, the account or the user`
 }
 
-function isOfOwnCertificate (cause: unknown): boolean {
+function isClientCertificateError (cause: unknown): boolean {
   return messageOf(cause) === HUNG_UP || /alert .*(?:certificate|unknown ca)/.test(messageOf(cause))
 }
 
 /**
- * The client has no codes for these. Cleartext in place of a handshake is not among them, because
- * a full server answers so.
+ * The client has no error codes for TLS failures, so this matches the message. Cleartext in place
+ * of a handshake does not count, because that is how a full server answers.
  */
 export function isTlsRefusal (cause: unknown): boolean {
   const message = messageOf(cause)
@@ -105,7 +107,7 @@ function adviceAt (stage: DialStage, isTlsFirst: boolean): string {
 }
 
 function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string): string {
-  if (isOfOwnCertificate(reason)) {
+  if (isClientCertificateError(reason)) {
     return tls?.certFile === undefined
       ? 'it requires a client certificate, so set nats.tls.certFile and nats.tls.keyFile'
       : expired ?? 'it does not trust the certificate authority of nats.tls.certFile'
@@ -140,7 +142,7 @@ export function notConfirmed (name: string, cause?: unknown): ConnectionError {
   )
 }
 
-/** An error that the server reports on its own. */
+/** Wraps an error that the server has sent unprompted. */
 export function reportedBy (error: Error): ConnectionError {
   return new ConnectionError(`NATS reported an error: ${error.message}`, error)
 }

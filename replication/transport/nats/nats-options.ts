@@ -6,7 +6,7 @@
  * six minutes.
  */
 import { assertBounds } from '../../../engine/checks/bounds.js'
-import { assertCalls } from '../../../engine/checks/has-calls.js'
+import { assertMethods } from '../../../engine/checks/has-calls.js'
 import { describe, shortened } from '../../../engine/checks/plain.js'
 import { ConfigError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -70,14 +70,14 @@ export interface NatsOptions extends NatsCredentials {
   readonly onSocket?: (server: string, reason?: string) => void
 }
 
-const KEPT = ['maxPartBytes', 'minMessageBytes', 'maxUnflushedBytes', 'maxSubjectBytes']
+const REQUIRED_LIMITS = ['maxPartBytes', 'minMessageBytes', 'maxUnflushedBytes', 'maxSubjectBytes']
 
 /** @throws ConfigError, TypeError naming the option and what it should be */
 export function checkNatsOptions (
   options: NatsOptions
 ): { readonly servers: readonly string[], readonly inboxPrefix: string } {
-  assertCalls('connectNats', options, ['timers.after', 'random.uint32'])
-  assertBounds(options.limits, KEPT)
+  assertMethods('connectNats', options, ['timers.after', 'random.uint32'])
+  assertBounds(options.limits, REQUIRED_LIMITS)
   if (typeof options.name !== 'string') {
     throw new TypeError(`name of connectNats must be a string, got ${describe(options.name)}`)
   }
@@ -95,7 +95,7 @@ export function checkNatsOptions (
   return { servers: serverList(options.servers), inboxPrefix }
 }
 
-/** The longest delay that a timer of Node takes. */
+/** The longest delay that a Node.js timer accepts. */
 const NEVER_MS = 2 ** 31 - 1
 
 /** The pause before a server is dialled again. */
@@ -109,15 +109,15 @@ function fractionOf (random: Random): number {
 
 /**
  * The options for the NATS client.
- * @param dial `authenticator` is called when a server has greeted; if it throws, the connection
- *   ends for good. `listener` is read by client-patches.ts, and limits the time of each dial
+ * @param dial `authenticator` is called after a server's greeting. If it throws, the connection
+ *   ends for good. `listener` is read by `patchClient`, and limits the time of each dial
  */
 export function clientOptions (
   options: NatsOptions,
   servers: readonly string[],
   dial: { readonly authenticator: NatsAuthenticator, readonly listener: DialListener }
 ) {
-  // The client takes any scheme, and would connect in the clear.
+  // The client ignores the URL scheme, and would connect in the clear.
   const tls = options.tls ?? (servers.some(server => /^tls:/i.test(server)) ? {} : undefined)
   return {
     name: options.name,
@@ -136,8 +136,8 @@ export function clientOptions (
   }
 }
 
-/** The largest message that the server takes, and whether everything can travel in such ones. */
-export function messageRoom (
+/** The largest message that the server accepts, and whether that is large enough for Millpond. */
+export function messageCapacity (
   { info }: { readonly info?: { readonly max_payload: number } },
   { limits: { maxPartBytes, minMessageBytes } }: NatsOptions
 ): { readonly maxBytes: number, readonly isEnough: boolean } {
@@ -145,23 +145,26 @@ export function messageRoom (
   return { maxBytes, isEnough: maxBytes >= minMessageBytes }
 }
 
-const EXAMPLE = 'nats://127.0.0.1:4222'
+const EXAMPLE_URL = 'nats://127.0.0.1:4222'
 
-/** A password may have any character, so all up to the last @ goes. */
+/**
+ * Masks the login in a URL. A password may contain any character, so all up to the last @ is
+ * masked.
+ */
 export function withoutLogin (servers: string): string {
   return servers.replace(/^(\w+:\/\/)?.*@/s, '$1***@').replace(/\?.*/s, '?***')
 }
 
-/** The servers asked for. An error quotes a refused server without the secrets it may hold. */
+/** Checks the configured server URLs. An error quotes an invalid URL without its secrets. */
 export function serverList (servers: unknown): string[] {
   const list = [servers].flat().map(server => {
     if (typeof server === 'string') return server.trim()
     throw new ConfigError(
-      `a NATS server must be a URL, such as ${EXAMPLE}, got ${describe(server)}`
+      `a NATS server must be a URL, such as ${EXAMPLE_URL}, got ${describe(server)}`
     )
   }).filter(server => server !== '')
   if (list.length === 0) {
-    throw new ConfigError(`no NATS server is set. Pass at least one, such as ${EXAMPLE}`)
+    throw new ConfigError(`no NATS server is set. Pass at least one, such as ${EXAMPLE_URL}`)
   }
   for (const server of list) {
     if (/[@?]/.test(server)) {
@@ -170,13 +173,13 @@ export function serverList (servers: unknown): string[] {
           `(${shortened(withoutLogin(server), 200)}); pass them as user and pass, or token`
       )
     }
-    // The client takes any scheme, and would send the login to wss:// in the clear.
+    // The client ignores the URL scheme, and would send the login to wss:// in the clear.
     const url = server.includes('://') ? server : `nats://${server}`
     if (!/^(?:nats|tls):/i.test(url) || !URL.canParse(url)) {
       throw new ConfigError(
         `not a NATS server URL: ${
           shortened(server, 200)
-        }; it should look like ${EXAMPLE}, or tls://`
+        }; it should look like ${EXAMPLE_URL}, or tls://`
       )
     }
   }

@@ -28,24 +28,30 @@ import { isLoginRefusal, isServerFull, isSubscriptionLimit, messagesTooSmall, no
   reportedBy, subscriptionLimitReason } from './nats-errors.js'
 import { patchClient, protocolOf } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
-import { Dials } from './dials.js'
-import { Flushes } from './flushes.js'
-import { incoming } from './incoming.js'
-import { checkNatsOptions, clientOptions, messageRoom, redialDelayMs, serverList,
+import { Dialer } from './dials.js'
+import { FlushTracker } from './flushes.js'
+import { toIncomingMessage } from './incoming.js'
+import { checkNatsOptions, clientOptions, messageCapacity, redialDelayMs, serverList,
   type NatsOptions } from './nats-options.js'
-import { RefusedSubscriptions, type Refused } from './refused-subscriptions.js'
+import { RefusedSubscriptions, type RefusedSubscription } from './refused-subscriptions.js'
 import { pause } from '../../../engine/base/pause.js'
 import { settledWithin } from '../../../engine/base/settled-within.js'
 import { assertMessage } from '../message-checks.js'
 import { assertPattern } from '../subjects-match.js'
 import type { IncomingMessage, Subscription, Transport } from '../transport.js'
 
-/** They tell connections of one name apart. Each request and each answer carries the inbox. */
+/**
+ * Random bytes that distinguish connections with the same name. They are few, because every request
+ * and reply carries the inbox.
+ */
 const INBOX_BYTES = 6
 
 /** The command and the separators around subject, reply subject and size. */
 const COMMAND_BYTES = 32
-/** Worth a system call: the receiver can begin while the next message is made. */
+/**
+ * A message of this size is worth its own system call: the receiver can start on it while the next
+ * one is built.
+ */
 const LARGE_BYTES = 16_384
 /** Room for a `traceparent`: the server counts headers against its `max_payload`. */
 const TRACE_HEADER_BYTES = 128
@@ -59,21 +65,21 @@ const TRACE_HEADER_BYTES = 128
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
   assertCredentials(options, nkeyAuthenticator)
-  const dials = new Dials(options, servers, nkeyAuthenticator)
-  const connection = await firstConnection(options, dials)
-  const { maxBytes, isEnough } = messageRoom(connection, options)
-  if (isEnough) return new NatsTransport(connection, options, inboxPrefix, dials)
-  dials.stop()
+  const dialer = new Dialer(options, servers, nkeyAuthenticator)
+  const connection = await firstConnection(options, dialer)
+  const { maxBytes, isEnough } = messageCapacity(connection, options)
+  if (isEnough) return new NatsTransport(connection, options, inboxPrefix, dialer)
+  dialer.stop()
   await connection.close()
-  throw messagesTooSmall(dials.present, maxBytes, options.limits.minMessageBytes)
+  throw messagesTooSmall(dialer.present, maxBytes, options.limits.minMessageBytes)
 }
 
-/** Dials the servers in rounds, until one accepts or refuses the login, or the time is over. */
-async function firstConnection (options: NatsOptions, dials: Dials): Promise<NatsConnection> {
+/** Dials the servers in rounds, until one accepts or refuses the login, or the timeout expires. */
+async function firstConnection (options: NatsOptions, dialer: Dialer): Promise<NatsConnection> {
   const { signal, onWaiting } = options
   const assertNotAborted = (): void => {
     if (signal?.aborted !== true) return
-    dials.stop()
+    dialer.stop()
     throw abortedBy(signal, 'no')
   }
   assertNotAborted()
@@ -82,12 +88,12 @@ async function firstConnection (options: NatsOptions, dials: Dials): Promise<Nat
   const timeout = new Promise<undefined>(resolve => {
     const end = (): void => resolve(undefined)
     stopListening = signal && onAbort(signal, end)
-    if (onWaiting === undefined) deadline = options.timers.after(dials.timeoutMs, end)
+    if (onWaiting === undefined) deadline = options.timers.after(dialer.timeoutMs, end)
   })
   let cause: unknown
   try {
     do {
-      const round = dialEach(options, dials)
+      const round = dialEach(options, dialer)
       try {
         const connection = await Promise.race([round, timeout])
         if (connection !== undefined) return connection
@@ -96,14 +102,14 @@ async function firstConnection (options: NatsOptions, dials: Dials): Promise<Nat
       } catch (error) {
         cause = error
       }
-      if (!dials.isRefused) onWaiting?.(dials.errorOf(cause))
-      dials.nextRound()
+      if (!dialer.isRefused) onWaiting?.(dialer.errorOf(cause))
+      dialer.nextRound()
     } while (
-      !dials.isRefused && !await settledWithin(timeout, options.timers, redialDelayMs(options))
+      !dialer.isRefused && !await settledWithin(timeout, options.timers, redialDelayMs(options))
     )
     assertNotAborted()
-    const error = dials.errorOf(cause)
-    dials.stop()
+    const error = dialer.errorOf(cause)
+    dialer.stop()
     throw error
   } finally {
     deadline?.cancel()
@@ -112,37 +118,40 @@ async function firstConnection (options: NatsOptions, dials: Dials): Promise<Nat
 }
 
 /** Dials each server once, until one accepts the login. */
-async function dialEach (options: NatsOptions, dials: Dials): Promise<NatsConnection> {
+async function dialEach (options: NatsOptions, dialer: Dialer): Promise<NatsConnection> {
   patchClient(ProtocolHandler)
-  const connection = await connect(clientOptions(options, dials.servers, {
-    authenticator: nonce => dials.proof(nonce),
-    listener: dials
+  const connection = await connect(clientOptions(options, dialer.servers, {
+    authenticator: nonce => dialer.proof(nonce),
+    listener: dialer
   }) as ConnectionOptions)
   // The client has dropped the servers that failed, and would not try them for a reconnect.
   const pool = protocolOf(connection).servers
-  for (const url of dials.servers) {
+  for (const url of dialer.servers) {
     if (pool.getServers().some(({ src }) => src === url)) continue
     pool.addServer(url)
-    // It would expect the host name of the present server in the certificate of this one.
+    // The client would expect the current server's host name in the certificate of this one.
     for (const server of pool.getServers()) if (server.src === url) server.tlsName = ''
   }
   return connection
 }
 
-/** Reads the files of a login, and dials nothing. @throws ConfigError naming the setting */
+/**
+ * Checks the server URLs and the login files without dialling. @throws ConfigError naming the
+ * setting
+ */
 export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'servers'>): void {
   if (nats === undefined) return
   serverList(nats.servers)
   assertCredentials(nats, nkeyAuthenticator)
 }
 
-/** A subscription of the port, which outlasts those of the client. */
-interface OpenPattern extends Refused {
+/** A subscription of the Transport. It outlives the client's subscriptions across reconnects. */
+interface OpenSubscription extends RefusedSubscription {
   /** Ends the client's subscription. `reopen` makes a new one. */
   readonly suspend: () => void
 }
 
-/** Errors of a server that are reported within intervals.tallyMs. */
+/** The most server errors that are reported within intervals.tallyMs. */
 const REPORTS_PER_TALLY = 8
 
 class NatsTransport implements Transport {
@@ -150,23 +159,23 @@ class NatsTransport implements Transport {
   #up = true
   #dropped = 0
   #leaving: Promise<void> | undefined
-  /** The search for another server, while the present one is in lame duck mode. */
-  #search: Dials | undefined
+  /** The search for another server, while the current one is in lame duck mode. */
+  #search: Dialer | undefined
   readonly #nc: NatsConnection
-  readonly #dials: Dials
+  readonly #dialer: Dialer
   readonly #options: NatsOptions
-  readonly #flushes: Flushes
+  readonly #flushes: FlushTracker
   #reported = 0
   readonly #listeners = new ConnectionListeners(error => this.#report(error))
-  readonly #subscriptions = new Set<OpenPattern>()
+  readonly #subscriptions = new Set<OpenSubscription>()
   readonly #refused: RefusedSubscriptions
 
-  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, dials: Dials) {
+  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, dialer: Dialer) {
     this.#nc = nc
-    this.#dials = dials
-    dials.onFailure = error => this.#report(error)
+    this.#dialer = dialer
+    dialer.onFailure = error => this.#report(error)
     this.#options = options
-    this.#flushes = new Flushes(
+    this.#flushes = new FlushTracker(
       options.maxUnflushedBytes ?? options.limits.maxUnflushedBytes,
       () =>
         nc.flush().catch((cause: unknown) => {
@@ -176,16 +185,16 @@ class NatsTransport implements Transport {
     this.#refused = new RefusedSubscriptions({
       timers: options.timers,
       flush: () => this.flush(),
-      onAllowed: pattern => this.#tell(() => options.onAllowed?.(pattern))
+      onAllowed: pattern => this.#callSafely(() => options.onAllowed?.(pattern))
     })
     this.inbox = `${inboxPrefix}.${randomBytes(INBOX_BYTES).toString('base64url')}`
     this.#watch().catch((error: unknown) => this.#report(error))
     nc.closed().then(error => this.#ended(error)).catch((error: unknown) => this.#report(error))
   }
 
-  /** A server may change it while the connection lasts, and says so when it next has news. */
+  /** A server may change this during a connection, and announces it with its next INFO. */
   get maxMessageBytes (): number {
-    return messageRoom(this.#nc, this.#options).maxBytes
+    return messageCapacity(this.#nc, this.#options).maxBytes
   }
   get connected (): boolean {
     return this.#up && this.#leaving === undefined
@@ -238,9 +247,9 @@ class NatsTransport implements Transport {
       if (inner !== undefined || !this.#up || this.#nc.isClosed()) return
       const opened = inner = this.#nc.subscribe(pattern, {
         callback: (error, message) => {
-          if (error === null) return deliver(incoming(message))
+          if (error === null) return deliver(toIncomingMessage(message))
           inner = undefined
-          this.#refused.add(entry) // The reason is reported when it comes as a status.
+          this.#refused.add(entry) // The reason is reported when it arrives as a status.
         }
       })
       this.#checkLimit(reason => {
@@ -248,7 +257,7 @@ class NatsTransport implements Transport {
         suspend()
         const error = new PermissionError('subscribe', pattern, 'no', reason)
         this.#refused.add(entry, error.message)
-        if (this.#refused.noteRefusal(pattern)) this.#reportFew(error)
+        if (this.#refused.noteRefusal(pattern)) this.#reportLimited(error)
       })
     }
     const entry = { pattern, reopen, suspend }
@@ -257,7 +266,7 @@ class NatsTransport implements Transport {
     return { close: () => this.#unsubscribe(entry) }
   }
 
-  #unsubscribe (entry: OpenPattern): void {
+  #unsubscribe (entry: OpenSubscription): void {
     this.#refused.delete(entry)
     this.#subscriptions.delete(entry)
     entry.suspend()
@@ -297,7 +306,7 @@ class NatsTransport implements Transport {
   }
 
   async #leave (): Promise<void> {
-    this.#dials.stop()
+    this.#dialer.stop()
     this.#endSearch()
     this.#refused.close()
     for (const entry of this.#subscriptions) this.#unsubscribe(entry)
@@ -313,33 +322,36 @@ class NatsTransport implements Transport {
       if (status.type === 'disconnect') this.#setUp(false)
       else if (status.type === 'reconnect') this.#setUp(true)
       else if (status.type === 'ldm') {
-        this.#moveAway().catch((error: unknown) => this.#report(error))
+        this.#switchServer().catch((error: unknown) => this.#report(error))
       } else if (status.type === 'error') this.#reportedByServer(status.error)
-      else if (status.type === 'staleConnection') this.#breakOff()
+      else if (status.type === 'staleConnection') this.#closeStale()
     }
   }
 
   /**
-   * The server answers no pings. The client would first wait until all that is written has left,
-   * which never happens where the send buffer is full: it is told that the connection is broken.
+   * Closes a connection whose server answers no pings. The client would first wait for its writes
+   * to drain, which never happens if the send buffer is full. So its transport is closed with an
+   * error.
    */
-  #breakOff (): void {
+  #closeStale (): void {
     protocolOf(this.#nc).transport.close(new Error('stale connection')).catch(() => {})
   }
 
   #reportedByServer (error: Error): void {
-    if (isLoginRefusal(error)) return this.#dials.refused(error)
+    if (isLoginRefusal(error)) return this.#dialer.refused(error)
     // These are reported with the server or the subject that they concern.
     if (isSubscriptionLimit(error) || (!this.#up && isServerFull(error))) return
     const denied = error instanceof PermissionViolationError
       ? new PermissionError(error.operation === 'publish' ? 'publish' : 'subscribe', error.subject)
       : undefined
     if (denied?.operation === 'subscribe' && !this.#refused.noteRefusal(denied.subject)) return
-    this.#reportFew(denied ?? reportedBy(error))
+    this.#reportLimited(denied ?? reportedBy(error))
   }
 
-  /** A server refuses each message by itself: a few a second say enough. */
-  #reportFew (error: Error): void {
+  /**
+   * Reports errors at a limited rate, because a server sends one for each message that it refuses.
+   */
+  #reportLimited (error: Error): void {
     if (this.#reported++ === 0) {
       this.#options.timers.after(intervals.tallyMs, () => {
         this.#reported = 0
@@ -352,7 +364,7 @@ class NatsTransport implements Transport {
     if (up === this.#up) return
     this.#up = up
     if (up) {
-      this.#checkRoom()
+      this.#checkCapacity()
       for (const { reopen } of this.#subscriptions) reopen()
       this.#refused.retry()
     } else {
@@ -365,13 +377,14 @@ class NatsTransport implements Transport {
   }
 
   /**
-   * A server in lame duck mode closes its connections one by one. It is left as soon as there is
-   * another one, and not before: it still works, and accepts no new connection.
+   * Moves to another server. A server in lame duck mode closes its connections one by one. This
+   * leaves it only once another server is available, because it still works but accepts no new
+   * connection.
    */
-  async #moveAway (): Promise<void> {
+  async #switchServer (): Promise<void> {
     if (this.#search !== undefined || !this.connected) return
     const { onSocket: _, ...options } = this.#options
-    const search = this.#search = new Dials(options, this.#dials.servers, nkeyAuthenticator)
+    const search = this.#search = new Dialer(options, this.#dialer.servers, nkeyAuthenticator)
     while (!await this.#hasOtherServer(search)) {
       await pause(options.timers, redialDelayMs(options))
       if (search.isStopped) return
@@ -379,7 +392,7 @@ class NatsTransport implements Transport {
     if (search.isStopped) return
     await settledWithin(this.#flushes.start(), options.timers, intervals.natsCloseTimeoutMs)
     if (search.isStopped) return
-    this.#dials.leaveBecause('the server is in lame duck mode')
+    this.#dialer.leaveBecause('the server is in lame duck mode')
     await this.#nc.reconnect()
   }
 
@@ -387,7 +400,7 @@ class NatsTransport implements Transport {
    * In lame duck mode a server advertises only the others. With `no_advertise`, only a trial
    * connection shows whether a given address, such as a load balancer's, leads to another one.
    */
-  async #hasOtherServer (search: Dials): Promise<boolean> {
+  async #hasOtherServer (search: Dialer): Promise<boolean> {
     const { connect_urls: advertised = [], server_id: present } = this.#nc.info ?? {}
     if (advertised.length > 0) return true
     const trial = await dialEach(this.#options, search).catch(() => undefined)
@@ -413,26 +426,26 @@ class NatsTransport implements Transport {
     this.#setUp(false)
   }
 
-  /** The server is another one, or has another configuration. */
-  #checkRoom (): void {
+  /** Checks `max_payload` after a reconnect: the server or its configuration may have changed. */
+  #checkCapacity (): void {
     const { minMessageBytes } = this.#options.limits
-    const { maxBytes, isEnough } = messageRoom(this.#nc, this.#options)
-    if (!isEnough) this.#report(messagesTooSmall(this.#dials.present, maxBytes, minMessageBytes))
+    const { maxBytes, isEnough } = messageCapacity(this.#nc, this.#options)
+    if (!isEnough) this.#report(messagesTooSmall(this.#dialer.present, maxBytes, minMessageBytes))
   }
 
   #report (error: unknown): void {
-    this.#tell(() => {
+    this.#callSafely(() => {
       if (this.#options.onProblem !== undefined) this.#options.onProblem(error)
       else process.emitWarning(error instanceof Error ? error : String(error))
     })
   }
 
-  #tell (listener: () => void): void {
+  #callSafely (listener: () => void): void {
     try {
       listener()
     } catch {
-      // A problem can only be reported, and a mistake in the report must not take the connection
-      // down.
+      // An exception in the error handler must not take the connection down, and there is nowhere
+      // left to report it.
     }
   }
 

@@ -1,17 +1,17 @@
 /**
- * A node joins machines that are all busy, so that its fetch takes many turns. Records are deleted
- * meanwhile, and counted anew at once: a node that lacks the delete counts in an epoch that has
- * ended (SPEC E18, R20). Some of these seeds are calm instead: nodes join, and nothing else
- * happens.
+ * A node joins while all machines are busy, so that its fetch takes many time slices. Meanwhile
+ * records are deleted and at once incremented again. A node that lacks the delete would count in an
+ * epoch that has ended (SPEC E18, R20). Some of these seeds are calm instead: nodes join, and
+ * nothing else happens.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'
 import type { Mix } from './mix.js'
 
-const NEWCOMERS = ['b1', 'b2']
+const BUSY_JOINERS = ['b1', 'b2']
 const JOINS_EVERY_MS = 2000
-/** More than there is time for: new records all the time. */
-const MANY = 10_000
+/** More keys than a run has time for, so that new records are created throughout. */
+const MANY_KEYS = 10_000
 
 export function busyJoins (
   random: SimRandom,
@@ -21,7 +21,7 @@ export function busyJoins (
   if (!random.chance(0.15)) return {}
   const cache = random.pick(Object.keys(caches))
   const lookMs = random.pick([1, 3, 10])
-  const busy = [...nodes, ...NEWCOMERS].map((machine): Fault => ({
+  const busy = [...nodes, ...BUSY_JOINERS].map((machine): Fault => ({
     kind: 'busy',
     atMs: 1000,
     forMs: safetyMs - 1000,
@@ -31,14 +31,14 @@ export function busyJoins (
   const joins: Fault[] = []
   for (let atMs = random.between(2000, 3000); atMs < safetyMs - JOINS_EVERY_MS;) {
     const forMs = random.between(1000, JOINS_EVERY_MS)
-    joins.push({ kind: 'join', atMs, forMs, machine: random.pick(NEWCOMERS) })
+    joins.push({ kind: 'join', atMs, forMs, machine: random.pick(BUSY_JOINERS) })
     atMs += JOINS_EVERY_MS
   }
   return {
-    spares: NEWCOMERS,
+    spares: BUSY_JOINERS,
     faults: [...busy, ...joins],
     isCalm: random.chance(0.4),
-    writes: [MANY, MANY, MANY, 1, 1].map(keys => ({
+    writes: [MANY_KEYS, MANY_KEYS, MANY_KEYS, 1, 1].map(keys => ({
       kind: 'ended',
       cluster: name,
       cache,

@@ -1,6 +1,6 @@
 /**
- * The power goes at the worst of moments: right after a writer was told that its write is on disk.
- * No later write hides the loss.
+ * The power fails at the worst moment: right after a write was acknowledged as durable. No later
+ * write hides the loss.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'

@@ -1,4 +1,3 @@
-/** The part that a mix adds to a seed: workloads, faults, and machines that take part in them. */
 import type { ConsumerPlan } from '../../workloads/consumer.js'
 import type { WritesPlan } from '../../workloads/writes.js'
 import type { Fault } from '../plan.js'
@@ -11,6 +10,6 @@ export interface Mix {
   readonly spares: readonly string[]
   /** Nodes whose data is in memory only. */
   readonly inMemory: readonly string[]
-  /** Whether the seed has only faults that let each message arrive: more is asked of it then. */
+  /** Whether the seed has only faults that let every message arrive. Stricter checks apply then. */
   readonly isCalm: boolean
 }

@@ -1,7 +1,7 @@
 /**
- * All nodes are killed at once, and one of them is back seconds before the others. It may never
- * have had some of the placement groups that it owns meanwhile: whoever asks for a record of these
- * must not be told that there is none (SPEC R22).
+ * All nodes are killed at once, and one restarts seconds before the others. Meanwhile it may own
+ * placement groups that it never had. A read of one of their records must not return "not found"
+ * (SPEC R22).
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'

@@ -1,7 +1,7 @@
 /**
- * Hosts write records that are dated ahead, one after the other (workloads/relay.ts): all their
- * clocks follow one date, and would give the next write the same one. Nothing else happens, or
- * acknowledged writes would be lost for reasons that are stated.
+ * Hosts take turns writing records that have a timestamp in the future (workloads/relay.ts). All
+ * their clocks follow that timestamp, and would give the next write the same one. The seed is calm,
+ * because other faults could lose acknowledged writes for documented reasons.
  */
 import type { ClusterPlan } from '../plan.js'
 import type { SimRandom } from '../../random.js'

@@ -1,7 +1,7 @@
 /**
- * A node stands still, or is cut off and goes on by itself, while a supervisor starts another
- * process under its name on a machine of its own, whose clock may be wrong. Then the first one is
- * back: it has to hand over what it has and end (SPEC R17).
+ * A node is paused, or is cut off and continues alone. Meanwhile a supervisor starts another
+ * process under its name on a new machine, whose clock may be wrong. When the first process is
+ * back, it must hand over its data and exit (SPEC R17).
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'
@@ -30,7 +30,7 @@ export function replaced (
       write('ended', random.pick([...nodes, ...clients])),
       write('kept', random.pick([...nodes, ...clients]))
     ],
-    // Of a machine that does not run, or was replaced already, nothing comes.
+    // The fault does nothing if the machine is not running or was replaced already.
     faults: [machine, machine, random.pick(nodes)].map((replacedNode): Fault => ({
       kind: 'replace',
       atMs: random.between(2500, safetyMs * 0.85),

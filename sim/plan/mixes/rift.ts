@@ -1,7 +1,7 @@
 /**
- * Nodes that do not see each other while all of them take writes to the same records, and a
- * consumer group that goes from one node to the other and commits everything. So cursors go
- * different ways, and the records they cover never change again.
+ * Both sides of a partition take writes to the same records, while a consumer group moves between
+ * the nodes and commits everything. So its cursors diverge, and the records that they cover never
+ * change again.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'

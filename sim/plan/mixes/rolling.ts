@@ -1,7 +1,7 @@
 /**
- * Nodes that keep their data in memory only, and rolling restarts: each node is closed in order,
- * and the next one only when its successor is ready (SPEC R23, R24). Writes of all levels go on,
- * and nothing is lost, though no store outlives its process.
+ * Rolling restarts of nodes that keep their data in memory only. Each node is closed gracefully,
+ * and the next one only when the restarted node is ready (SPEC R23, R24). Writes with all concerns
+ * continue, and none is lost, although no store outlives its process.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'
@@ -41,10 +41,10 @@ export function rolling (
 }
 
 /**
- * Without the faults that end processes in memory at once: hardly a write would be certain to
- * survive. At most one node in memory crashes, once.
+ * Removes the faults that kill in-memory nodes abruptly, because hardly any write would be
+ * guaranteed otherwise. At most one in-memory node crashes, once.
  */
-export function spared (faults: readonly Fault[], inMemory: readonly string[]): readonly Fault[] {
+export function withoutMemoryLoss (faults: readonly Fault[], inMemory: readonly string[]): readonly Fault[] {
   if (inMemory.length === 0) return faults
   const crash = faults.find(({ kind }) => kind === 'crash')
   return faults.filter(fault =>

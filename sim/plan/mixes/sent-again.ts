@@ -1,9 +1,9 @@
 /**
- * Holders that stand still for longer than an attempt at a write may take, and not for so long that
- * they are missed. Adds to sets are sent again to another holder meanwhile, and taken back there;
- * then the first holder goes on, with the adds that were sent to it (SPEC E9). A holder that is cut
- * off for longer than a removal is remembered is not covered (docs/failures.md): so this is for
- * worlds in which removals are remembered to the end.
+ * Replicas pause for longer than a write attempt may take, but not long enough to count as gone.
+ * Meanwhile adds to sets are retried on another replica, and removed there. Then the first replica
+ * resumes, and processes the adds that were sent to it (SPEC E9). Nothing is promised for a replica
+ * that is cut off for longer than a removal is remembered (docs/failures.md), so this mix is only
+ * for worlds that remember removals to the end.
  */
 import type { ClusterPlan, Fault, Plan } from '../plan.js'
 import type { SimRandom } from '../../random.js'
@@ -11,7 +11,7 @@ import type { Mix } from './mix.js'
 
 const PAUSES = 6
 
-export function sentAgain (
+export function retriedAdds (
   random: SimRandom,
   { name, nodes, clients, caches }: ClusterPlan,
   safetyMs: number,

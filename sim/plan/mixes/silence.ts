@@ -1,14 +1,14 @@
 /**
- * No node is heard for a while, and none is gone: nodes are cut off from all others, all lose the
- * network at once, or stand still while another node joins. Meanwhile operations go on, on records
- * of a later epoch than the first, and records that stay are asked for.
+ * Nodes are silent for a while without being gone: they are cut off from all others, all lose the
+ * network at once, or they pause while another node joins. Meanwhile operations continue on records
+ * that were deleted once, and permanent records are read.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'
 import type { Mix } from './mix.js'
 
-/** Joins while others say nothing; the spares of a seed join at any time. */
-const NEWCOMER = 'j1'
+/** Joins while other nodes are silent. The ordinary spares of a seed join at any time. */
+const SILENCE_JOINER = 'j1'
 
 export function silence (
   random: SimRandom,
@@ -29,7 +29,7 @@ export function silence (
     }))
   return {
     writes: [...loops('ended'), ...loops('kept')],
-    spares: [NEWCOMER],
+    spares: [SILENCE_JOINER],
     faults: Array.from(
       { length: random.int(1, 3) },
       () => silenceAt(random, random.between(2500, safetyMs * 0.9), nodes, clients)
@@ -76,7 +76,7 @@ function silenceAt (
           forMs,
           machine: node
         })),
-        { kind: 'join', atMs, forMs: forMs + random.between(1000, 5000), machine: NEWCOMER }
+        { kind: 'join', atMs, forMs: forMs + random.between(1000, 5000), machine: SILENCE_JOINER }
       ]
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The power goes at all nodes right after a writer was told that two stores have its write, and one
- * of the machines comes back without its disk.
+ * The power fails at all nodes right after a write was acknowledged as durable on two stores, and
+ * one machine comes back without its disk.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'

@@ -1,6 +1,6 @@
 /**
- * One machine whose clock is wrong by minutes or by a day, for a while or to the end, and records
- * that end by the time: no other may notice.
+ * The clock of one machine is wrong by minutes or by a day, for a while or to the end, while
+ * records expire. No other machine may be affected.
  */
 import type { ClusterPlan, Fault } from '../plan.js'
 import type { SimRandom } from '../../random.js'

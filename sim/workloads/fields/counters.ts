@@ -1,12 +1,15 @@
 /**
- * Counters: some are shared, and many writers add to them and take from them; others belong to one
- * writer, which deletes them now and then.
+ * Counters. Many writers increment and decrement the shared ones. The others belong to one writer,
+ * which occasionally deletes them.
  */
 import { MillpondError } from '../../../engine/errors.js'
 import type { Writer } from '../writer.js'
 import { fieldKey, operate, ownReplica, type LoopPlan } from './operate.js'
 
-/** Shared counters are never deleted: a delete would also end increments it had not seen. */
+/**
+ * Shared counters are never deleted, because a delete would also cancel increments that it had not
+ * seen.
+ */
 export async function counters (writer: Writer, { pauseMs, keys }: LoopPlan): Promise<void> {
   const { random } = writer
   while (writer.going) {
@@ -32,14 +35,17 @@ export async function counters (writer: Writer, { pauseMs, keys }: LoopPlan): Pr
 }
 
 /**
- * Calls with an id until one succeeds, as a program may that does not know the outcome, and half of
- * the time once more: all of them count once (SPEC E9).
+ * Retries a call with the same id while its outcome is unknown, up to three attempts. After a
+ * success, it calls once more half of the time. All these calls must count once (SPEC E9).
  */
 async function repeated (writer: Writer, call: (id: string) => Promise<void>): Promise<void> {
   const { world: { model }, host, place } = writer
   const id = `${host.life} ${model.fields.ops.length}`
   const random = writer.random.fork(`${place} ${id}`)
-  /** An attempt that may have counted: one that was refused later takes nothing back. */
+  /**
+   * The error of an attempt that may have been applied. A later rejection does not undo that
+   * attempt.
+   */
   let open: unknown
   for (let attempt = 1;; attempt++) {
     try {
@@ -55,7 +61,7 @@ async function repeated (writer: Writer, call: (id: string) => Promise<void>): P
   try {
     await call(id)
   } catch {
-    // It counted before.
+    // The increment was applied already.
   }
 }
 

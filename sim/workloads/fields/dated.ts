@@ -1,17 +1,17 @@
 /**
- * Records of registers with event times of the true clock: some expire, others are looked up by the
- * values of their fields (`INDEXES`). Two events of one key have the same time only where one
- * process writes them one after the other: then the later one wins.
+ * Registers with event times from the true clock. Some expire, and others are queried by their
+ * indexed fields (`INDEXES`). Two events of one key have the same time only if one process writes
+ * them in sequence, and then the later one wins.
  */
 import type { Fields } from '../../../engine/base/values.js'
 import type { IndexDeclaration } from '../../../engine/query/query.js'
-import type { Dated, FieldOp } from '../../judges/field-op.js'
+import type { TimedWrite, FieldOp } from '../../judges/field-op.js'
 import { START_MS } from '../../world/process.js'
 import type { Writer } from '../writer.js'
 import { fieldKey, operate, type LoopPlan } from './operate.js'
 
 const UNITS_PER_MS = 1000
-/** Longer than any clock of a run is wrong. */
+/** A TTL that outlasts the run, with a margin for wrong clocks. */
 const LATE_TTL_MS = 3_600_000
 export const SOON_TTL_MS = 4000
 
@@ -25,23 +25,23 @@ export async function expiring (writer: Writer, { id, pauseMs }: LoopPlan): Prom
   const { random, host } = writer
   for (let i = 0; writer.going; i++) {
     const key = fieldKey(writer, 'dated', `x.${id}.${host.life}.${i}`)
-    void liveOf(writer, key)
+    void writeAndRevisit(writer, key)
     await writer.sleep(random.between(0, pauseMs * 3))
   }
 }
 
-async function liveOf (writer: Writer, key: string): Promise<void> {
+async function writeAndRevisit (writer: Writer, key: string): Promise<void> {
   const { random } = writer
   const value = (): string => String(writer.world.model.fields.ops.length)
-  const first = await write(writer, key, { sets: { a: value(), b: value() } }, ttlOf(writer))
+  const first = await writeTimed(writer, key, { sets: { a: value(), b: value() } }, ttlOf(writer))
   if (!random.chance(0.5)) return
   await writer.sleep(random.between(0, 1500))
   if (!writer.going) return
-  const next = random.pick<Partial<Dated>>([{ sets: { a: value() } }, {
+  const next = random.pick<Partial<TimedWrite>>([{ sets: { a: value() } }, {
     sets: { c: value() },
     clears: true
   }, { unsets: ['a'] }, { clears: true }])
-  await write(
+  await writeTimed(
     writer,
     key,
     next,
@@ -58,37 +58,37 @@ function ttlOf ({ random }: Writer): number {
 }
 
 /**
- * Records that many writers replace, read and write again, move from one value of an index to
- * another, and delete.
+ * Many writers replace, update and delete these records, and move them between the values of an
+ * index.
  */
 export async function indexed (writer: Writer, { pauseMs, keys }: LoopPlan): Promise<void> {
   const { random } = writer
   while (writer.going) {
     const key = fieldKey(writer, 'dated', `i.${random.int(0, keys * 4 - 1)}`)
-    const sets = {
+    const assigned = {
       country: random.pick(COUNTRIES),
       price: random.int(0, 50),
       note: String(writer.world.model.fields.ops.length)
     }
     const done = random.chance(0.15)
-      ? write(writer, key, { clears: true })
-      : write(writer, key, { sets, clears: random.chance(0.1) }, undefined, random.chance(0.2))
+      ? writeTimed(writer, key, { clears: true })
+      : writeTimed(writer, key, { sets: assigned, clears: random.chance(0.1) }, undefined, random.chance(0.2))
     if (random.chance(0.3)) await done
     await writer.sleep(random.between(0, pauseMs * 2))
   }
 }
 
-async function write (
+async function writeTimed (
   writer: Writer,
   key: string,
-  { sets = {}, unsets = [], clears = false }: Partial<Dated>,
+  { sets: assigned = {}, unsets = [], clears = false }: Partial<TimedWrite>,
   ttlMs?: number,
-  reads = false,
+  readsFirst = false,
   at = eventTime(writer, key)
 ): Promise<FieldOp<'dated'> | undefined> {
-  const body: Dated = {
+  const body: TimedWrite = {
     order: at.order,
-    sets,
+    sets: assigned,
     unsets,
     clears,
     ...ttlMs === undefined
@@ -98,17 +98,17 @@ async function write (
   return await operate<'dated'>(writer, key, body, (cache, ack) => {
     const options = { ...ack, at: at.ms, ...ttlMs === undefined ? {} : { ttlMs } }
     if (unsets.length > 0) return cache.unset(key, unsets, options)
-    if (Object.keys(sets).length === 0) return cache.delete(key, options)
-    if (clears) return cache.replace(key, sets, options)
-    if (!reads) return cache.put(key, sets, options)
+    if (Object.keys(assigned).length === 0) return cache.delete(key, options)
+    if (clears) return cache.replace(key, assigned, options)
+    if (!readsFirst) return cache.put(key, assigned, options)
     return cache.update(key, before => {
       assertRead(writer, key, before)
-      return sets
+      return assigned
     }, options)
   })
 }
 
-/** Every value that was read is one that was written. */
+/** Fails the run if a value that was read was never written. */
 export function assertRead (writer: Writer, key: string, fields: Fields | undefined): void {
   const problem = fields === undefined
     ? null
@@ -124,11 +124,11 @@ interface EventTime {
   readonly order: number
 }
 
-function rightAfter ({ order }: Dated): EventTime {
+function rightAfter ({ order }: TimedWrite): EventTime {
   return { ms: START_MS + order / UNITS_PER_MS, order: order + 0.5 }
 }
 
-/** A moment of no other event of the key. */
+/** Returns an event time that no other event of the key has. */
 function eventTime (writer: Writer, key: string): EventTime {
   const { world: { model, scheduler }, place } = writer
   const taken = new Set(model.fields.of<'dated'>(place, key).map(({ body }) => body.order))

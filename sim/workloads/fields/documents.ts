@@ -1,7 +1,7 @@
-/** Edits of documents. Each puts a word of its own into a text, and may delete another one. */
+/** Edits of documents. Each inserts a unique word into a text, and may delete another word. */
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { yjs, type Yjs } from '../../../engine/yjs/load.js'
-import { FIELD, WORDS, wordOf } from '../../judges/documents.js'
+import { DOCUMENT_FIELD, WORDS, wordOf } from '../../judges/documents.js'
 import type { DocumentChange, FieldOp } from '../../judges/field-op.js'
 import type { Writer } from '../writer.js'
 import { fieldKey, operate, type LoopPlan } from './operate.js'
@@ -32,12 +32,12 @@ function edit (
   const { length: id } = model.fields.ops
   const body: DocumentChange = { action: 'edit', saw: [], removes: [] }
   const padding = random.chance(0.03) ? Math.min(limits.maxSequencedBytes * 1.5, 100_000) : 0
-  const change = (doc: Yjs.Doc): void => {
+  const applyEdit = (doc: Yjs.Doc): void => {
     const [text, log] = [doc.getText('text'), doc.getMap('log')]
     const words = [...text.toJSON().matchAll(WORDS)]
     body.saw = [...log.keys()].map(Number)
     log.set(String(id), true)
-    // Long words soon go again, so that the document stays small.
+    // Long words are deleted first, so that the document stays small.
     const old = words.find(([word]) => word.length > 100) ??
       (words.length > 0 && random.chance(0.4) ? random.pick(words) : undefined)
     if (old !== undefined) {
@@ -51,7 +51,7 @@ function edit (
     writer,
     key,
     body,
-    (cache, options) => cache.edit(key, FIELD, change, options),
+    (cache, options) => cache.edit(key, DOCUMENT_FIELD, applyEdit, options),
     concerns
   )
 }
@@ -60,7 +60,7 @@ function edit (
 async function acrossDelete (writer: Writer, key: string): Promise<void> {
   const { host, random, world: { model }, options: { cache: name } } = writer
   if ((await edit(writer, key, ALL))?.outcome !== 'acked') return
-  const old = await host.cacheOf?.(name)?.getDocument(key, FIELD).catch(() => undefined)
+  const old = await host.cacheOf?.(name)?.getDocument(key, DOCUMENT_FIELD).catch(() => undefined)
   if (old === undefined || !writer.going) return
   const deleted = await operate<'document'>(
     writer,
@@ -79,7 +79,7 @@ async function acrossDelete (writer: Writer, key: string): Promise<void> {
       writer,
       key,
       { action: 'outdated', saw: [], removes: [] },
-      (cache, options) => cache.applyUpdate(key, FIELD, update, { ...options, generation })
+      (cache, options) => cache.applyUpdate(key, DOCUMENT_FIELD, update, { ...options, generation })
     )
   }
   for (const step of [writeOld, () => edit(writer, key), writeOld]) {

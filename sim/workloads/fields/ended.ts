@@ -1,24 +1,27 @@
 /**
- * Counters and sets of records that were deleted once, so that their claims belong to a later epoch
- * than the first: an operation that is taken where the delete is not known is dead everywhere else.
+ * Counters and sets in records that were deleted once, so that their field states belong to a later
+ * epoch than the first. If a replica that lacks the delete takes an operation, that operation is
+ * void on all other replicas.
  */
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
-import type { Ended, FieldOp } from '../../judges/field-op.js'
+import type { AfterDeleteOp, FieldOp } from '../../judges/field-op.js'
 import { isEverywhere } from '../../checkers/replicas.js'
 import type { Writer } from '../writer.js'
 import { fieldKey, operate, type CallOptions, type LoopPlan } from './operate.js'
 import type { Cache } from '../../../node/cache/cache.js'
 
-/** Every holder must know of the delete, and of an element that is removed again. */
+/** Every replica must know of the delete, and of an element that is removed again. */
 const ALL: readonly WriteConcern[] = ['all']
 
-/** Each life of each writer makes records and deletes them; all writers go on with those. */
+/**
+ * Each incarnation of a writer creates records and deletes them. All writers then operate on those.
+ */
 export async function ended (writer: Writer, { id, pauseMs, keys }: LoopPlan): Promise<void> {
   const { random, host, world: { model }, place } = writer
   for (let i = 0; i < keys && writer.going; i++) {
     const key = fieldKey(writer, 'ended', `${id}.${host.life}.${i}`)
     const begun = await increment(writer, key, 5)
-    if (begun?.outcome === 'acked') await end(writer, key)
+    if (begun?.outcome === 'acked') await deleteEverywhere(writer, key)
   }
   while (writer.going) {
     const keysThere = model.fields.ended(place)
@@ -33,9 +36,9 @@ export async function ended (writer: Writer, { id, pauseMs, keys }: LoopPlan): P
   }
 }
 
-async function end (writer: Writer, key: string): Promise<void> {
+async function deleteEverywhere (writer: Writer, key: string): Promise<void> {
   const { host, world, place, options: { cache: name } } = writer
-  const op = await act(
+  const op = await operateAfterDelete(
     writer,
     key,
     { ends: true },
@@ -50,15 +53,15 @@ async function end (writer: Writer, key: string): Promise<void> {
   world.model.fields.end(place, key)
 }
 
-function increment (writer: Writer, key: string, by: number): ReturnType<typeof act> {
-  return act(writer, key, { by }, (cache, options) => cache.increment(key, 'n', by, options))
+function increment (writer: Writer, key: string, by: number): ReturnType<typeof operateAfterDelete> {
+  return operateAfterDelete(writer, key, { by }, (cache, options) => cache.increment(key, 'n', by, options))
 }
 
-/** An element that every holder has, and that is removed wherever the removal arrives. */
+/** Adds an element on every replica, and usually removes it later through any replica. */
 async function addAndRemove (writer: Writer, key: string): Promise<void> {
   const { random, host, world, options: { cache: name } } = writer
   const element = `${host.name}.${world.model.fields.ops.length}`
-  const added = await act(
+  const added = await operateAfterDelete(
     writer,
     key,
     { adds: element },
@@ -73,7 +76,7 @@ async function addAndRemove (writer: Writer, key: string): Promise<void> {
   if (!isHeld || !random.chance(0.7)) return
   await writer.sleep(random.between(world.lagMs, 2000))
   if (!writer.going) return
-  await act(
+  await operateAfterDelete(
     writer,
     key,
     { removes: element },
@@ -85,10 +88,10 @@ function isIn (tags: unknown, element: string): boolean {
   return Array.isArray(tags) && tags.includes(element)
 }
 
-async function act (
+async function operateAfterDelete (
   writer: Writer,
   key: string,
-  body: Ended,
+  body: AfterDeleteOp,
   call: (cache: Cache, options: CallOptions) => Promise<unknown>,
   concerns?: readonly WriteConcern[]
 ): Promise<FieldOp<'ended'> | undefined> {

@@ -1,6 +1,6 @@
 /**
- * One log of events for each key, which many writers read: they pass its events on late, out of
- * order and again. Each event has its time, and an increment has an id or a position too.
+ * Each key has one event log, which many writers read. They forward its events late, out of order
+ * and repeatedly. Each event has a time, and an increment also has an id or a position.
  */
 import type { Cache } from '../../../node/cache/cache.js'
 import { elementOf } from '../../judges/events.js'
@@ -12,7 +12,7 @@ import { fieldKey, operate, type CallOptions, type LoopPlan } from './operate.js
 const ACTIONS = ['increment', 'increment', 'increment', 'increment', 'increment', 'raise', 'raise',
   'add', 'add', 'remove', 'delete'] as const
 /** Long enough for a tombstone to be purged before an earlier event arrives. */
-const MOST_LATE_MS = 6000
+const MAX_LATE_MS = 6000
 
 export async function events (writer: Writer, { pauseMs, keys }: LoopPlan): Promise<void> {
   const { random, place, world: { model, scheduler } } = writer
@@ -22,16 +22,16 @@ export async function events (writer: Writer, { pauseMs, keys }: LoopPlan): Prom
     const event = log.length > 0 && random.chance(0.3) ? random.pick(log).body : {
       offset: log.length,
       action: random.pick(ACTIONS),
-      atMs: Math.floor(START_MS + scheduler.nowMs - random.between(0, MOST_LATE_MS)),
+      atMs: Math.floor(START_MS + scheduler.nowMs - random.between(0, MAX_LATE_MS)),
       value: random.int(1, 99)
     }
-    const done = operate<'events'>(writer, key, event, (cache, ack) => send(cache, key, event, ack))
+    const done = operate<'events'>(writer, key, event, (cache, ack) => sendEvent(cache, key, event, ack))
     if (random.chance(0.3)) await done
     await writer.sleep(random.between(0, pauseMs * 2))
   }
 }
 
-function send (cache: Cache, key: string, event: LoggedEvent, ack: CallOptions): Promise<void> {
+function sendEvent (cache: Cache, key: string, event: LoggedEvent, ack: CallOptions): Promise<void> {
   const { offset, action, value, atMs } = event
   const options = { ...ack, at: atMs }
   switch (action) {

@@ -1,10 +1,7 @@
-/**
- * The way workloads on typed fields write: their model hears of an operation before the cluster
- * does, and of the outcome when the writer does.
- */
+/** Operations on typed fields are recorded in the same way, in the model for those fields. */
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { replicasNeeded, textOf,
+import { replicasNeeded, describeConcern,
   type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { replicasOf, type HeldRecord } from '../../checkers/replicas.js'
 import { keyOf, type Bodies, type FieldKey, type FieldOp } from '../../judges/field-op.js'
@@ -52,11 +49,11 @@ export async function operate<K extends FieldKey> (
     world.operated?.(op.ackedMs - op.submittedMs)
   } catch (error) {
     op.outcome = 'unknown'
-    if (!isTyped(writer, error, `operating on ${key}`)) return op
+    if (!isExpectedError(writer, error, `operating on ${key}`)) return op
     op.error = `${error.code} ${error.message}`
     world.coverage.hit(`operation ${error.code}`)
-    world.callFailed?.(`${key} operation ${op.id} (ack ${textOf(concern)})`, error)
-    // The operation stands, on fewer replicas than were asked for.
+    world.callFailed?.(`${key} operation ${op.id} (ack ${describeConcern(concern)})`, error)
+    // The operation took effect, but on fewer replicas than requested.
     if (error.changed === 'yes') {
       op.outcome = 'acked'
       op.needed = 1
@@ -68,8 +65,8 @@ export async function operate<K extends FieldKey> (
   return op
 }
 
-/** Whether an error is one a caller may meet; any other ends the run. */
-export function isTyped (writer: Writer, error: unknown, doing: string): error is MillpondError {
+/** Whether an error is a MillpondError. Any other error fails the run. */
+export function isExpectedError (writer: Writer, error: unknown, doing: string): error is MillpondError {
   if (error instanceof MillpondError) return true
   writer.world.fail(
     'errors are typed',
@@ -80,7 +77,7 @@ export function isTyped (writer: Writer, error: unknown, doing: string): error i
   return false
 }
 
-/** The record on the writer's own node, if that node holds a proven replica. */
+/** The record on the writer's own node, if that node has an in-sync replica. */
 export function ownReplica (writer: Writer, key: string): HeldRecord | undefined {
   const [own] = replicasOf([writer.host], writer.options.cache, key)
   return own?.answers === true ? own : undefined

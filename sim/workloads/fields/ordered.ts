@@ -1,6 +1,6 @@
 /**
- * Fields that are decided by their values or by the numbers of their source, whenever a write
- * arrives: maxima, minima, sequenced patches.
+ * Fields that are decided by value or by sequence number, regardless of arrival order: maxima,
+ * minima and sequenced patches.
  */
 import type { Writer } from '../writer.js'
 import { fieldKey, operate, type LoopPlan } from './operate.js'
@@ -10,7 +10,7 @@ export async function bounds (writer: Writer, { pauseMs, keys }: LoopPlan): Prom
   while (writer.going) {
     const key = fieldKey(writer, 'bound', String(random.int(0, keys - 1)))
     const field = random.pick(['max', 'min'] as const)
-    // Values get better and better as time goes by, so that each may be the one that counts.
+    // Values grow more extreme over time, so that any of them may be the winner.
     const value = Math.round(random.between(0, 1000) + writer.world.scheduler.nowMs) *
       (field === 'max' ? 1 : -1)
     const done = operate<'bound'>(
@@ -28,8 +28,8 @@ export async function bounds (writer: Writer, { pauseMs, keys }: LoopPlan): Prom
 }
 
 /**
- * One source for each key, which many writers read: they pass its events on late, out of order, and
- * now and then twice.
+ * Each key has one source, which many writers read. They forward its events late, out of order, and
+ * sometimes twice.
  */
 export async function sequenced (writer: Writer, { pauseMs, keys }: LoopPlan): Promise<void> {
   const { random, place, world: { model } } = writer

@@ -1,12 +1,12 @@
 /**
- * Reads of all kinds while others write: errors are typed, and every value that is read is one that
- * was written.
+ * Reads of all kinds during writes. Every error must be a MillpondError, and every value that is
+ * read must have been written.
  */
 import type { Element } from '../../../engine/fields/set.js'
-import { strangersTo } from '../../judges/matching.js'
+import { unmetCondition } from '../../judges/matching.js'
 import type { Writer } from '../writer.js'
 import { assertRead, COUNTRIES } from './dated.js'
-import { isTyped, type LoopPlan } from './operate.js'
+import { isExpectedError, type LoopPlan } from './operate.js'
 
 export async function reads (writer: Writer, { pauseMs }: LoopPlan): Promise<void> {
   const { random } = writer
@@ -14,7 +14,7 @@ export async function reads (writer: Writer, { pauseMs }: LoopPlan): Promise<voi
     try {
       await random.pick([getMany, has, hasElement, query])(writer)
     } catch (error) {
-      if (!isTyped(writer, error, 'reading')) return
+      if (!isExpectedError(writer, error, 'reading')) return
       writer.world.coverage.hit(`read ${error.code}`)
       writer.world.callFailed?.(`a read of ${writer.host.name}`, error)
     }
@@ -70,11 +70,11 @@ async function query (writer: Writer): Promise<void> {
   ) {
     if (writer.world.isForeign?.(key) === true) continue
     assertRead(writer, key, fields)
-    const stranger = strangersTo(fields, where)
-    if (stranger !== null || keys.has(key)) {
+    const unmet = unmetCondition(fields, where)
+    if (unmet !== null || keys.has(key)) {
       writer.world.fail(
         'a query gives what it asked for, once',
-        `${writer.host.name}: ${key} ${stranger ?? 'came twice'}, asked was ${
+        `${writer.host.name}: ${key} ${unmet ?? 'came twice'}, asked was ${
           JSON.stringify(where)
         }`
       )

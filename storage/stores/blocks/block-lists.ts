@@ -1,29 +1,31 @@
 /**
- * Which rows of the table `blocks` belong to which shard. Rows are appended, and only the row of a
- * snapshot says whose they are: an index by shard would cost a page more with each fold.
+ * Tracks which rows of the table `blocks` belong to which shard. Rows are appended, and only the
+ * row of a snapshot lists its blocks: an index by shard would cost another page write per
+ * compaction.
  *
- *   given --a snapshot takes it--> current --the next snapshot, a drop--> dead --> deleted
- *     +--its index is given again, a drop, the store is closed------------^
+ *   pending --a snapshot takes it--> current --the next snapshot, a drop--> dead --> deleted
+ *      +--its index is written again, a drop, the store is closed-----------^
  *
- * A small block shares its page with others, and to delete it writes that page and
- * often its neighbours. So such a block waits for a sweep, in the order of the table.
+ * A small block shares its page with others, and deleting it rewrites that page and often its
+ * neighbours. So small dead blocks wait for a sweep, which deletes them in table order.
  *
- *   invariants   1. nothing changes here before the transaction is in the file
- *                2. fewer blocks wait for a sweep than there are shards with blocks
+ * Invariants:
+ * - Nothing changes here before the transaction is committed.
+ * - Fewer blocks wait for a sweep than there are shards with blocks.
  */
 import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import type { StoreBatch } from '../../store.js'
 
-/** Ids of rows, by the index of the block. */
+/** Row ids by block index: those of the current snapshot, and those pending for the next one. */
 export interface ShardBlockIds {
   readonly current: readonly number[]
   readonly given: readonly number[]
 }
 
-/** All that one batch changes. */
+/** The changes that one batch makes. */
 export interface BlockPlan {
-  /** Of the blocks of the batch, in their order. */
+  /** The ids for the blocks of the batch, in order. */
   readonly ids: readonly number[]
   readonly shards: ReadonlyMap<number, ShardBlockIds>
   readonly dying: readonly number[]
@@ -32,27 +34,29 @@ export interface BlockPlan {
 const NO_IDS: ShardBlockIds = { current: [], given: [] }
 
 export class BlockLists {
-  /** Given blocks for which the file had no room, by id: those of unfinished folds at most. */
+  /**
+   * Pending blocks for which the file had no space, by id. Only unfinished compactions have any.
+   */
   readonly held = new Map<number, Uint8Array>()
-  /** Of a shard with one block only that id is kept: lists would take five times the heap. */
+  /** A shard with one block is kept as just that id. Lists would take five times the heap. */
   readonly #shards = new Map<number, ShardBlockIds | number>()
   readonly #dead = new Set<number>()
-  /** Dead as well, until the next sweep. */
+  /** Dead rows that wait for the next sweep. */
   readonly #unswept = new Set<number>()
-  /** Only snapshots raise it at the start: the id of another row may have rotted. */
+  /** At startup only snapshots raise it, because the id of any other row may be corrupt. */
   #lastId = 0
 
-  /** A row is in the file. It is dead unless `named` says otherwise, later. */
+  /** Notes a row that is in the file. It counts as dead unless `named` lists it later. */
   found (id: number): void {
     this.#dead.add(id)
   }
 
-  /** No snapshot or fold has a greater id. */
+  /** No snapshot or running compaction has a greater id. */
   get lastId (): number {
     return this.#lastId
   }
 
-  /** A snapshot in the file has these rows. */
+  /** Notes the rows that a stored snapshot lists. */
   named (shard: number, ids: readonly number[]): void {
     this.#set(shard, { current: ids, given: ids })
     for (const id of ids) {
@@ -100,7 +104,7 @@ export class BlockLists {
     return { ids, shards, dying: [...dying] }
   }
 
-  /** The given blocks that no snapshot has once a plan is done. */
+  /** The pending blocks that belong to no snapshot once the plan is applied. */
   *waitingWith ({ shards }: BlockPlan): Generator<[shard: number, id: number], void, undefined> {
     for (const shard of new Set([...this.#shards.keys(), ...shards.keys()])) {
       const { current, given } = shards.get(shard) ?? this.#of(shard)
@@ -108,14 +112,17 @@ export class BlockLists {
     }
   }
 
-  /** The rows that may be deleted in the transaction of a plan, the oldest first. */
+  /** The rows that may be deleted in the plan's transaction, oldest first. */
   *deadWith ({ dying }: BlockPlan): Generator<number, void, undefined> {
     yield* this.#dead
     yield* this.#unswept
     yield* dying
   }
 
-  /** As deadWith, without those that wait for a sweep. @param small dying ones that will */
+  /**
+   * Like deadWith, without the rows that wait for a sweep.
+   * @param small the dying rows that will wait for one
+   */
   *dueWith ({ dying }: BlockPlan, small: ReadonlySet<number>): Generator<number, void, undefined> {
     yield* this.#dead
     for (const id of dying) if (!small.has(id)) yield id
@@ -149,13 +156,13 @@ export function withIds (ids: readonly number[], snapshot: Uint8Array): Uint8Arr
   return writer.end()
 }
 
-/** @param data whose checksum holds */
+/** @param data must have passed its checksum */
 export function splitIds (data: Uint8Array): { ids: number[], snapshot: Uint8Array } {
   const { ids, snapshot } = viewIds(data)
   return { ids, snapshot: new Uint8Array(snapshot) }
 }
 
-/** The same without a copy. */
+/** Like splitIds, without a copy. */
 export function viewIds (data: Uint8Array): ReturnType<typeof splitIds> {
   const reader = new ByteReader(data)
   const ids = reader.list(() => reader.count())

@@ -1,27 +1,28 @@
-/** The table `blocks` of a SQLite store: its rows are read, appended and deleted here. */
+/** Reads, appends and deletes the rows of the table `blocks`. */
 import { isBytes } from '../../../engine/checks/plain.js'
 import type { StoreBatch } from '../../store.js'
-import type { FoldedRow, Statements } from '../sqlite-file.js'
+import type { SnapshotSeqRow, Statements } from '../sqlite-file.js'
 import { ROWS_PER_STEP } from '../sqlite-statements.js'
 import { blockChecksum, snapshotChecksum } from '../stored-blobs.js'
 import { BlockLists, splitIds, type BlockPlan } from './block-lists.js'
 import { compress, decompress } from './compression.js'
 
-/** A row that is deleted counts for this at least: it may lie on a page of its own. */
+/** A deleted row counts as at least this many bytes, because it may lie on a page of its own. */
 const LEAST_ROW_BYTES = 2048
-/** Of a larger row most lies on pages of its own, which are freed without being written. */
+/** A larger row lies mostly on overflow pages, which are freed without being written. */
 const SMALL_ROW_BYTES = 4096
 
-/** Reads which rows there are, and whose; null between the steps. */
+/** Reads which rows exist, and which shards own them. Yields null between steps. */
 export function* readBlockLists (
   sql: Statements,
-  folded: readonly FoldedRow[]
+  folded: readonly SnapshotSeqRow[]
 ): Generator<null, BlockLists, undefined> {
   const lists = new BlockLists()
   let rows = 0
   for (const id of sql.blockIds.iterate()) {
     lists.found(id)
-    if (++rows % (ROWS_PER_STEP * ROWS_PER_STEP) === 0) yield null // mendOrder has read the pages
+    // repairOrder has cached the pages
+    if (++rows % (ROWS_PER_STEP * ROWS_PER_STEP) === 0) yield null
   }
   for (const { shard, folded: upTo } of folded) {
     const { data, checksum } = sql.snapshot.get(shard) ?? {}
@@ -40,10 +41,10 @@ export function readBlockRow (sql: Statements, shard: number, id: number): Uint8
 }
 
 /**
- * The part of a transaction that deletes and appends blocks.
- * @param freeBytes how much of the dead rows to delete. With Infinity the file is full: blocks that
- *   wait for their snapshot leave it for the memory, so that they take the room of nothing else
- * @returns a function to call once the transaction is in the file
+ * Deletes and appends blocks, as part of a transaction.
+ * @param freeBytes how many bytes of dead rows to delete. Infinity means that the file is full.
+ *   Pending blocks then move into memory, so that they take no space from anything else
+ * @returns a function to call once the transaction is committed
  */
 export function writeBlocks (
   { sql, lists }: { readonly sql: Statements, readonly lists: BlockLists },
@@ -85,7 +86,7 @@ export function writeBlocks (
   }
 }
 
-/** Deletes rows until so many bytes are free. @returns their ids */
+/** Deletes rows until `bytes` are freed. @returns their ids */
 function dropDead (sql: Statements, dead: Iterable<number>, bytes: number): number[] {
   const deleted: number[] = []
   let left = bytes

@@ -1,19 +1,20 @@
 /**
- * A block lies compressed in its row, as Brotli (RFC 7932). Folds write about as many bytes as
- * deltas do, the write-ahead log doubles both, and the records of a block have much in common.
- * Bytes in which nothing repeats grow by a few.
+ * Compresses blocks with Brotli (RFC 7932). Compactions write about as many bytes as deltas do, the
+ * write-ahead log doubles both, and the records of a block have much in common. Incompressible data
+ * grows by a few bytes.
  */
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 
 /**
- * The store uses the quickest quality, because commits wait behind it: it takes a third of the time
- * of quality 2, for a fifth more bytes. A reader needs to know neither that nor the window.
+ * The store uses the fastest quality, because commits wait for it. That takes a third of the time
+ * of quality 2, and gives a fifth more bytes. A reader needs to know neither the quality nor the
+ * window.
  */
 const QUALITIES = { quick: 0, small: 2 }
 const WINDOW_BITS = 16
 
-/** Node takes 16 KiB for each call by itself, which V8 frees late: blocks may be far smaller. */
+/** By default Node allocates 16 KiB per call, which V8 frees late. Blocks may be far smaller. */
 function chunkFor (bytes: number): number {
   return Math.max(constants.Z_MIN_CHUNK, Math.ceil(bytes))
 }
@@ -27,8 +28,8 @@ export function compress (block: Uint8Array, aim: keyof typeof QUALITIES = 'smal
 }
 
 /**
- * @returns bytes with memory of their own; undefined where `compress` did not make the data
- * @throws RangeError where they would be more than `maxOutputLength`
+ * @returns bytes in their own buffer, or undefined if the data is not valid output of `compress`
+ * @throws RangeError if the result would exceed `maxOutputLength`
  */
 export function decompress (data: Uint8Array, maxOutputLength?: number): Uint8Array | undefined {
   try {

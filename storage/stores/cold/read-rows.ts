@@ -1,9 +1,9 @@
 /**
- * Reads the snapshots and tails of a file in one pass, for a start that leaves the blocks alone. It
- * sets nothing aside: at the first sign of damage it gives up, and read-shards.ts has to do it.
+ * Reads the snapshots and delta logs of a file in one pass, for a start that loads no blocks. It
+ * quarantines nothing: it gives up at the first sign of damage, and leaves that to readShards.
  */
 import { BlockLists, viewIds } from '../blocks/block-lists.js'
-import { wholePlaces, type CommitRow } from '../commits/commit-row.js'
+import { intactDescriptors, type CommitRow } from '../commits/commit-row.js'
 import { NO_SNAPSHOT, type FileContents } from '../sqlite-contents.js'
 import type { Limits } from '../../../engine/limits.js'
 import { LiveDeltas } from '../commits/live-deltas.js'
@@ -17,27 +17,33 @@ import { isCount } from '../../../engine/checks/decoded-values.js'
 import { wasRebuilt } from '../reading/rebuild.js'
 
 type Pages<T> = Generator<RowPage, T, undefined>
-/** Four numbers for each row, and the data of the small ones behind each other. */
+/** Four numbers for each row, and the concatenated data of the small rows. */
 type SnapshotColumns = [numbers: string | null, joined: Uint8Array | null]
 
-/** Blobs in a page: the node decodes one page while the next one is read. */
+/** Blobs per page. The node decodes one page while the next one is read. */
 const PAGE_BLOBS = 2048
-/** A snapshot of more is read by itself, so that a page of graves is no hundred megabytes. */
+/**
+ * A larger snapshot is read separately. Otherwise a page of snapshots with compacted tombstones
+ * could reach a hundred megabytes.
+ */
 const JOINED_BYTES = 512
 
 export interface ReadRows {
   readonly contents: FileContents
-  /** The ids of the blocks that snapshots have. */
+  /** The ids of the blocks that snapshots refer to. */
   readonly named: number[]
 }
 
-/** @returns null where something is damaged. @throws the errors of the driver */
+/**
+ * @returns null if something is damaged
+ * @throws the errors of the driver
+ */
 export function* readRowPages (file: SqliteFile, limits: Limits): Pages<ReadRows | null> {
   const { db, sql } = file
   const contents = { db, sql, limits, live: new LiveDeltas([]), lists: new BlockLists() }
   const named: number[] = []
-  const isWhole = !wasRebuilt(file) && (yield* snapshots(contents, named)) &&
-    (yield* deltas(contents))
+  const isWhole = !wasRebuilt(file) && (yield* snapshotPages(contents, named)) &&
+    (yield* deltaPages(contents))
   if (!isWhole) return null
   const shards = sql.shardsOfCursors.all()
   if (shards.some((shard, i) => !isCount(shard) || shard <= (shards[i - 1] ?? -1))) return null
@@ -45,14 +51,14 @@ export function* readRowPages (file: SqliteFile, limits: Limits): Pages<ReadRows
   return { contents, named }
 }
 
-function* snapshots (contents: FileContents, named: number[]): Pages<boolean> {
+function* snapshotPages (contents: FileContents, named: number[]): Pages<boolean> {
   const { db, sql, live, lists, limits } = contents
   const page = new BlobPage('snapshots', limits)
   const some = db.prepare<[object], SnapshotColumns>(SQL.someSnapshots).raw()
   let left = db.prepare<[], number>(SQL.countSnapshots).pluck().get() ?? 0
   for (let after = -1; left > 0;) {
     const [text, joined] = some.get({ after, most: PAGE_BLOBS, mostBytes: JOINED_BYTES }) ?? []
-    // Rows that are out of order are not found by their numbers.
+    // Rows that are out of order cannot be found by their shard numbers.
     if (typeof text !== 'string') return false
     const [numbers, small] = [text.split(','), plainBytes(joined ?? NO_SNAPSHOT)]
     for (let i = 0, at = 0; i < numbers.length; i += 4, left--) {
@@ -77,13 +83,13 @@ function* snapshots (contents: FileContents, named: number[]): Pages<boolean> {
   return left === 0
 }
 
-function* deltas ({ db, live, limits }: FileContents): Pages<boolean> {
+function* deltaPages ({ db, live, limits }: FileContents): Pages<boolean> {
   const page = new BlobPage('deltas', limits)
   const counts = new Map<number, number>()
   let last = -1
   for (const row of db.prepare<[], CommitRow>(SQL.allCommits).iterate()) {
     const { id, places } = row
-    if (id <= last || !isBytes(places) || !isBytes(row.data) || wholePlaces(places) !== places) {
+    if (id <= last || !isBytes(places) || !isBytes(row.data) || intactDescriptors(places) !== places) {
       return false
     }
     last = id
@@ -95,7 +101,7 @@ function* deltas ({ db, live, limits }: FileContents): Pages<boolean> {
     }
   }
   yield page.take()
-  return [...counts].every(([shard, count]) => live.foldedOf(shard) + count === live.lastOf(shard))
+  return [...counts].every(([shard, count]) => live.snapshotSeqOf(shard) + count === live.lastOf(shard))
 }
 
 class BlobPage {
@@ -116,12 +122,12 @@ class BlobPage {
   }
 }
 
-/** Rows of blocks that a commit looks at. Each may lie on a page of its own. */
+/** Block rows that are examined per commit. Each may lie on a page of its own. */
 const SEARCHED_ROWS = 64
 
 /**
- * Finds the blocks that earlier lives have left dead. The first step finds those whose ids could be
- * given again, and has to come before any commit.
+ * Finds the dead blocks that earlier processes have left. The first step finds those whose ids
+ * could be assigned again, so it must run before any commit.
  */
 export function* searchDeadBlocks (
   { contents: { lists }, named }: ReadRows,

@@ -9,7 +9,7 @@ import { setImmediate } from 'node:timers/promises'
 import { inspectShard, plainBytes, blobChecksum, type BlobRow,
   type DeltaRow } from '../stored-blobs.js'
 import { packBlobs, type ColdReads, type RowPage, type ShardDamage, type StoredCursors,
-  type StoredTail, type TailFilter } from '../../cold-reads.js'
+  type StoredTail, type DeltaLogFilter } from '../../cold-reads.js'
 import type { FileContents } from '../sqlite-contents.js'
 import type { Limits } from '../../../engine/limits.js'
 import { SQL } from '../sqlite-statements.js'
@@ -23,23 +23,23 @@ import { quarantining } from '../reading/quarantine.js'
 import { readAtOnce, readShard } from '../reading/read-shards.js'
 import { readBlockRow } from '../blocks/block-table.js'
 import { readRowPages, searchDeadBlocks } from './read-rows.js'
-import { setAside } from '../reading/set-aside.js'
+import { quarantineDamage } from '../reading/set-aside.js'
 import type { CommitRow } from '../commits/commit-row.js'
 import { DeltaKeys } from '../commits/delta-keys.js'
 import type { LiveDeltas } from '../commits/live-deltas.js'
 import { splitIds } from '../blocks/block-lists.js'
 import { unlessCorrupt } from '../reading/rebuild.js'
 
-/** The store that these reads belong to. Its file and contents change with a mend. */
+/** The store that these reads belong to. A repair replaces its file and contents. */
 export interface OpenedFile {
   readonly file: () => SqliteFile
   readonly contents: () => FileContents
-  /** Undefined before the store was read or written. */
+  /** Undefined until the store was read or written. */
   readonly known: () => FileContents | undefined
   readonly setContents: (contents: FileContents) => void
-  /** As Store.shards, once the pages were checked. */
+  /** Like Store.shards, after a check of the pages. */
   readonly readAll: () => Iterable<StoredShard | null>
-  /** Both give failures a code and advice. */
+  /** `reading` and `writing` both add a code and advice to errors. */
   readonly reading: <T>(run: () => T) => T
   readonly writing: (run: () => void) => void
 }
@@ -51,9 +51,9 @@ export class SqliteColdReads implements ColdReads {
   #pages: ReturnType<typeof readRowPages> | undefined
   #search: Steps | undefined
   #keys: DeltaKeys | undefined
-  /** Shards that a mend has cut, until their next snapshot. */
-  readonly #cut = new Set<number>()
-  /** Found by a mend that has failed half-way. */
+  /** Shards whose delta log a repair has truncated, until their next snapshot. */
+  readonly #truncated = new Set<number>()
+  /** Damage not reported yet. It is kept here in case a repair fails halfway. */
   readonly #damage = new Map<number, number>()
 
   constructor (store: OpenedFile, limits: Limits) {
@@ -61,7 +61,10 @@ export class SqliteColdReads implements ColdReads {
     this.#limits = limits
   }
 
-  /** @returns undefined where a page is malformed. @throws StoreError */
+  /**
+   * @returns undefined if a page is malformed
+   * @throws StoreError
+   */
   read<T> (run: () => T): T | undefined {
     const read = this.#store.reading(() => unlessCorrupt(() => [run()]))
     this.isSuspect ||= read === undefined
@@ -74,7 +77,7 @@ export class SqliteColdReads implements ColdReads {
 
   async rows (page: number): Promise<RowPage | null> {
     if (page === 0) {
-      this.#cut.clear() // a start goes on from the rows as they are
+      this.#truncated.clear() // a start continues from the rows as they are
       this.stopReading()
       this.#pages = readRowPages(this.#store.file(), this.#limits)
     }
@@ -94,13 +97,13 @@ export class SqliteColdReads implements ColdReads {
     return found === undefined ? { kind: 'damaged' } : found
   }
 
-  /** SQLite closes no file while a table is being read. */
+  /** SQLite cannot close a file while a table is being read. */
   stopReading (): void {
     this.#pages?.return(null)
     this.#pages = undefined
   }
 
-  /** Takes one step of the search for dead blocks, or all that are left. */
+  /** Runs one step of the search for dead blocks, or all remaining steps. */
   search (isWhole: boolean): void {
     const search = this.#search
     if (search === undefined) return
@@ -108,14 +111,14 @@ export class SqliteColdReads implements ColdReads {
     if (isOver) this.#search = undefined
   }
 
-  async tail (shard: number, filter?: TailFilter): Promise<StoredTail | undefined> {
+  async tail (shard: number, filter?: DeltaLogFilter): Promise<StoredTail | undefined> {
     const prepare = (): boolean => this.#keysOf(this.#store.contents().live).prepare(shard)
     while (filter?.keys.length && this.read(prepare) === true) await setImmediate()
-    // Of a part of the tail, the caller cannot tell that its end was set aside.
-    if (filter !== undefined && this.#cut.has(shard)) return undefined
+    // From a filtered delta log, the caller could not tell that its end was quarantined.
+    if (filter !== undefined && this.#truncated.has(shard)) return undefined
     return this.read(() => {
       const { sql, live, lists } = this.#store.contents()
-      const [ids, folded] = [lists.currentOf(shard), live.foldedOf(shard)]
+      const [ids, folded] = [lists.currentOf(shard), live.snapshotSeqOf(shard)]
       const needsSnapshot = filter?.needsSnapshot !== false
       const snapshot = needsSnapshot ? sql.snapshot.get(shard) : undefined
       const some = filter && this.#keysOf(live).deltasWith(shard, filter.keys)
@@ -179,7 +182,7 @@ export class SqliteColdReads implements ColdReads {
         })
         for (const row of found.stored.cursors) cursors.push({ shard, ...row })
         if (found.stored.damaged > 0) {
-          setAside(this.#store.contents(), found, [], quarantining(sql, this.#limits))
+          quarantineDamage(this.#store.contents(), found, [], quarantining(sql, this.#limits))
           damaged.push({ shard, blobs: found.stored.damaged })
         }
         shards++
@@ -194,9 +197,9 @@ export class SqliteColdReads implements ColdReads {
     if (shard === 'all') this.isSuspect = true
     else if (shard !== undefined) {
       await this.tail(shard)
-      this.read(() => this.#mendShard(shard))
+      this.read(() => this.#repairShard(shard))
     }
-    if (this.isSuspect) this.#store.reading(() => this.#mendAll())
+    if (this.isSuspect) this.#store.reading(() => this.#repairAll())
     const damage = Array.from(this.#damage, ([each, blobs]) => ({ shard: each, blobs }))
     this.#damage.clear()
     return damage
@@ -204,30 +207,30 @@ export class SqliteColdReads implements ColdReads {
 
   #found (shard: number, blobs: number): void {
     this.#damage.set(shard, blobs)
-    this.#cut.add(shard)
+    this.#truncated.add(shard)
   }
 
   /**
-   * A node hears of a mend only after it has sent more deltas. These lie behind a hole, and the
-   * next fold deletes them. So the quarantine gets a copy, for a salvage.
+   * A node learns of a repair only after it has sent more deltas. These follow a gap, and the next
+   * compaction deletes them. So they are copied into the quarantine, for a salvage.
    * @param write stores the batch
    */
-  keepingStrays ({ deltas, snapshots, drops }: StoreBatch, write: () => void): void {
-    if (this.#cut.size === 0) return write()
+  quarantiningLateDeltas ({ deltas, snapshots, drops }: StoreBatch, write: () => void): void {
+    if (this.#truncated.size === 0) return write()
     const { sql } = this.#store.file()
-    const strays = deltas.filter(({ shard }) => this.#cut.has(shard))
-    if (strays.length > 0) {
+    const late = deltas.filter(({ shard }) => this.#truncated.has(shard))
+    if (late.length > 0) {
       quarantining(sql, this.#limits)(() => {
-        for (const { shard, delta } of strays) {
+        for (const { shard, delta } of late) {
           sql.keepDelta.run(shard, 0, delta, blobChecksum(delta, shard, 0))
         }
       })
     }
     write()
-    for (const shard of [...drops, ...snapshots.map(each => each.shard)]) this.#cut.delete(shard)
+    for (const shard of [...drops, ...snapshots.map(each => each.shard)]) this.#truncated.delete(shard)
   }
 
-  #mendShard (shard: number): void {
+  #repairShard (shard: number): void {
     const contents = this.#store.contents()
     const { sql, lists } = contents
     this.isSuspect ||= lists.currentOf(shard).some(id => sql.blockBytes.get(id) === undefined)
@@ -237,18 +240,18 @@ export class SqliteColdReads implements ColdReads {
     if (damaged > 0) this.#found(shard, damaged)
   }
 
-  #mendAll (): void {
+  #repairAll (): void {
     const before = this.#store.known()?.live
     for (const stored of this.#store.readAll()) {
       if (stored !== null && stored.damaged > 0) this.#found(stored.shard, stored.damaged)
     }
-    // Only the memory of this life tells whose last deltas, or whose snapshot, a lost row had.
+    // Only the state in memory shows which shards had their last deltas or snapshot in a lost row.
     const { live, lists } = this.#store.contents()
-    const numbers = 2 * this.#limits.maxShards // as Topology.numbers, at most
+    const numbers = 2 * this.#limits.maxShards // the upper bound of Topology.numbers
     for (let shard = 0; before !== undefined && shard < numbers; shard++) {
       if (live.lastOf(shard) >= before.lastOf(shard)) continue
       if (!this.#damage.has(shard)) this.#found(shard, 1)
-      if (live.foldedOf(shard) === 0) {
+      if (live.snapshotSeqOf(shard) === 0) {
         lists.done(lists.plan({ drops: [shard], blocks: [], snapshots: [] }), [])
       }
     }

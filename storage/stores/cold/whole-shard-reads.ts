@@ -1,18 +1,18 @@
-/** ColdReads for a store that has each shard at hand in one piece, as the one in memory has. */
+/** Implements ColdReads for a store that can return any shard whole, such as the memory store. */
 import { packBlobs, type ColdReads, type PackedBlobs, type RowPage } from '../../cold-reads.js'
 import type { StoredShard } from '../../store.js'
 
 export interface WholeShards {
   readonly numbers: () => readonly number[]
-  /** As Store.shards gives it, but nothing is set aside. Its blocks may be left unchecked. */
+  /** Returns a shard like Store.shards, but quarantines nothing. Its blocks may be unchecked. */
   readonly peek: (shard: number) => StoredShard | undefined
-  /** Sets the damage of a shard aside. @returns how many blobs were damaged */
+  /** Quarantines the damage of a shard. @returns how many blobs were damaged */
   readonly mend: (shard: number) => number
-  /** It lasts as long as the data. */
+  /** Lives as long as the stored data. */
   readonly notes: { hotSet?: Uint8Array }
 }
 
-/** @param open throws where the store is closed */
+/** @param open throws if the store is closed */
 export function wholeShardReads (open: () => WholeShards): ColdReads {
   const suspects = new Set<number>()
   const peek = (shards: readonly number[]): StoredShard[] | undefined => {

@@ -1,28 +1,28 @@
 /**
- * The row of a commit: its deltas behind each other, and beside them whose each is.
+ * The encoding of a commit row: the deltas of the commit, and a descriptor for each.
  *
- *   data     each head (update-heads.ts) behind its length, then each delta without its head,
- *            the last one first
- *   places   for each delta: shard, seq (6 bytes), where its head is (2), from, length, checksum,
- *            and a checksum of these; these have 4 bytes each
+ *   data     each distinct head (update-heads.ts) after its length, then each delta without
+ *            its head, in reverse order
+ *   places   one descriptor per delta: shard, seq (6 bytes), offset of its head (2 bytes),
+ *            offset, length, checksum, and a checksum of the descriptor (4 bytes each)
  *
- * A byte that rots damages one delta, or those of one head: each says where it lies, and has
- * checksums of its own. Where the place of a delta is damaged, nobody knows any more whose it was.
+ * A corrupt byte damages one delta, or those that share one head, because each delta has its own
+ * offset and checksums. If a descriptor is damaged, the shard of its delta is unknown.
  */
 import { UpdateHeads } from '../../../engine/log/update-heads.js'
 import type { DeltaRow } from '../stored-blobs.js'
 
-/** Of a place without its checksum, and with it. */
+/** The size of a descriptor without its checksum, and with it. */
 const CHECKED_BYTES = 24
-const PLACE_BYTES = 28
-/** Where the numbers of a place lie, behind its shard. */
+const DESCRIPTOR_BYTES = 28
+/** Offsets of the fields in a descriptor. The shard comes first. */
 const SEQ = 4
 const HEAD = 10
 const FROM = 12
 const LENGTH = 16
 const CHECKSUM = 20
 const WORD = 2 ** 32
-/** A larger row gets memory of its own. */
+/** A larger row gets its own buffer. */
 const USUAL_ROW_BYTES = 128 * 1024
 
 export interface CommitRow {
@@ -31,57 +31,57 @@ export interface CommitRow {
   readonly data: Uint8Array
 }
 
-/** A delta with its shard and number. */
+/** A delta with its shard and sequence number. */
 export interface StoredDelta extends DeltaRow {
   readonly shard: number
 }
 
-export interface DeltaPlace extends Omit<StoredDelta, 'data'> {
-  /** 0 where it has no head. */
+export interface DeltaDescriptor extends Omit<StoredDelta, 'data'> {
+  /** 0 if the delta has no head. */
   readonly headFrom: number
-  /** These two are of its rest. */
+  /** Offset and length of the delta's body, which is the part after its head. */
   readonly from: number
   readonly length: number
 }
 
 /**
- * Makes rows in one pass, in memory that it uses again: a row is valid until the next one begins.
+ * Encodes rows in one pass into a reused buffer, so a row is valid only until the next one begins.
  *
- * A view of each rest would take longer than all else. So deltas are copied whole, from the end of
- * the data to its start: each overwrites the head of the one before.
+ * Creating a view of each body would take longer than everything else. So deltas are copied whole,
+ * from the end of the data to its start, and each overwrites the head of the previous one.
  */
 export class CommitWriter {
   readonly #usual = Buffer.allocUnsafeSlow(USUAL_ROW_BYTES)
-  #room = this.#usual
-  #view = viewOf(this.#room)
+  #buffer = this.#usual
+  #view = viewOf(this.#buffer)
   #heads = new UpdateHeads()
-  /** Places grow up from the start of the room, and rests down from its end. */
-  #placesEnd = 0
-  #restsFrom = 0
+  /** Descriptors grow up from the start of the buffer, and bodies grow down from its end. */
+  #descriptorsEnd = 0
+  #bodiesFrom = 0
 
-  /** @param bytes of all deltas together */
+  /** @param bytes the total size of the deltas */
   begin (deltas: number, bytes: number): void {
-    const most = bytes + deltas * (PLACE_BYTES + 2)
-    this.#room = most <= USUAL_ROW_BYTES ? this.#usual : Buffer.allocUnsafeSlow(most)
-    this.#view = viewOf(this.#room)
+    const most = bytes + deltas * (DESCRIPTOR_BYTES + 2)
+    this.#buffer = most <= USUAL_ROW_BYTES ? this.#usual : Buffer.allocUnsafeSlow(most)
+    this.#view = viewOf(this.#buffer)
     this.#heads = new UpdateHeads()
-    this.#placesEnd = 0
-    this.#restsFrom = this.#room.length
+    this.#descriptorsEnd = 0
+    this.#bodiesFrom = this.#buffer.length
   }
 
   add (shard: number, seq: number, checksum: number, delta: Uint8Array): void {
     const view = this.#view
-    const at = this.#placesEnd
+    const at = this.#descriptorsEnd
     const head = this.#heads.add(delta)
     const length = delta.length - (this.#heads.all[head] as Uint8Array).length
-    this.#room.set(delta, this.#restsFrom - delta.length)
-    this.#restsFrom -= length
-    this.#placesEnd += PLACE_BYTES
+    this.#buffer.set(delta, this.#bodiesFrom - delta.length)
+    this.#bodiesFrom -= length
+    this.#descriptorsEnd += DESCRIPTOR_BYTES
     view.setUint32(at, shard, true)
     view.setUint32(at + SEQ, seq >>> 0, true)
     view.setUint16(at + SEQ + 4, seq < WORD ? 0 : seq / WORD, true)
-    view.setUint16(at + HEAD, head, true) // this and the next are put right at the end
-    view.setUint32(at + FROM, this.#restsFrom, true)
+    view.setUint16(at + HEAD, head, true) // `end` fixes up this field and the next
+    view.setUint32(at + FROM, this.#bodiesFrom, true)
     view.setUint32(at + LENGTH, length, true)
     view.setUint32(at + CHECKSUM, checksum, true)
   }
@@ -91,24 +91,24 @@ export class CommitWriter {
     const { all } = this.#heads
     let bytes = 0
     const headFroms = all.map(({ length }) => length === 0 ? 0 : (bytes += 2 + length) - length)
-    const start = this.#restsFrom - bytes
-    const data = this.#room.subarray(start)
+    const start = this.#bodiesFrom - bytes
+    const data = this.#buffer.subarray(start)
     all.forEach((head, i) => {
       if (i > 0) data.set(head, data.writeUInt16LE(head.length, (headFroms[i] as number) - 2))
     })
-    for (let at = 0; at < this.#placesEnd; at += PLACE_BYTES) {
+    for (let at = 0; at < this.#descriptorsEnd; at += DESCRIPTOR_BYTES) {
       view.setUint16(at + HEAD, headFroms[view.getUint16(at + HEAD, true)] as number, true)
       view.setUint32(at + FROM, view.getUint32(at + FROM, true) - start, true)
       view.setInt32(at + CHECKED_BYTES, checksumAt(view, at), true)
     }
-    const places = this.#room.subarray(0, this.#placesEnd)
-    // Neither a large row nor its deltas are kept in memory.
+    const places = this.#buffer.subarray(0, this.#descriptorsEnd)
+    // Release a large row and its deltas.
     this.begin(0, 0)
     return { places, data }
   }
 }
 
-/** Of deltas that have their numbers and checksums. */
+/** Encodes deltas that already have their sequence numbers and checksums. */
 export function encodeCommit (deltas: readonly StoredDelta[]): Pick<CommitRow, 'places' | 'data'> {
   const writer = new CommitWriter()
   writer.begin(deltas.length, deltas.reduce((sum, { data }) => sum + data.length, 0))
@@ -116,14 +116,14 @@ export function encodeCommit (deltas: readonly StoredDelta[]): Pick<CommitRow, '
   return writer.end()
 }
 
-/** The delta at a place of a row's data, with memory of its own. Its checksum tells of damage. */
-export function deltaAt (data: Uint8Array, { headFrom, from, length }: DeltaPlace): Uint8Array {
+/** Copies the described delta out of a row's data. The caller has to verify its checksum. */
+export function deltaAt (data: Uint8Array, { headFrom, from, length }: DeltaDescriptor): Uint8Array {
   const headLength = (data[headFrom - 2] ?? 0) | (data[headFrom - 1] ?? 0) << 8
   const head = data.subarray(headFrom, headFrom + headLength)
-  const rest = data.subarray(from, from + length)
-  const delta = new Uint8Array(head.length + rest.length)
+  const body = data.subarray(from, from + length)
+  const delta = new Uint8Array(head.length + body.length)
   delta.set(head)
-  delta.set(rest, head.length)
+  delta.set(body, head.length)
   return delta
 }
 
@@ -132,8 +132,8 @@ function viewOf ({ buffer, byteOffset, length }: Uint8Array): DataView {
 }
 
 /**
- * Of a place. Each step is one to one, so damage within one word is always found. A call of the
- * hash library costs more than all else that is done for a place.
+ * The checksum of a descriptor. Each step is a bijection, so damage within one word is always
+ * detected. Calling the hash library would cost more than all other work on a descriptor.
  */
 function checksumAt (view: DataView, at: number): number {
   let sum = 1
@@ -145,13 +145,13 @@ function checksumAt (view: DataView, at: number): number {
 }
 
 /**
- * @param places whole ones: their checksums are not looked at again
- * @param only a shard. Default: all
+ * @param places intact descriptors. Their checksums are not verified again
+ * @param only returns only the descriptors of this shard. Default: all
  */
-export function placesIn (places: Uint8Array, only?: number): DeltaPlace[] {
+export function descriptorsIn (places: Uint8Array, only?: number): DeltaDescriptor[] {
   const view = viewOf(places)
-  const found: DeltaPlace[] = []
-  for (let at = 0; at + PLACE_BYTES <= places.length; at += PLACE_BYTES) {
+  const found: DeltaDescriptor[] = []
+  for (let at = 0; at + DESCRIPTOR_BYTES <= places.length; at += DESCRIPTOR_BYTES) {
     if (only !== undefined && view.getUint32(at, true) !== only) continue
     found.push({
       shard: view.getUint32(at, true),
@@ -170,30 +170,30 @@ function seqAt (view: DataView, at: number): number {
 }
 
 /**
- * Goes through whole places, without an object for each.
- * @param visit `bytes` are those of the delta's rest, and its share of its head
+ * Iterates over intact descriptors, without creating an object for each.
+ * @param visit `bytes` is the size of the delta's body plus its share of its head
  */
-export function weighPlaces (
+export function forEachDescriptor (
   places: Uint8Array,
   visit: (shard: number, seq: number, bytes: number) => void
 ): void {
   const view = viewOf(places)
   const shares = sharesOfHeads(view)
-  for (let at = 0, head = 0, share = 0; at < places.length; at += PLACE_BYTES) {
+  for (let at = 0, head = 0, share = 0; at < places.length; at += DESCRIPTOR_BYTES) {
     const its = view.getUint16(at + HEAD, true)
     if (its !== head) share = shares.get(head = its) ?? 0
     visit(view.getUint32(at, true), seqAt(view, at), view.getUint32(at + LENGTH, true) + share)
   }
 }
 
-/** By where a head is: its bytes over the number of deltas that have it. */
+/** Maps the offset of each head to its size divided by the number of deltas that share it. */
 function sharesOfHeads (view: DataView): Map<number, number> {
   const users = new Map<number, number>()
   let end = Infinity
-  for (let at = 0, streak = 1; at < view.byteLength; at += PLACE_BYTES, streak++) {
+  for (let at = 0, streak = 1; at < view.byteLength; at += DESCRIPTOR_BYTES, streak++) {
     end = Math.min(end, view.getUint32(at + FROM, true))
     const head = view.getUint16(at + HEAD, true)
-    const next = at + PLACE_BYTES
+    const next = at + DESCRIPTOR_BYTES
     if (next < view.byteLength && view.getUint16(next + HEAD, true) === head) continue
     if (head > 0) users.set(head, (users.get(head) ?? 0) + streak)
     streak = 0
@@ -206,18 +206,18 @@ function sharesOfHeads (view: DataView): Map<number, number> {
   return shares
 }
 
-/** How many places there are, damaged ones included. */
-export function countPlaces (places: Uint8Array): number {
-  return Math.ceil(places.length / PLACE_BYTES)
+/** The number of descriptors, including damaged ones. */
+export function countDescriptors (places: Uint8Array): number {
+  return Math.ceil(places.length / DESCRIPTOR_BYTES)
 }
 
-/** The places of a row that are whole: the same bytes where all are. */
-export function wholePlaces (places: Uint8Array): Uint8Array {
+/** Returns the intact descriptors of a row. If all are intact, it returns the argument itself. */
+export function intactDescriptors (places: Uint8Array): Uint8Array {
   const view = viewOf(places)
   const whole: Uint8Array[] = []
-  for (let at = 0; at + PLACE_BYTES <= places.length; at += PLACE_BYTES) {
+  for (let at = 0; at + DESCRIPTOR_BYTES <= places.length; at += DESCRIPTOR_BYTES) {
     const isWhole = checksumAt(view, at) === view.getInt32(at + CHECKED_BYTES, true)
-    if (isWhole) whole.push(places.subarray(at, at + PLACE_BYTES))
+    if (isWhole) whole.push(places.subarray(at, at + DESCRIPTOR_BYTES))
   }
-  return whole.length === countPlaces(places) ? places : Buffer.concat(whole)
+  return whole.length === countDescriptors(places) ? places : Buffer.concat(whole)
 }

@@ -1,23 +1,23 @@
 /**
- * Tells which rows of commits have deltas with a key, so that a get from a cold shard need not read
- * its whole delta log. It is made in memory when it is first asked, from the rows themselves, and
- * takes about four bytes for each entry in them. A row is read once, for all of its shards.
+ * An index from keys to the commit rows that have deltas with them, so that a get from a cold shard
+ * need not read its whole delta log. It is built in memory on first use, from the rows themselves,
+ * and takes about four bytes per entry. Each row is read once, for all its shards.
  */
 import { hashOfKey, keyHashesOfDelta } from '../../../engine/cold/key-hashes.js'
 import type { Limits } from '../../../engine/limits.js'
 import { blobChecksum } from '../stored-blobs.js'
-import { wholePlaces, type CommitRow, type StoredDelta } from './commit-row.js'
+import { intactDescriptors, type CommitRow, type StoredDelta } from './commit-row.js'
 import type { LiveDeltas } from './live-deltas.js'
 
 const GROWTH = 1.5
-/** More than one, or the steps would never catch up with the commits between them. */
+/** Must exceed 1, or indexing would never catch up with the commits between its steps. */
 const COMMITS_PER_STEP = 4
 
 /** The keys in the deltas of one shard since its snapshot. */
 class ShardKeys {
   /** Rows with a delta that could not be decoded. It may have any key. */
   readonly unknown: number[] = []
-  /** The last row of the file when all rows of the shard were known. */
+  /** The file's last row at the time when all rows of the shard were indexed. */
   completeAt = -1
   #hashes = new Int32Array(0)
   #length = 0
@@ -60,18 +60,18 @@ export class DeltaKeys {
   ) {}
 
   /**
-   * Reads some rows of the shard that are not known yet. Commits wait meanwhile, and the first read
-   * may need nearly all rows of the file.
+   * Indexes some of the shard's remaining rows. It works in steps because commits wait meanwhile,
+   * and the first read may need nearly all rows of the file.
    * @returns whether more may be left
    */
   prepare (shard: number): boolean {
     if (this.#of(shard).completeAt === this.live.lastRow) return false
-    let room = this.limits.maxCommitBytes * COMMITS_PER_STEP
+    let bytesLeft = this.limits.maxCommitBytes * COMMITS_PER_STEP
     for (const id of this.live.rowsOf(shard)) {
       if (this.#indexed.has(id)) continue
       const bytes = this.#index(id)
       if (bytes === undefined) return false
-      if ((room -= bytes) <= 0) return true
+      if ((bytesLeft -= bytes) <= 0) return true
     }
     return false
   }
@@ -106,11 +106,11 @@ export class DeltaKeys {
 
   #intactRow (id: number): CommitRow | undefined {
     const row = this.readRow(id)
-    return row !== undefined && wholePlaces(row.places) === row.places ? row : undefined
+    return row !== undefined && intactDescriptors(row.places) === row.places ? row : undefined
   }
 
   #of (shard: number): ShardKeys {
-    const folded = this.live.foldedOf(shard)
+    const folded = this.live.snapshotSeqOf(shard)
     if (this.#byShard.get(shard)?.folded !== folded) this.#byShard.set(shard, new ShardKeys(folded))
     return this.#byShard.get(shard) as ShardKeys
   }
@@ -128,7 +128,7 @@ export class DeltaKeys {
     if (this.#indexed.add(id).size > 2 * this.live.rows) {
       this.#indexed = new Set(this.#indexed.values().filter(each => this.live.has(each)))
       for (const [shard, { folded }] of this.#byShard) {
-        if (folded !== this.live.foldedOf(shard)) this.#byShard.delete(shard)
+        if (folded !== this.live.snapshotSeqOf(shard)) this.#byShard.delete(shard)
       }
     }
     return row.data.length

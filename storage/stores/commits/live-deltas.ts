@@ -21,44 +21,44 @@
  *                2. a delta keeps its number when it is copied
  */
 import type { Limits } from '../../../engine/limits.js'
-import { CommitWriter, deltaAt, encodeCommit, placesIn, weighPlaces, type CommitRow,
+import { CommitWriter, deltaAt, encodeCommit, descriptorsIn, forEachDescriptor, type CommitRow,
   type StoredDelta } from './commit-row.js'
 import { blobChecksum } from '../stored-blobs.js'
 import type { StoreBatch } from '../../store.js'
-import { StoredTails } from './tails.js'
+import { StoredDeltaLogs } from './tails.js'
 
-/** A row with something live. */
-interface Use {
+/** The usage of a row that has a live delta. */
+interface RowUsage {
   bytes: number
   liveBytes: number
   live: number
-  /** Damage was found in it: it stays, for the next start to set that aside and to count it. */
+  /** A damaged row is kept, so that the next start quarantines and counts the damage. */
   isDamaged: boolean
 }
 
 export class LiveDeltas {
-  readonly #tails = new StoredTails()
-  readonly #uses = new Map<number, Use>()
-  /** With the bytes of each. */
+  readonly #deltaLogs = new StoredDeltaLogs()
+  readonly #uses = new Map<number, RowUsage>()
+  /** The dead rows, each with its size. */
   readonly #dead = new Map<number, number>()
   readonly #writer = new CommitWriter()
   #lastId = 0
   #bytes = 0
   #liveBytes = 0
 
-  /** @param folded of each shard that has a snapshot, or had one */
+  /** @param folded the snapshot's sequence number, for each shard that has or had a snapshot */
   constructor (folded: Iterable<{ readonly shard: number, readonly folded: number }>) {
-    for (const { shard, folded: upTo } of folded) this.#tails.folded(shard, upTo)
+    for (const { shard, folded: upTo } of folded) this.#deltaLogs.folded(shard, upTo)
   }
 
-  /** The number of the last delta or snapshot of a shard; 0 where there was none. */
+  /** The sequence number of a shard's last delta or snapshot; 0 if there was none. */
   lastOf (shard: number): number {
-    return this.#tails.lastOf(shard)
+    return this.#deltaLogs.lastOf(shard)
   }
 
-  /** The number of the snapshot of a shard, or of its drop; 0 for none. */
-  foldedOf (shard: number): number {
-    return this.#tails.foldedOf(shard)
+  /** The sequence number of a shard's snapshot or drop; 0 if there was none. */
+  snapshotSeqOf (shard: number): number {
+    return this.#deltaLogs.snapshotSeqOf(shard)
   }
 
   /** The id of the last row that was written. */
@@ -78,39 +78,39 @@ export class LiveDeltas {
 
   /** The row of each live delta of a shard. */
   rowsOf (shard: number): number[] {
-    return this.#tails.rowsOf(shard)
+    return this.#deltaLogs.rowsOf(shard)
   }
 
-  /** The number of the next drop of a shard; 0 where there is nothing to drop. */
+  /** The sequence number for the next drop of a shard; 0 if there is nothing to drop. */
   nextDropOf (shard: number): number {
     const last = this.lastOf(shard)
     return last === 0 ? 0 : last + 1
   }
 
   /**
-   * The row for new deltas, valid until the next call. Nothing changes before it is found in the
-   * file.
-   * @param dropped shards that are dropped before, by the same commit
+   * Encodes the row for new deltas, which is valid until the next call. No state changes until the
+   * row is passed to `found`.
+   * @param dropped shards that the same commit drops first
    */
   next (deltas: StoreBatch['deltas'], dropped: readonly number[]): CommitRow {
     const writer = this.#writer
-    const numbers = this.#tails.numbersFor(deltas)
+    const numbers = this.#deltaLogs.numbersFor(deltas)
     const withDrop = new Set(dropped.filter(shard => this.nextDropOf(shard) > 0))
     writer.begin(deltas.length, deltas.reduce((sum, { delta }) => sum + delta.length, 0))
     deltas.forEach(({ shard, delta }, i) => {
       const isDropped = withDrop.size > 0 && withDrop.has(shard)
-      const seq = (numbers[i] as number) + (isDropped ? 1 : 0) // a drop takes a number
+      const seq = (numbers[i] as number) + (isDropped ? 1 : 0) // a drop uses up a number
       writer.add(shard, seq, blobChecksum(delta, shard, seq), delta)
     })
     return { id: this.#lastId + 1, ...writer.end() }
   }
 
-  /** A row is in the file. Rows come in ascending order of their ids. */
+  /** Notes a row that is in the file. Rows must come in ascending order of their ids. */
   found ({ id, places }: Pick<CommitRow, 'id' | 'places'>): void {
-    const use: Use = { bytes: 0, liveBytes: 0, live: 0, isDamaged: false }
-    weighPlaces(places, (shard, seq, length) => {
+    const use: RowUsage = { bytes: 0, liveBytes: 0, live: 0, isDamaged: false }
+    forEachDescriptor(places, (shard, seq, length) => {
       use.bytes += length
-      if (!this.#tails.add(shard, seq, id, length)) return
+      if (!this.#deltaLogs.add(shard, seq, id, length)) return
       use.live++
       use.liveBytes += length
     })
@@ -124,25 +124,27 @@ export class LiveDeltas {
     this.#liveBytes += use.liveBytes
   }
 
-  /** A snapshot of this number has all deltas of the shard, or nobody needs them any more. */
+  /**
+   * Notes a snapshot or a drop with this sequence number, which makes all deltas of the shard dead.
+   */
   folded (shard: number, upTo: number): void {
     if (upTo === 0) return
     this.#forget(shard, () => true)
-    this.#tails.folded(shard, upTo)
+    this.#deltaLogs.folded(shard, upTo)
   }
 
-  /** The deltas of the shard in such rows are not needed any more. */
+  /** Marks the shard's deltas in the matching rows as dead. */
   #forget (shard: number, isMeant: (id: number) => boolean): void {
-    this.#tails.remove(shard, (id, length) => {
+    this.#deltaLogs.remove(shard, (id, length) => {
       const isGone = isMeant(id)
       if (isGone) this.#lose(id, length)
       return isGone
     })
   }
 
-  /** A delta in the row is not needed any more. */
+  /** Marks one delta of the row as dead. */
   #lose (id: number, length: number): void {
-    const use = this.#uses.get(id) as Use
+    const use = this.#uses.get(id) as RowUsage
     use.live--
     use.liveBytes -= length
     this.#liveBytes -= length
@@ -152,7 +154,7 @@ export class LiveDeltas {
     this.#dead.set(id, use.bytes)
   }
 
-  /** Rows that are to be deleted, of about so many bytes: a large fold leaves thousands. */
+  /** Returns dead rows of about `bytes` in total. A large compaction leaves thousands. */
   dead (bytes: number): number[] {
     const ids: number[] = []
     let left = bytes
@@ -168,7 +170,7 @@ export class LiveDeltas {
     for (const id of ids) this.#dead.delete(id)
   }
 
-  /** The rows whose live deltas are to be copied together, so that the rows can go. */
+  /** The rows whose live deltas should be copied into one row, so that they can be deleted. */
   wasteful (limits: Limits): number[] {
     const deadBytes = this.#bytes - this.#liveBytes
     if (deadBytes <= Math.max(limits.minDeadDeltaBytes, 2 * this.#liveBytes)) return []
@@ -176,8 +178,8 @@ export class LiveDeltas {
   }
 
   /**
-   * The oldest rows that are at most half live, about as large as a commit together.
-   * @param orPartly takes all rows that have a dead delta
+   * The oldest rows that are at most half live, up to about the size of one commit.
+   * @param orPartly selects every row that has a dead delta
    */
   mostlyDead ({ maxCommitBytes, maxCommitBlobs }: Limits, orPartly = false): number[] {
     const ids: number[] = []
@@ -197,28 +199,28 @@ export class LiveDeltas {
     if (use !== undefined) use.isDamaged = true
   }
 
-  /** The row for the live deltas of other ones. */
+  /** Encodes a new row with the live deltas of these rows. */
   copyOf (rows: readonly CommitRow[]): CommitRow {
     return { id: this.#lastId + 1, ...encodeCommit(rows.flatMap(row => this.ofRow(row))) }
   }
 
-  /** The copy is in the file, in place of the rows. */
+  /** Notes that the copy has replaced these rows in the file. */
   copied (ids: readonly number[], copy: CommitRow): void {
     const gone = new Set(ids)
-    for (const shard of new Set(Array.from(placesIn(copy.places), place => place.shard))) {
+    for (const shard of new Set(Array.from(descriptorsIn(copy.places), descriptor => descriptor.shard))) {
       this.#forget(shard, id => gone.has(id))
     }
     this.deleted(ids)
     this.found(copy)
   }
 
-  /** The live deltas in a row, each a copy. @param only as in placesIn */
+  /** Returns copies of the live deltas in a row. @param only restricts them to this shard */
   ofRow ({ places, data }: Pick<CommitRow, 'places' | 'data'>, only?: number): StoredDelta[] {
     const live: StoredDelta[] = []
-    for (const place of placesIn(places, only)) {
-      const { shard, seq, checksum } = place
-      if (seq > this.foldedOf(shard)) {
-        live.push({ shard, seq, checksum, data: deltaAt(data, place) })
+    for (const descriptor of descriptorsIn(places, only)) {
+      const { shard, seq, checksum } = descriptor
+      if (seq > this.snapshotSeqOf(shard)) {
+        live.push({ shard, seq, checksum, data: deltaAt(data, descriptor) })
       }
     }
     return live

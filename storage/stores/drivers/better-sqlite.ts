@@ -3,7 +3,7 @@ import { createRequire } from 'node:module'
 import type BetterSqlite from 'better-sqlite3'
 import type { SqliteDriver } from './connection.js'
 
-/** @throws where the package is missing, or has no binary for this platform */
+/** @throws if the package is missing, or has no binary for this platform */
 export function loadBetterSqlite (): SqliteDriver {
   const Database = createRequire(import.meta.url)('better-sqlite3') as typeof BetterSqlite
   new Database(':memory:').close() // only the first connection loads the binary

@@ -1,6 +1,6 @@
 /**
- * All that the store asks of a driver of SQLite. The calls are a part of those of better-sqlite3,
- * and node-sqlite.ts makes them of Node's own module. So there is one store, and one form of file.
+ * The interface that the store needs from a driver. It is a subset of the API of better-sqlite3,
+ * and is emulated on node:sqlite. So there is one store implementation and one file format.
  *
  *   values   an integer is read as a number, rounded beyond 2^53; a blob as a Buffer of its own
  *   errors   have SQLite's result code as their `code`, such as SQLITE_BUSY or SQLITE_IOERR_WRITE
@@ -8,17 +8,17 @@
 
 export interface SqlStatement<Values extends unknown[] = unknown[], Row = unknown> {
   run(...values: Values): { readonly changes: number }
-  /** @returns undefined where there is no row */
+  /** @returns undefined if there is no row */
   get(...values: Values): Row | undefined
   all(...values: Values): Row[]
   iterate(...values: Values): IterableIterator<Row>
-  /** From now on a row is the value of its first column. */
+  /** Makes the statement return only the first column of each row. */
   pluck(): this
-  /** From now on a row is the list of its values. Their names must differ, and be no numbers. */
+  /** Makes the statement return rows as arrays. Column names must be distinct and not numeric. */
   raw(): this
 }
 
-/** Does its work whole or not at all. Within another transaction it is a savepoint. */
+/** Runs its work atomically. Within another transaction it is a savepoint. */
 export interface SqlTransaction<Values extends unknown[], Result> {
   (...values: Values): Result
   /** Takes the lock of the file first. */
@@ -31,7 +31,7 @@ export interface SqlConnection {
     sql: string
   ): SqlStatement<Values, Row>
   exec(sql: string): unknown
-  /** @returns its rows; with `simple` the first value of the first one */
+  /** @returns the result rows, or with `simple` the first value of the first row */
   pragma(text: string, options?: { readonly simple: boolean }): unknown
   transaction<Values extends unknown[], Result>(
     work: (...values: Values) => Result
@@ -47,11 +47,11 @@ export interface SqlConnection {
 
 export interface SqlOpening {
   /**
-   * How long a statement waits for the lock of another connection, in milliseconds. Its thread
-   * does nothing else meanwhile. Default: 0, which fails at once with SQLITE_BUSY.
+   * How long a statement waits for the lock of another connection, in milliseconds. Its thread is
+   * blocked meanwhile. Default: 0, which fails at once with SQLITE_BUSY.
    */
   readonly lockWaitMs?: number
-  /** Whether a missing file is an error. Default: it is made. */
+  /** Whether a missing file is an error. Default: it is created. */
   readonly mustExist?: boolean
   /** Whether `PRAGMA writable_schema` has an effect. Default: false. */
   readonly isUnsafe?: boolean
@@ -62,7 +62,7 @@ export interface SqliteDriver {
   connect(path: string, options?: SqlOpening): SqlConnection
 }
 
-/** An error as both drivers throw them. */
+/** Creates an error in the form that both drivers throw. */
 export function sqliteError (message: string, code: string): Error {
   return Object.assign(new Error(message), { name: 'SqliteError', code })
 }

@@ -16,7 +16,7 @@ export function loadNodeSqlite (): SqliteDriver {
 
 class NodeConnection implements SqlConnection {
   readonly #db: DatabaseSync
-  /** Transactions under way, one within the other. */
+  /** The nesting depth of open transactions. */
   #depth = 0
   open = true
 
@@ -30,7 +30,7 @@ class NodeConnection implements SqlConnection {
   }
 
   prepare<Values extends unknown[], Row> (sql: string): SqlStatement<Values, Row> {
-    return new PreparedByNode(withSqliteCodes(() => this.#db.prepare(sql)))
+    return new NodeStatement(withSqliteCodes(() => this.#db.prepare(sql)))
   }
 
   exec (sql: string): void {
@@ -86,7 +86,7 @@ class NodeConnection implements SqlConnection {
   }
 }
 
-class PreparedByNode<Values extends unknown[], Row> implements SqlStatement<Values, Row> {
+class NodeStatement<Values extends unknown[], Row> implements SqlStatement<Values, Row> {
   readonly #statement: StatementSync
   #form: 'named' | 'first' | 'list' = 'named'
 

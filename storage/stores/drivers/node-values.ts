@@ -1,8 +1,8 @@
-/** The values and errors of node:sqlite in the forms of connection.ts. */
+/** Converts the values and errors of node:sqlite to those of the driver interface. */
 import type { SQLInputValue } from 'node:sqlite'
 import { sqliteError } from './connection.js'
 
-/** Integers are read as bigints: as a number, one that damage has made huge would throw. */
+/** Integers are read as bigints, because reading a huge, corrupt one as a number would throw. */
 export function fromNodeValue (value: unknown): unknown {
   if (typeof value === 'bigint') return Number(value)
   return value instanceof Uint8Array
@@ -10,7 +10,7 @@ export function fromNodeValue (value: unknown): unknown {
     : value
 }
 
-/** Node binds bytes that have no memory behind them as NULL. */
+/** Node binds an empty array without backing memory as NULL. */
 const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0)
 
 export function toNodeValue (value: unknown): SQLInputValue {
@@ -18,18 +18,18 @@ export function toNodeValue (value: unknown): SQLInputValue {
   return (value ?? null) as SQLInputValue
 }
 
-/** By number, from 1 (https://sqlite.org/rescode.html). */
+/** SQLite's primary result codes in numeric order, from 1 (https://sqlite.org/rescode.html). */
 const PRIMARY_CODES = ['ERROR', 'INTERNAL', 'PERM', 'ABORT', 'BUSY', 'LOCKED', 'NOMEM', 'READONLY',
   'INTERRUPT', 'IOERR', 'CORRUPT', 'NOTFOUND', 'FULL', 'CANTOPEN', 'PROTOCOL', 'EMPTY', 'SCHEMA',
   'TOOBIG', 'CONSTRAINT', 'MISMATCH', 'MISUSE', 'NOLFS', 'AUTH', 'FORMAT', 'RANGE', 'NOTADB']
-/** Those that the store tells from their primary codes. */
+/** The extended codes that the store handles differently from their primary codes. */
 const EXTENDED_CODES: ReadonlyMap<number, string> = new Map([
   [522, 'IOERR_SHORT_READ'],
   [778, 'IOERR_WRITE'],
   [3850, 'IOERR_LOCK']
 ])
 
-/** Node gives all errors of SQLite one `code`, and the result as a number. */
+/** Node gives all SQLite errors the same `code`, and has the result code only as a number. */
 export function withSqliteCodes<T> (work: () => T): T {
   try {
     return work()

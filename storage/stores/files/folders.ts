@@ -1,18 +1,21 @@
 /**
- * Makes directories one by one. The option `recursive` of Node's mkdir never ends where the system
- * says ENOENT below a directory that exists, as Linux does in /proc.
+ * Creates directories one by one. The `recursive` option of Node's mkdir loops forever if the
+ * system returns ENOENT below an existing directory, as Linux does in /proc.
  */
 import { existsSync, mkdirSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 
 export interface FolderOptions {
-  /** Of each directory that is made, before the umask. Default: 0o777. */
+  /** The mode of each new directory, before the umask. Default: 0o777. */
   readonly mode?: number
-  /** Hears of each directory that was made, before the next one is made in it. */
+  /** Called for each new directory, before the next one is created inside it. */
   readonly onMade?: (path: string) => void
 }
 
-/** With the missing ones above it. One that exists stays as it is. @throws as mkdirSync */
+/**
+ * Creates a directory and its missing parents. An existing one is left unchanged.
+ * @throws the errors of mkdirSync
+ */
 export function makeFolder (path: string, options: FolderOptions = {}): void {
   const above = dirname(path)
   if (above !== path && !existsSync(above)) makeFolder(above, options)

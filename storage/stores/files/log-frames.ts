@@ -1,8 +1,9 @@
 /**
- * Reads the heads in a write-ahead log (https://sqlite.org/fileformat2.html#walformat).
+ * Reads the headers in a write-ahead log (https://sqlite.org/fileformat2.html#walformat).
  *
- * After a whole checkpoint SQLite writes its log from the beginning again: a new lap. It first
- * writes a head with new salts, the first of which counts the laps. Each frame repeats them.
+ * After a complete checkpoint, SQLite writes its log from the beginning again. Each such cycle is
+ * called a lap here. It begins with a header with new salts, the first of which counts the laps.
+ * Each frame repeats the salts.
  */
 import { closeSync, openSync, readSync } from 'node:fs'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
@@ -23,7 +24,7 @@ export interface LogFrames extends LogHead {
   readonly bytes: number
 }
 
-/** @returns undefined where the database has no log, or an empty one */
+/** @returns undefined if the database has no log, or an empty one */
 export function readLogHead (database: string): LogHead | undefined {
   return withLog(database, head => head)
 }
@@ -41,7 +42,7 @@ export function readLogFrames (database: string): LogFrames | undefined {
   })
 }
 
-/** SQLite has no lock on the log, so the process of the node may open and close it too. */
+/** SQLite holds no lock on the log, so even the node's own process may open and close it. */
 function withLog<T> (database: string, read: (head: LogHead, log: number) => T): T | undefined {
   let log: number | undefined
   try {

@@ -1,8 +1,9 @@
 /**
- * The files of a store are for their owner alone (SPEC S21). Each has its mode from its first
- * moment: a later chmod takes no descriptor away. SQLite gives a log the mode of its database.
+ * Only their owner may access the files of a store (SPEC S21). Each file is created with its final
+ * mode, because a later chmod does not revoke open descriptors. SQLite gives a log the mode of its
+ * database.
  *
- * No file that exists is opened here: to close it would give its lock up.
+ * These functions never open an existing file, because closing it would release its lock.
  */
 import { chmodSync, closeSync, lstatSync, openSync, readdirSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
@@ -13,25 +14,28 @@ export const STORE_FOLDER_MODE = 0o700
 export const STORE_FILE_MODE = 0o600
 const ENDINGS = /^(?:-anew)?(?:-wal|-wal\.spare|-shm|-roster|-count|-damaged-\d+)?$/
 
-/** With the missing ones above it. A directory that exists keeps its mode: it may be shared. */
+/** Also creates missing parents. An existing directory keeps its mode, because it may be shared. */
 export function makePrivateFolder (path: string): void {
   const onMade = (made: string): void => ifAllowed(() => chmodSync(made, STORE_FOLDER_MODE))
   makeFolder(path, { mode: STORE_FOLDER_MODE, onMade })
 }
 
-/** Makes an empty file, unless there is one. @returns its path */
+/** Creates an empty file, unless it exists. @returns its path */
 export function privateFile (path: string): string {
   try {
     closeSync(openSync(path, 'wx', STORE_FILE_MODE))
-    ifAllowed(() => chmodSync(path, STORE_FILE_MODE)) // a umask may take the owner's bits too
+    ifAllowed(() => chmodSync(path, STORE_FILE_MODE)) // a umask may also remove the owner's bits
   } catch (error) {
-    // The caller's own open meets a refusal again, and has the advice for it.
+    // The caller's own open will hit the same error, and adds advice to it.
     if (!['EEXIST', 'EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(error))) throw error
   }
   return path
 }
 
-/** For the files that an earlier build or a copy has left beside this database, and for itself. */
+/**
+ * Restricts the modes of a database and its side files, which an earlier build or a copy may have
+ * left wider.
+ */
 export function tightenModes (database: string): void {
   const [folder, name] = [dirname(database), basename(database)]
   ifAllowed(() => {
@@ -49,6 +53,6 @@ function ifAllowed (change: () => void): void {
   try {
     change()
   } catch {
-    // A file of another owner, or a file system without modes, keeps no node from starting.
+    // A file of another owner, or a file system without modes, must not keep a node from starting.
   }
 }

@@ -1,12 +1,14 @@
 /**
- * The trail tells a process that copies an open store which pages to copy again. That process makes
- * the file `-trail`. While the file is there, the store adds a line after each whole checkpoint:
- * `[lap, page, page, ...]`. The store never waits, and no failure here concerns it.
+ * The page trail lets a process that copies an open store know which pages to copy again. That
+ * process creates the file `-trail`. While the file exists, the store appends a line after each
+ * complete checkpoint: `[lap, page, page, ...]`. The store never waits for it, and ignores its
+ * failures.
  *
- *   invariants   1. a whole line has all pages of its lap, for the next write begins another lap
- *                2. only a writer that opens the log anew may prolong such a lap, and it removes
- *                   the trail first; a removed trail says nothing
- *                3. any line may be missing
+ * Invariants:
+ * - A complete line has all pages of its lap, because the next write begins a new lap.
+ * - Only a writer that reopens the log can extend such a lap, and it removes the trail first. A
+ *   removed trail must not be trusted.
+ * - Any line may be missing.
  */
 import { closeSync, constants, existsSync, fchmodSync, fchownSync, fstatSync, openSync, readSync,
   statSync, unlinkSync, writeSync } from 'node:fs'
@@ -39,14 +41,14 @@ export function removeTrail (database: string): void {
   ifPossible(() => unlinkSync(trailOf(database)))
 }
 
-/** The side of the process that copies. Where the directory takes no file, it knows of no lap. */
+/** The copying process's side of the trail. If the file cannot be created, no lap is ever known. */
 export class PageTrail {
   readonly #database: string
   readonly #file: number | undefined
   readonly #laps = new Map<number, number[]>()
   #readBytes = 0
 
-  /** Takes the place of an earlier one, whose process may have been killed. */
+  /** Replaces an existing trail, whose process may have been killed. */
   constructor (database: string) {
     this.#database = database
     removeTrail(database)
@@ -59,8 +61,9 @@ export class PageTrail {
   }
 
   /**
-   * The pages of the laps from one up to another, without the latter. Each lap is given once.
-   * @returns undefined where one of them is not known
+   * Returns the pages of the laps from `from` up to, but excluding, `upTo`. Each lap can be taken
+   * once.
+   * @returns undefined if one of the laps is unknown
    */
   take (from: number, upTo: number): Set<number> | undefined {
     if (this.#file === undefined || fstatSync(this.#file).nlink === 0) return undefined
@@ -80,7 +83,8 @@ export class PageTrail {
     readSync(file, fresh, 0, fresh.length, this.#readBytes)
     for (const line of fresh.toString('latin1').split('\n').slice(0, -1)) {
       this.#readBytes += line.length + 1
-      // A line that a full disk has cut runs into the next one, and the two are no JSON.
+      // A line that a full disk has truncated runs into the next one, and the two are not valid
+      // JSON.
       const [lap, ...pages] = ifPossible(() => JSON.parse(line) as number[]) ?? []
       if (lap !== undefined) this.#laps.set(lap, pages)
     }

@@ -3,8 +3,8 @@ import { closeSync, fsyncSync, openSync } from 'node:fs'
 import process from 'node:process'
 
 /**
- * Windows flushes only a handle that may write. Never call this for a file that SQLite has open in
- * this process: the close would release its lock.
+ * Windows flushes only a writable handle. Never call this for a file that SQLite has open in this
+ * process: closing the handle would release its lock.
  */
 export function syncFile (path: string): void {
   sync(path, 'r+')

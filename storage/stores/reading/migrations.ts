@@ -1,6 +1,7 @@
 /**
- * Brings a file of an earlier release up to date, in one transaction (SPEC S23). That is done
- * before the first commit: a start that is refused leaves a file that the earlier release opens.
+ * Upgrades a file of an earlier release, in one transaction (SPEC S23). This happens only just
+ * before the first commit, so a refused start leaves a file that the earlier release can still
+ * open.
  */
 import { MIGRATIONS, SCHEMA_VERSION } from '../sqlite-schema.js'
 import type { SqliteFile } from '../sqlite-file.js'
@@ -9,7 +10,7 @@ export function isMigrated (db: SqliteFile['db']): boolean {
   return db.pragma('user_version', { simple: true }) === SCHEMA_VERSION
 }
 
-/** @throws the errors of the driver; the file is as it was then */
+/** @throws the errors of the driver. The file is unchanged then */
 export function migrate ({ db, sql }: Pick<SqliteFile, 'db' | 'sql'>): void {
   const from = Number(db.pragma('user_version', { simple: true }))
   if (from === SCHEMA_VERSION) return

@@ -1,8 +1,8 @@
 /**
- * The table `quarantine`: damaged blobs, and the intact ones that cannot be merged without them.
- * Those may be the only copy of their records (SPEC S11), so one life of a store never drops a
- * blob that it has set aside itself. Nor do these count against the earlier ones: they may be
- * thousands of outdated blocks of one shard.
+ * The table `quarantine` holds damaged blobs, and intact ones that cannot be merged without them.
+ * These may be the only copy of their records (SPEC S11), so a store never trims a blob that it has
+ * quarantined since it was opened. Nor do such blobs count toward the limit on older ones, because
+ * they may be thousands of outdated blocks of one shard.
  */
 import { isCount } from '../../../engine/checks/decoded-values.js'
 import { isBytes } from '../../../engine/checks/plain.js'
@@ -15,10 +15,10 @@ import { blobChecksum, blockChecksum, settingChecksum } from '../stored-blobs.js
 /** Runs a transaction that moves blobs into the quarantine. */
 export type Quarantining = (work: () => void) => void
 
-/** By open file: the last blob that an earlier life has set aside. */
+/** For each open file, the id of the last blob that was quarantined before the store was opened. */
 const lastOfEarlier = new WeakMap<Statements, number>()
 
-/** A file was made anew within one life. */
+/** Carries that id over to a file that was rebuilt while the store was open. */
 export function inheritQuarantine (from: Statements, to: Statements): void {
   const earlier = lastOfEarlier.get(from)
   if (earlier !== undefined) lastOfEarlier.set(to, earlier)
@@ -42,7 +42,10 @@ export function markDamaged (sql: Statements, shard: number | typeof ANY_SHARD):
   sql.setMeta.run(DAMAGED, text, settingChecksum(DAMAGED, text))
 }
 
-/** As Store.quarantined, with the errors of the driver. A page is about as large as a commit. */
+/**
+ * Implements Store.quarantined, and throws the driver's errors. A page is about the size of a
+ * commit.
+ */
 export function readQuarantine (sql: Statements, after: number, limits: Limits): QuarantinePage {
   const blobs: QuarantinedBlob[] = []
   let bytes = 0
@@ -52,7 +55,7 @@ export function readQuarantine (sql: Statements, after: number, limits: Limits):
     blobs.push(blob)
     if (blob.kind !== 'snapshot') bytes += blob.bytes.length
     const isFull = bytes >= limits.maxCommitBytes || blobs.length >= limits.maxCommitBlobs
-    if (isFull && row.id > after) return { blobs, next: row.id } // an id may have rotted
+    if (isFull && row.id > after) return { blobs, next: row.id } // an id may be corrupt
   }
   return { blobs, next: null }
 }

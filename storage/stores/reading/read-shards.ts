@@ -7,25 +7,28 @@ import type { Limits } from '../../../engine/limits.js'
 import type { StoredShard } from '../../store.js'
 import { splitIds, type BlockLists } from '../blocks/block-lists.js'
 import { readBlockLists, readBlockRow } from '../blocks/block-table.js'
-import { wholePlaces } from '../commits/commit-row.js'
+import { intactDescriptors } from '../commits/commit-row.js'
 import { LiveDeltas } from '../commits/live-deltas.js'
-import { mendOrder } from '../row-order.js'
+import { repairOrder } from '../row-order.js'
 import { NO_SNAPSHOT, putSnapshot, type FileContents } from '../sqlite-contents.js'
-import type { FoldedRow, SqliteFile } from '../sqlite-file.js'
+import type { SnapshotSeqRow, SqliteFile } from '../sqlite-file.js'
 import { ROWS_PER_STEP, SQL } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
 import { markDamaged, quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
 import { finishRebuild, forgetRebuild } from './rebuild.js'
-import { setAside } from './set-aside.js'
+import { quarantineDamage } from './set-aside.js'
 
-/** Null between the steps. */
+/** Yields null between steps. */
 type ReadSteps<Result> = Generator<null, Result, undefined>
 
 /**
- * As Store.shards, with the errors of the driver.
- * @param known the lists of a store that was read or written before: it may have given blocks
- * @param onContents is called before the first shard
+ * Implements Store.shards, and throws the driver's errors. It reads the deltas of all shards first,
+ * row by row, because they lie in commit order. It then reads one shard after the other without an
+ * open statement, so that damage can be quarantined.
+ * @param known the block lists of a store that was already read or written, which may have pending
+ *   blocks
+ * @param onContents called before the first shard is yielded
  */
 export function* readShards (
   file: SqliteFile,
@@ -34,25 +37,25 @@ export function* readShards (
   onContents: (contents: FileContents) => void
 ): Generator<StoredShard | null, void, undefined> {
   const { db, sql } = file
-  const aside = quarantining(sql, limits)
-  /** Blobs of which nobody knows any more whose they were. They count with the first shard. */
-  let astray = yield* mendOrder(file, aside)
-  const lostByRebuild = finishRebuild(file, aside)
-  astray += lostByRebuild
-  // Without the row of its snapshot, folded deltas would pass for a shard's tail.
-  const orphans = new Set(astray === 0 ? [] : db.prepare<[], number>(SQL.orphans).pluck().all())
-  const folded = yield* readFolded(file)
+  const inQuarantine = quarantining(sql, limits)
+  /** Damaged blobs whose shard is unknown. They are counted with the first shard. */
+  let unattributed = yield* repairOrder(file, inQuarantine)
+  const lostByRebuild = finishRebuild(file, inQuarantine)
+  unattributed += lostByRebuild
+  // If a snapshot's row is lost, compacted deltas would be mistaken for the shard's delta log.
+  const orphans = new Set(unattributed === 0 ? [] : db.prepare<[], number>(SQL.orphans).pluck().all())
+  const folded = yield* readSnapshotSeqs(file)
   const live = new LiveDeltas(folded)
-  const tails = new Map<number, DeltaRow[]>()
+  const deltaLogs = new Map<number, DeltaRow[]>()
   for (let after = -1;;) {
-    const row = readCommit(file, after, aside)
+    const row = readCommit(file, after, inQuarantine)
     if (row === undefined) break
-    astray += row.damaged
+    unattributed += row.damaged
     live.found(row)
     for (const { shard, ...delta } of live.ofRow(row)) {
-      const tail = tails.get(shard)
-      if (tail === undefined) tails.set(shard, [delta])
-      else tail.push(delta)
+      const deltaLog = deltaLogs.get(shard)
+      if (deltaLog === undefined) deltaLogs.set(shard, [delta])
+      else deltaLog.push(delta)
     }
     after = row.id
     yield null
@@ -61,33 +64,35 @@ export function* readShards (
   onContents(contents)
   for (const { shard, folded: upTo, checksum, isGone } of folded) {
     if (isGone === 0 || checksum === snapshotChecksum(NO_SNAPSHOT, shard, upTo)) continue
-    // It was a snapshot once. The deltas behind it are lost with it.
+    // This row once had a snapshot. The deltas after it are lost with it.
     markDamaged(sql, shard)
     live.folded(shard, putSnapshot(contents, shard, null))
-    tails.delete(shard)
-    astray++
+    deltaLogs.delete(shard)
+    unattributed++
   }
-  const shards = new Set([...tails.keys(), ...sql.shardsOfCursors.all()])
+  const shards = new Set([...deltaLogs.keys(), ...sql.shardsOfCursors.all()])
   for (const { shard, isGone } of folded) if (isGone === 0) shards.add(shard)
-  if (astray > 0 && shards.size === 0) shards.add(0)
+  if (unattributed > 0 && shards.size === 0) shards.add(0)
   for (const shard of [...shards].sort((a, b) => a - b)) {
-    const deltas = (tails.get(shard) ?? []).sort((a, b) => a.seq - b.seq)
-    tails.delete(shard)
-    const stored = yield* readShard(contents, shard, deltas, aside, orphans.has(shard))
-    yield { ...stored, damaged: stored.damaged + astray }
-    astray = 0
+    const deltas = (deltaLogs.get(shard) ?? []).sort((a, b) => a.seq - b.seq)
+    deltaLogs.delete(shard)
+    const stored = yield* readShard(contents, shard, deltas, inQuarantine, orphans.has(shard))
+    yield { ...stored, damaged: stored.damaged + unattributed }
+    unattributed = 0
   }
   if (lostByRebuild === 0) return
-  yield null // as before a shard is set aside
+  yield null // lets a caller stop first, as before a shard is quarantined
   forgetRebuild(file)
 }
 
-/** @param isOrphan whether its blocks are in the quarantine already, without their snapshot */
+/**
+ * @param isOrphan whether the shard has lost its snapshot, and its blocks are already quarantined
+ */
 export function* readShard (
   contents: FileContents,
   shard: number,
   deltas: readonly DeltaRow[],
-  aside: Quarantining,
+  inQuarantine: Quarantining,
   isOrphan: boolean
 ): ReadSteps<StoredShard> {
   const { sql, live, lists } = contents
@@ -97,7 +102,7 @@ export function* readShard (
   }
   const inspection = inspectShard({
     shard,
-    folded: live.foldedOf(shard),
+    folded: live.snapshotSeqOf(shard),
     snapshot: sql.snapshot.get(shard),
     blocks,
     deltas,
@@ -105,14 +110,14 @@ export function* readShard (
   })
   const { stored } = inspection
   if (stored.damaged > 0) {
-    yield null // a caller that reads ahead stops here: it may never hand this shard on
-    setAside(contents, inspection, deltas, aside)
+    yield null // a caller that reads ahead stops here, as it may never pass this shard on
+    quarantineDamage(contents, inspection, deltas, inQuarantine)
   }
   return { ...stored, snapshot: stored.snapshot && splitIds(stored.snapshot).snapshot }
 }
 
-function* readFolded ({ sql }: SqliteFile): ReadSteps<FoldedRow[]> {
-  const folded: FoldedRow[] = []
+function* readSnapshotSeqs ({ sql }: SqliteFile): ReadSteps<SnapshotSeqRow[]> {
+  const folded: SnapshotSeqRow[] = []
   for (;;) {
     const page = sql.folded.all(folded.at(-1)?.shard ?? -1)
     if (page.length === 0) return folded
@@ -121,12 +126,12 @@ function* readFolded ({ sql }: SqliteFile): ReadSteps<FoldedRow[]> {
   }
 }
 
-/** For a store that is used before its shards were read. */
+/** Reads the contents of a store that is used before its shards were read. */
 export function readContents (file: SqliteFile, limits: Limits): FileContents {
   const { db, sql } = file
-  const folded = readAtOnce(readFolded(file))
+  const folded = readAtOnce(readSnapshotSeqs(file))
   const live = new LiveDeltas(folded)
-  for (const { id, places } of sql.places.iterate()) live.found({ id, places: wholePlaces(places) })
+  for (const { id, places } of sql.places.iterate()) live.found({ id, places: intactDescriptors(places) })
   return { db, sql, limits, live, lists: readAtOnce(readBlockLists(sql, folded)) }
 }
 

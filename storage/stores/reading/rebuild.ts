@@ -1,11 +1,12 @@
 /**
- * A file with a page that SQLite calls malformed is made anew, of the rows that can still be read
- * (SPEC S12). Else one page would cost every shard. The rows that are gone are then found as all
- * damage is (read-shards.ts), and fetched from other nodes.
+ * If SQLite finds a malformed page, the file is rebuilt from the rows that can still be read (SPEC
+ * S12). Otherwise one page would cost every shard. The lost rows are then detected by readShards
+ * like any other damage, and fetched from other nodes.
  *
  *   check the pages --> copy rows to `-anew` --> link the old file to `-damaged-N` --> rename
  *
- *   invariants   the path has the old file or the whole new one; the old one is never overwritten
+ * Invariant: the path has either the old file or the complete new one. The old file is never
+ * overwritten.
  */
 import { closeSync, existsSync, ftruncateSync, linkSync, openSync, readdirSync, renameSync, rmSync,
   statSync } from 'node:fs'
@@ -21,7 +22,7 @@ import { settingChecksum } from '../stored-blobs.js'
 import { inheritQuarantine, markDamaged, type Quarantining } from './quarantine.js'
 import type { Limits } from '../../../engine/limits.js'
 
-/** Each with the whole number that its rows are ordered by. */
+/** The tables to copy, each with the integer column that orders its rows. */
 const TABLES = {
   snapshots: 'shard',
   blocks: 'id',
@@ -30,26 +31,30 @@ const TABLES = {
   quarantine: 'id'
 }
 /**
- * A start believes that these have all their rows. A page that counts too few hides some from
- * every query, and their blocks would pass for dead. A block that is hidden is missed when read.
+ * A start trusts these tables to be complete. A page with too low a row count hides rows from every
+ * query, and their blocks would be taken for dead. A hidden block is noticed when it is read.
  */
 const START_TABLES = ['meta', 'snapshots', 'commits']
-/** The write-ahead log grows by so many rows between two checkpoints. */
+/** The write-ahead log grows by this many rows between two checkpoints. */
 const ROWS_PER_COMMIT = 256
 
 type TableRow = unknown[]
 
-/** A setting of a file that was made anew, until it is read: in how many places rows were lost. */
+/**
+ * The setting that marks a rebuilt file until it is read. It counts the places where rows were
+ * lost.
+ */
 export const REBUILT = 'rebuilt'
 const ORPHANS_KEPT = ', orphans kept'
-/** Behind damage so many keys are tried one by one. Then the steps grow by this share. */
+/** After damage, this many keys are tried one by one. Then the stride grows with the distance. */
 const KEYS_ONE_BY_ONE = 256
 
 /**
- * Of a large file only the pages of START_TABLES are checked: a whole check reads all of it.
- * @throws StoreError; no row of the file has changed then
+ * Opens a file, and rebuilds it if it is malformed. In a large file only the pages of START_TABLES
+ * are checked, because a full check reads the whole file.
+ * @throws StoreError. No row of the file has changed then
  */
-export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
+export function openCheckedFile (options: SqliteStoreOptions): SqliteFile {
   const wasKilled = existsSync(`${options.path}-wal`)
   const { file, isCutShort } = openEvenIfCutShort(options)
   try {
@@ -66,30 +71,30 @@ export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
   return openSqliteFile(options)
 }
 
-/** For a file that is in use. @throws where it cannot be made anew: it stays open then */
+/** Rebuilds a file that is in use. @throws if that fails. The old file then stays open */
 export function rebuilt (file: SqliteFile, options: SqliteStoreOptions): SqliteFile {
   rebuild(file, options)
   file.db.close()
-  const anew = openSqliteFile(options)
-  inheritQuarantine(file.sql, anew.sql)
-  return anew
+  const fresh = openSqliteFile(options)
+  inheritQuarantine(file.sql, fresh.sql)
+  return fresh
 }
 
 /**
- * Sets aside the blocks whose snapshots a rebuild has lost, at the first reading after it.
- * @returns in how many places it has lost rows; 0 where there was none
+ * On the first read after a rebuild, quarantines the blocks whose snapshots were lost.
+ * @returns in how many places the rebuild lost rows; 0 if there was no rebuild
  */
-export function finishRebuild ({ db, sql }: SqliteFile, aside: Quarantining): number {
-  const told = sql.getMeta.get(REBUILT)?.value
-  if (told === undefined) return 0
-  if (!told.endsWith(ORPHANS_KEPT)) {
-    aside(() => {
+export function finishRebuild ({ db, sql }: SqliteFile, inQuarantine: Quarantining): number {
+  const lostPlaces = sql.getMeta.get(REBUILT)?.value
+  if (lostPlaces === undefined) return 0
+  if (!lostPlaces.endsWith(ORPHANS_KEPT)) {
+    inQuarantine(() => {
       markDamaged(sql, ANY_SHARD)
       db.exec(SQL.keepOrphans)
-      sql.setMeta.run(REBUILT, told + ORPHANS_KEPT, settingChecksum(REBUILT, told + ORPHANS_KEPT))
+      sql.setMeta.run(REBUILT, lostPlaces + ORPHANS_KEPT, settingChecksum(REBUILT, lostPlaces + ORPHANS_KEPT))
     })
   }
-  return Number.parseInt(told) || 1
+  return Number.parseInt(lostPlaces) || 1
 }
 
 export function isCheckedAtOpen ({ db }: SqliteFile, { maxCheckedStoreBytes }: Limits): boolean {
@@ -101,7 +106,9 @@ export function wasRebuilt ({ sql }: SqliteFile): boolean {
   return sql.getMeta.get(REBUILT) !== undefined
 }
 
-/** Once every shard was read: a start that ends earlier leaves the same to the next one. */
+/**
+ * Call this only once every shard was read, so that an aborted start leaves the work to the next.
+ */
 export function forgetRebuild ({ db }: SqliteFile): void {
   db.prepare(SQL.dropMeta).run(REBUILT)
 }
@@ -115,25 +122,27 @@ function openEvenIfCutShort (options: SqliteStoreOptions) {
   }
 }
 
-/** A checkpoint that met a full disk may leave a part of a page, and the log has all of it then. */
+/** A checkpoint on a full disk may leave a partial page, but the log then has the whole page. */
 function endsWithinPage ({ db, path }: SqliteFile): boolean {
   const pageBytes = Number(db.pragma('page_size', { simple: true }))
   return bytesOfLog(path) === 0 && statSync(path).size % pageBytes !== 0
 }
 
-/** After a kill the last pages may be in the log alone. @returns false where they cannot be */
+/**
+ * After a kill, the last pages may be only in the log. @returns false if they are missing there too
+ */
 function fillsUp ({ db, path }: SqliteFile): boolean {
   if (statSync(path).size >= bytesOfPages(db)) return true
   try {
     return unlessCorrupt(() => db.pragma('wal_checkpoint(PASSIVE)')) !== undefined
   } catch {
-    return true // a node starts on a full disk too
+    return true // a node must start on a full disk too
   }
 }
 
 /**
- * Rows that are out of order are mended in place (row-order.ts).
- * @param table default: all of the file
+ * Rows that are merely out of order pass the check, because repairOrder fixes them in place.
+ * @param table default: the whole file
  */
 export function isSound ({ db }: SqliteFile, table?: string): boolean {
   const check = `PRAGMA quick_check${table === undefined ? '' : `(${table})`}`
@@ -150,28 +159,28 @@ function rebuild (old: SqliteFile, options: SqliteStoreOptions): void {
   }
   remove()
   try {
-    const anew = openSqliteFile({ ...options, path })
+    const fresh = openSqliteFile({ ...options, path })
     try {
       let damaged = 0
-      // Without its settings nobody knows whose the file is: an error here ends the start.
+      // Without its settings the file cannot be identified, so an error here fails the start.
       for (const { name, value, checksum } of old.sql.allMeta.all()) {
-        anew.sql.setMeta.run(name, value, checksum)
+        fresh.sql.setMeta.run(name, value, checksum)
       }
-      for (const [table, key] of Object.entries(TABLES)) damaged += copy(old, anew, table, key)
-      const told = String(Math.max(1, damaged))
-      anew.sql.setMeta.run(REBUILT, told, settingChecksum(REBUILT, told))
-      anew.db.pragma('wal_checkpoint(TRUNCATE)')
+      for (const [table, key] of Object.entries(TABLES)) damaged += copyTable(old, fresh, table, key)
+      const lostPlaces = String(Math.max(1, damaged))
+      fresh.sql.setMeta.run(REBUILT, lostPlaces, settingChecksum(REBUILT, lostPlaces))
+      fresh.db.pragma('wal_checkpoint(TRUNCATE)')
     } finally {
-      anew.db.close()
+      fresh.db.close()
     }
-    replace(old, path)
+    replaceFile(old, path)
   } finally {
     remove()
   }
 }
 
 /** @returns in how many places rows could not be read */
-function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): number {
+function copyTable (from: SqliteFile, to: SqliteFile, table: string, key: string): number {
   const rowsFrom = from.db.prepare<[number], TableRow>(`SELECT * FROM ${table} WHERE ${key} >= ?`)
     .raw()
   const marks = from.db.prepare(`PRAGMA table_info(${table})`).all().map(() => '?').join()
@@ -208,8 +217,8 @@ function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): nu
 }
 
 /**
- * The least number above `from` of which it holds. More damage may follow after a few rows, so the
- * steps grow slowly, and only the last one is halved.
+ * Finds the least number above `from` for which `holds` is true. More damage may follow after a few
+ * rows, so the stride grows slowly, and only the last stride is bisected.
  */
 function firstTrue (from: number, holds: (at: number) => boolean): number | undefined {
   let [low, high] = [from, from + 1]
@@ -226,10 +235,11 @@ function firstTrue (from: number, holds: (at: number) => boolean): number | unde
   return high
 }
 
-function replace ({ db, path }: SqliteFile, by: string): void {
-  const old = openSync(path, 'r+') // to close it gives the lock up, so that comes last
+function replaceFile ({ db, path }: SqliteFile, by: string): void {
+  const old = openSync(path, 'r+') // closing it releases the lock, so that comes last
   try {
-    // Its log must not pass for that of the new file. SQLite moves none into a file that is cut.
+    // Empty the old log, or it would be applied to the new file. SQLite does not checkpoint into a
+    // truncated file.
     const checkpoint = (): unknown => db.pragma('wal_checkpoint(TRUNCATE)')
     if (unlessCorrupt(checkpoint) === undefined) {
       ftruncateSync(old, Math.max(statSync(path).size, bytesOfPages(db)))
@@ -242,7 +252,7 @@ function replace ({ db, path }: SqliteFile, by: string): void {
   } finally {
     closeSync(old)
   }
-  // After a power cut the old file must not be back beside the log of the new one.
+  // After a power cut, the old file must not reappear beside the log of the new one.
   syncFolder(dirname(path))
 }
 

@@ -1,16 +1,17 @@
 /**
- * Sets aside the damaged blobs of a shard, and the deltas behind them: left in place, these would
- * pass for a continuation of the intact ones. Those before them are stored again, renumbered.
+ * Quarantines the damaged blobs of a shard and the deltas after them. Left in place, those deltas
+ * would be mistaken for a continuation of the intact ones. The deltas before the damage are stored
+ * again with new sequence numbers.
  */
 import { putSnapshot, type FileContents } from '../sqlite-contents.js'
 import type { DeltaRow, Inspection } from '../stored-blobs.js'
 import { markDamaged, type Quarantining } from './quarantine.js'
 
-export function setAside (
+export function quarantineDamage (
   contents: FileContents,
   { stored, snapshotLost, deltasKept, consumerGroupsLost }: Inspection,
   deltas: readonly DeltaRow[],
-  aside: Quarantining
+  inQuarantine: Quarantining
 ): void {
   const { sql, live, lists } = contents
   const { shard, snapshot } = stored
@@ -20,9 +21,9 @@ export function setAside (
   const blocks = snapshotLost ? blocksOf(contents, shard) : []
   const plan = lists.plan({ drops: snapshotLost ? [shard] : [], blocks: [], snapshots: [] })
   const free = new Set(blocks.length === 0 ? [] : lists.deadWith(plan))
-  const moved = blocks.filter(id => free.has(id)) // the number of a shard may have rotted
+  const moved = blocks.filter(id => free.has(id)) // the shard number of a row may be corrupt
   let folded = 0
-  aside(() => {
+  inQuarantine(() => {
     if (!isWhole) markDamaged(sql, shard)
     if (snapshotLost) sql.keepSnapshot.run(shard)
     for (const id of moved) {
@@ -45,8 +46,8 @@ export function setAside (
 }
 
 /**
- * A damaged snapshot names none: then the whole table is looked through. Those of a snapshot
- * without a row were set aside with that.
+ * A damaged snapshot lists no blocks, so the whole table is searched. If the snapshot's row is
+ * missing, its blocks were already quarantined with it.
  */
 function blocksOf ({ sql, lists }: FileContents, shard: number): readonly number[] {
   const named = lists.currentOf(shard)

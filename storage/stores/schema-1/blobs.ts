@@ -1,17 +1,18 @@
 /**
  * Decodes the snapshots and deltas of schema 1 into the types of the current engine.
  *
- *   snapshot   length of the floor, floor, update
- *   floor      state vector, forgotten, newest, number of graves, hash and version of each
- *   update     Yjs update format V1, restricted to one run of consecutive clocks per incarnation
- *   entry      CBOR: [key, version, fields, stamp?, clears?, [expires, unset, claims, late?]?]
+ *   snapshot     length of the GC horizon, GC horizon, update
+ *   GC horizon   state vector, forgotten, newest, number of compacted tombstones, and the hash
+ *                and version of each
+ *   update       Yjs update format V1, with one run of consecutive clocks per incarnation
+ *   entry        CBOR: [key, version, fields, stamp?, clears?, [expires, unset, states, late?]?]
  *
  * Each replica migrates its own store, and replicas may have stopped in different states. So an
  * entry is translated from its own bytes and its dot alone, and wins and loses against other
  * entries as it did before. Equal state vectors then still mean equal records: replicas exchange
  * only what they lack, a counter is counted once, and committed cursors stay valid as they are.
  *
- * Every function throws a RangeError if the bytes are not of this format.
+ * Every decoder throws a RangeError if the bytes are not of this format.
  */
 import { adoptValue } from '../../../engine/base/adopting.js'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
@@ -21,17 +22,17 @@ import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { decodePlain } from '../../../engine/bytes/cbor.js'
 import { isCount } from '../../../engine/checks/decoded-values.js'
 import { isPlainObject } from '../../../engine/checks/plain.js'
-import { NO_CLAIMS } from '../../../engine/fields/claims.js'
+import { NO_FIELD_STATES } from '../../../engine/fields/claims.js'
 import type { Dot } from '../../../engine/fields/kind.js'
-import type { Claim } from '../../../engine/fields/kinds.js'
-import { NO_FLOOR, type Floor } from '../../../engine/garbage/floor.js'
+import type { FieldState } from '../../../engine/fields/kinds.js'
+import { NO_HORIZON, type Horizon } from '../../../engine/garbage/floor.js'
 import { NO_SKETCH, sketchOfUnknownNames } from '../../../engine/garbage/grave-sketch.js'
 import { archiveOf } from '../../../engine/archive/archive.js'
 import { tableOf } from '../../../engine/archive/table.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Run } from '../../../engine/log/run.js'
 import { encodeUpdate } from '../../../engine/log/update.js'
-import { readClaims } from '../../../engine/record/claim-tuples.js'
+import { readFieldStates } from '../../../engine/record/claim-tuples.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { rowOf } from '../../../engine/row/row.js'
 
@@ -48,7 +49,7 @@ const CONTENT_ANY = 8
 const HAS_ORIGIN = 0x80
 const ANY_BYTES = 116
 
-/** The codes of claims in schema 1, and the current ones where they differ (engine/fields/). */
+/** The codes of field states in schema 1, and the current codes that differ (engine/fields/). */
 const OLD = { counter: 0, add: 1, remove: 2, max: 3, min: 4, sequenced: 5 } as const
 const CURRENT = { add: 6, remove: 7, counter: 8 } as const
 
@@ -60,11 +61,11 @@ export function convertSnapshot (
   bytes: Uint8Array,
   limits: Limits,
   now: number
-): { readonly floor: Floor, readonly update: Uint8Array } {
+): { readonly horizon: Horizon, readonly update: Uint8Array } {
   const reader = new ByteReader(bytes)
   const old = { ...limits, ...OLD_LIMITS }
-  const floor = readFloor(new ByteReader(reader.bytes()), old, now)
-  return { floor, update: encodeUpdate(readRuns(reader, old)) }
+  const horizon = readHorizon(new ByteReader(reader.bytes()), old, now)
+  return { horizon, update: encodeUpdate(readRuns(reader, old)) }
 }
 
 /** The same entries as an update of the current format. */
@@ -72,20 +73,20 @@ export function convertDelta (bytes: Uint8Array, limits: Limits): Uint8Array {
   return encodeUpdate(readRuns(new ByteReader(bytes), { ...limits, ...OLD_LIMITS }))
 }
 
-function readFloor (reader: ByteReader, limits: Limits, now: number): Floor {
+function readHorizon (reader: ByteReader, limits: Limits, now: number): Horizon {
   const below = decodeStateVector(reader.bytes(), limits)
   const forgotten = reader.count()
   const newest = reader.count()
   const sinceS = Math.ceil(now / VERSION_UNITS_PER_MS / 1000)
-  const graves = reader.list(() => {
+  const purgedVersions = reader.list(() => {
     const hash = BigInt(reader.count())
     const version = reader.count()
-    // No stamp was kept. With this one, a later write of the same event time wins, as it does
-    // against the tombstone itself.
+    // Schema 1 kept no write time. With this one, a later write with the same event time wins, as
+    // it does against the tombstone itself.
     return { hash, version, stamp: version, sinceS }
   })
   const sketch = forgotten === 0 ? NO_SKETCH : sketchOfUnknownNames(forgotten)
-  return { ...NO_FLOOR, below, archive: archiveOf(tableOf(graves)), sketch, forgotten, newest }
+  return { ...NO_HORIZON, below, archive: archiveOf(tableOf(purgedVersions)), sketch, forgotten, newest }
 }
 
 function readRuns (reader: ByteReader, limits: Limits): Run[] {
@@ -137,7 +138,7 @@ function decodeEntry (bytes: Uint8Array, dot: Dot, limits: Limits): Entry {
     isDelete || clears === 1,
     dot.of,
     dot.clock,
-    { expires, late, claims: decodeClaims(arrayOf(tuples, 'claims'), key, dot, limits) }
+    { expires, late, fieldStates: decodeFieldStates(arrayOf(tuples, 'claims'), key, dot, limits) }
   )
 }
 
@@ -159,23 +160,23 @@ function decodeFields (
   return fields
 }
 
-function decodeClaims (tuples: unknown[], key: string, dot: Dot, limits: Limits): readonly Claim[] {
-  if (tuples.length === 0) return NO_CLAIMS
+function decodeFieldStates (tuples: unknown[], key: string, dot: Dot, limits: Limits): readonly FieldState[] {
+  if (tuples.length === 0) return NO_FIELD_STATES
   const current = tuples.map(tuple => currentTuple(arrayOf(tuple, 'a claim'), dot))
-  const claims = readClaims(current, key, dot, limits)
-  expect(claims !== null, 'claims')
-  return claims
+  const fieldStates = readFieldStates(current, key, dot, limits)
+  expect(fieldStates !== null, 'claims')
+  return fieldStates
 }
 
 /**
- * Every claim keeps its epoch, although new claims of sets have their own time there. With another
- * epoch, a delete that ended the claim on one replica before the upgrade would spare it on a
- * replica that receives the delete afterwards, and the two would differ for ever.
+ * Every field state keeps its epoch, although new states of sets have their own time there. With
+ * another epoch, a delete that ended the state on one replica before the upgrade would spare it on
+ * a replica that receives the delete afterwards, and the two would differ forever.
  */
 function currentTuple ([code, ...rest]: unknown[], dot: Dot): unknown[] {
   switch (code) {
     case OLD.counter:
-      return [CURRENT.counter, ...rest, 0] // increments had no ids, so none is folded
+      return [CURRENT.counter, ...rest, 0] // increments had no ids, so no id is compacted
     case OLD.add:
       // An add is now named by its writer and a sequence number. Old removals name it by its dot.
       return [CURRENT.add, ...rest, dot.of, dot.clock]

@@ -33,9 +33,9 @@ import { convertShard, unlessMalformed, type RestBlob } from './shards.js'
 
 export interface Migration {
   readonly options: SqliteStoreOptions
-  /** The version-time. */
+  /** The current version-time. */
   readonly now: number
-  /** Is called before any work, with the settings of the store. It throws to refuse the store. */
+  /** Called before any work, with the settings of the store. It may throw to refuse the store. */
   readonly onStart: (settings: ReadonlyMap<string, string>) => void
 }
 
@@ -83,7 +83,7 @@ export function removeMigrationCopy (path: string): void {
     try {
       rmSync(file, { force: true })
     } catch {
-      // A leftover only takes space. It keeps no node from starting.
+      // A leftover file only takes space, and must not keep a node from starting.
     }
   }
 }
@@ -131,7 +131,7 @@ function* writeCopy (
       SELECT 0 AS seq, data, checksum FROM snapshots WHERE shard = ?
       UNION ALL SELECT seq, data, checksum FROM deltas WHERE shard = ? ORDER BY seq`)
     const damaged = new Map<number, readonly RestBlob[]>()
-    // A shard that is empty because it was damaged was held all the same.
+    // A shard that is empty because of damage still counts as held.
     const quarantined = old.prepare<[number], { shard: number }>(
       'SELECT DISTINCT shard FROM quarantine WHERE shard >= 0 AND shard < ?'
     ).all(shards)
@@ -182,8 +182,8 @@ interface QuarantineRow extends DeltaRow {
 }
 
 /**
- * Keeps what the old release has set aside, and rows whose shard number is damaged. Intact deltas
- * are converted, so that a salvage can read them.
+ * Copies what the old release has quarantined, and the rows whose shard number is damaged. Intact
+ * deltas are converted, so that a salvage can read them.
  */
 function copyQuarantine (
   old: SqlConnection,

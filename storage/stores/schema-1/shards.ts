@@ -1,6 +1,6 @@
-/** Replays the snapshot and the deltas of one shard of schema 1, and folds the result. */
-import { folding, type FoldedShard } from '../../../engine/blocks/fold.js'
-import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+/** Replays the snapshot and the deltas of one shard of schema 1, and compacts the result. */
+import { compactInSteps, type CompactedShard } from '../../../engine/blocks/fold.js'
+import { NO_HORIZON } from '../../../engine/garbage/floor.js'
 import type { Limits } from '../../../engine/limits.js'
 import { Shard } from '../../../engine/shard.js'
 import type { Steps } from '../../../engine/steps.js'
@@ -10,7 +10,7 @@ import { convertDelta, convertSnapshot } from './blobs.js'
 
 export interface ConvertedShard {
   /** Null if the shard has no usable entry. */
-  readonly folded: FoldedShard | null
+  readonly folded: CompactedShard | null
   /**
    * Empty unless the shard is damaged. Otherwise the blobs that were not merged, beginning with a
    * damaged one. Intact deltas among them have the current format, so that a salvage can read them.
@@ -24,7 +24,7 @@ export interface RestBlob {
   readonly isIntact: boolean
 }
 
-/** Stands for deltas whose rows are gone. */
+/** A placeholder for deltas whose rows are gone. */
 const MISSING: RestBlob = { data: Uint8Array.of(0), isIntact: false }
 
 /**
@@ -62,23 +62,23 @@ export function* convertShard (
   for (const [index, { seq, data, checksum }] of blobs.entries()) {
     yield
     const isIntact = checksum === blobChecksum(data, number, seq)
-    // Deltas behind a lost one must not pass for a continuation. One that only cannot be merged was
-    // skipped by the old release too, which went on to store others behind it.
+    // Deltas after a lost one must not be taken for a continuation. A delta that merely cannot be
+    // merged is different: the old release skipped it too, and stored more after it.
     isCut ||= !isIntact || seq > lastSeq + 1
     lastSeq = seq
     const convert = () =>
       index === 0 && seq === 0
         ? convertSnapshot(data, limits, now)
-        : { update: convertDelta(data, limits), floor: NO_FLOOR }
+        : { update: convertDelta(data, limits), horizon: NO_HORIZON }
     const converted = isIntact ? unlessMalformed(convert) : undefined
     if (converted === undefined) rest.push({ data, isIntact: false })
-    else if (!isCut && merge(converted.update)) shard.restoreFloor(converted.floor)
+    else if (!isCut && merge(converted.update)) shard.restoreHorizon(converted.horizon)
     else {
       if (rest.length === 0) rest.push(MISSING)
       rest.push({ data: converted.update, isIntact: true })
     }
   }
-  const folded = shard.known.size === 0 ? null : yield* folding(shard, limits)
+  const folded = shard.known.size === 0 ? null : yield* compactInSteps(shard, limits)
   return { folded, rest, keys: shard.index.size }
 }
 

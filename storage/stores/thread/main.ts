@@ -1,8 +1,11 @@
-/** The program of the store thread: it has the SQLite stores of the process open, and answers. */
+/**
+ * The entry point of the store thread. It keeps the SQLite stores of the process open, and answers
+ * requests.
+ */
 import { workerData } from 'node:worker_threads'
 import type { Limits } from '../../../engine/limits.js'
 import type { Store, StoredShard } from '../../store.js'
-import { asOnThread } from '../sqlite-options.js'
+import { optionsForThread } from '../sqlite-options.js'
 import { openSqliteStore } from '../sqlite-store.js'
 import { failureOfError, packedBlock, unpackedBatch, type Numbered, type ShardPage, type StoreReply,
   type StoreRequest, type ThreadData } from './messages.js'
@@ -32,13 +35,13 @@ async function answer ({ id, body }: Numbered<StoreRequest>): Promise<void> {
 }
 
 function reply (id: number, body: StoreReply): void {
-  port.postMessage({ id, body } satisfies Numbered<StoreReply>, handedOf(body))
+  port.postMessage({ id, body } satisfies Numbered<StoreReply>, transferListOf(body))
   Atomics.add(replies, 0, 1)
   Atomics.notify(replies, 0)
 }
 
-/** A long tail would be copied in one turn of its receiver. */
-function handedOf (body: StoreReply): ArrayBuffer[] {
+/** A long delta log is transferred, because copying it would block the receiver's event loop. */
+function transferListOf (body: StoreReply): ArrayBuffer[] {
   const bytes = 'value' in body
     ? (body.value as Partial<StoredTail> | null | undefined)?.deltas?.bytes
     : undefined
@@ -50,7 +53,7 @@ function handedOf (body: StoreReply): ArrayBuffer[] {
 function serve (request: StoreRequest): unknown {
   if (request.type === 'hello') return undefined
   if (request.type === 'open') {
-    const store = openSqliteStore(asOnThread(request.options))
+    const store = openSqliteStore(optionsForThread(request.options))
     stores.set(request.store, { store, limits: request.options.limits, readers: new Map() })
     return undefined
   }
@@ -63,7 +66,7 @@ function serve (request: StoreRequest): unknown {
     case 'set':
       return store.setMeta(request.name, request.value)
     case 'read': {
-      const reader = readers.get(request.reader) ?? piecesOf(store, limits)
+      const reader = readers.get(request.reader) ?? chunksOf(store, limits)
       readers.set(request.reader, reader)
       return pageOf(reader, limits)
     }
@@ -84,37 +87,37 @@ function serve (request: StoreRequest): unknown {
       return store.erase?.()
     case 'close':
       stores.delete(request.store)
-      // SQLite closes no file while a table is being read.
+      // SQLite cannot close a file while a table is being read.
       for (const reader of readers.values()) reader.return?.()
       return store.close()
   }
 }
 
-/** A message is copied in one turn of its receiver, so a large shard takes several. */
-function* piecesOf (store: Store, { maxCommitBlobs, maxCommitBytes }: Limits): ShardSteps {
+/** Copying a message blocks the receiver's event loop, so a large shard is split into several. */
+function* chunksOf (store: Store, { maxCommitBlobs, maxCommitBytes }: Limits): ShardSteps {
   for (const stored of store.shards()) {
     if (stored === null) {
       yield null
       continue
     }
-    let piece: Record<'blocks' | 'deltas', Uint8Array[]> = { blocks: [], deltas: [] }
+    let chunk: Record<'blocks' | 'deltas', Uint8Array[]> = { blocks: [], deltas: [] }
     let bytes = 0
     for (const kind of ['blocks', 'deltas'] as const) {
       for (const blob of stored[kind]) {
-        if (bytes >= maxCommitBytes || piece[kind].length >= maxCommitBlobs) {
-          yield { ...stored, ...piece, snapshot: null, cursors: [], isCut: true }
-          piece = { blocks: [], deltas: [] }
+        if (bytes >= maxCommitBytes || chunk[kind].length >= maxCommitBlobs) {
+          yield { ...stored, ...chunk, snapshot: null, cursors: [], isCut: true }
+          chunk = { blocks: [], deltas: [] }
           bytes = 0
         }
-        piece[kind].push(blob)
+        chunk[kind].push(blob)
         bytes += blob.length
       }
     }
-    yield { ...stored, ...piece }
+    yield { ...stored, ...chunk }
   }
 }
 
-/** The shards up to the next null, and about as much as a commit has: a message costs 0.15 ms. */
+/** Collects shards up to the next null, or about the size of a commit. A message costs 0.15 ms. */
 function pageOf (reader: ShardSteps, { maxCommitBlobs, maxCommitBytes }: Limits): ShardPage {
   const shards: StoredShard[] = []
   for (let blobs = 0, bytes = 0; blobs < maxCommitBlobs && bytes < maxCommitBytes;) {

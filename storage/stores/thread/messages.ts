@@ -8,7 +8,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError, type Changed } from '../../../engine/errors.js'
 import { bytesInBatch, type StoreBatch, type StoredShard } from '../../store.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
-import type { ColdReads, TailFilter } from '../../cold-reads.js'
+import type { ColdReads, DeltaLogFilter } from '../../cold-reads.js'
 
 export type ThreadedStoreOptions = Omit<SqliteStoreOptions, 'pace'>
 
@@ -18,7 +18,7 @@ export type StoreRequest =
   | { readonly type: 'open', readonly store: number, readonly options: ThreadedStoreOptions }
   | { readonly type: 'get', readonly store: number, readonly name: string }
   | { readonly type: 'set', readonly store: number, readonly name: string, readonly value: string }
-  /** Its value is the next ShardPage. */
+  /** The reply is the next ShardPage. */
   | { readonly type: 'read', readonly store: number, readonly reader: number }
   | { readonly type: 'stop-reading', readonly store: number, readonly reader: number }
   | {
@@ -33,13 +33,13 @@ export type StoreRequest =
     readonly store: number,
     readonly method: keyof ColdReads,
     readonly argument: unknown,
-    readonly filter: TailFilter | undefined
+    readonly filter: DeltaLogFilter | undefined
   }
   | { readonly type: 'commit', readonly store: number, readonly batch: PackedBatch }
   | { readonly type: 'erase' | 'close', readonly store: number }
 
 export interface ShardPage {
-  /** A large shard is cut into several, each with the next of its blocks and deltas. */
+  /** A large shard is split into several items, each with the next of its blocks and deltas. */
   readonly shards: ReadonlyArray<StoredShard & { readonly isCut?: true }>
   readonly isLast: boolean
 }
@@ -53,11 +53,13 @@ export interface Numbered<Body> {
 
 export interface ThreadData {
   readonly port: MessagePort
-  /** One number, which grows with each reply: a caller that cannot await sleeps on it. */
+  /** A counter of replies. A caller that cannot await blocks on it. */
   readonly replies: Int32Array
 }
 
-/** An error as it travels. A copy between threads would lose its class, its code and its facts. */
+/**
+ * An error as it is sent between threads. A structured clone would lose its class, code and flags.
+ */
 export interface Failure {
   readonly message: string
   readonly changed: Changed
@@ -86,11 +88,11 @@ export function errorOfFailure ({ message, changed, retryable, cause }: Failure)
 }
 
 /**
- * A batch on its way to the thread. To copy an object and its view costs more than to store a small
- * delta, so deltas and cursors travel as numbers.
+ * A batch as it is sent to the thread. Cloning an object and its view costs more than storing a
+ * small delta, so deltas and cursors are sent as numbers.
  */
 export interface PackedBatch extends Omit<StoreBatch, 'deltas' | 'cursors'> {
-  /** All blobs, the deltas first and then the cursors. It can be handed over. */
+  /** All blobs, first the deltas and then the cursors. The buffer can be transferred. */
   readonly buffer: ArrayBuffer
   /** The shard and the length of each delta. */
   readonly deltas: Float64Array
@@ -98,7 +100,10 @@ export interface PackedBatch extends Omit<StoreBatch, 'deltas' | 'cursors'> {
   readonly cursors: ReadonlyArray<number | string>
 }
 
-/** A blob is often a view, and a message would copy all that lies around it. */
+/**
+ * Copies all blobs into one buffer. A blob is often a view, and a message would clone its whole
+ * buffer.
+ */
 export function packedBatch (given: StoreBatch): PackedBatch {
   const all = new Uint8Array(bytesInBatch(given))
   const deltas = new Float64Array(given.deltas.length * 2)
@@ -145,14 +150,14 @@ export function unpackedBatch (packed: PackedBatch): StoreBatch {
 }
 
 /**
- * A block travels as a text. Reads make many buffers and little else, and V8 frees buffers with a
- * collection of the whole heap unless the young one has filled before. A text fills that.
+ * A block is sent as a string. Reads allocate many buffers and little else, and V8 frees buffers
+ * with a full GC unless the young generation fills up first. Strings fill it.
  */
 export function packedBlock ({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('latin1')
 }
 
-/** @returns bytes with memory of their own */
+/** @returns bytes in their own buffer */
 export function unpackedBlock (text: string): Uint8Array {
   const block = new Uint8Array(text.length)
   Buffer.from(block.buffer).write(text, 'latin1')

@@ -1,9 +1,9 @@
-/** Starts main.ts as a worker thread, with nothing of the program around it. */
+/** Starts the worker thread, isolated from the flags and preloads of the host program. */
 import process from 'node:process'
 import { Worker } from 'node:worker_threads'
 import type { ThreadData } from './messages.js'
 
-/** Little is made there that lives longer than a request. */
+/** Few objects on the thread outlive a request. */
 const YOUNG_HEAP_MIB = 4
 
 /**
@@ -12,7 +12,7 @@ const YOUNG_HEAP_MIB = 4
  */
 export function startWorker (workerData: ThreadData, here = import.meta.url): Worker {
   const extension = /\/stores\/thread\/start-worker\.([jt]s)(?:\?|$)/.exec(here)?.[1]
-  // A main.js beside a bundle is the program's own.
+  // Beside a bundle, a file with the worker's name would belong to the host program.
   if (extension === undefined) {
     throw new Error('millpond was bundled; mark it as external in the bundler')
   }
@@ -23,7 +23,7 @@ export function startWorker (workerData: ThreadData, here = import.meta.url): Wo
     workerData,
     transferList: [workerData.port],
     resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
-    // A module that the flags of the process preload expects to run once: it may open a port.
+    // A module that the process preloads expects to run only once. It may open a port, for example.
     env: { ...process.env, NODE_OPTIONS: '' },
     execArgv: extension === 'js' ? [] : ['--import', import.meta.resolve('tsx')]
   })

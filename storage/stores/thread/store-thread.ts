@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - Each call gets one reply: the thread's, or a failure once the thread has ended.
- * - A write is never given up while the thread runs. Any other wait that keeps the event loop ends
+ * - A write never times out while the thread runs. Any other wait that blocks the event loop ends
  *   after intervals.storeAnswerWaitMs.
  * - The thread keeps the process alive only while a call waits for its reply.
  */
@@ -26,20 +26,22 @@ export interface ThreadCall {
   readonly id: number
   reply?: StoreReply
   onReply?: () => void
-  /** Counted by the waits that ran out, so that a process that was stopped gives nothing up. */
+  /**
+   * The sum of the short waits that timed out. Time in which the process was paused does not count.
+   */
   waitedMs: number
 }
 
-type StorePatience = Readonly<Record<'storeSlowMs' | 'storeStallMs' | 'storeAnswerWaitMs', number>>
+type StoreTimeout = Readonly<Record<'storeSlowMs' | 'storeStallMs' | 'storeAnswerWaitMs', number>>
 
-/** Long waits are made of these, and counted by them. */
+/** Long waits are made of short waits of this length, and are measured by counting them. */
 const WAIT_MS = 100
 
 let shared: { readonly thread: StoreThread, readonly started: Promise<unknown> } | undefined
 
 /**
- * The thread of this process, started where there is none.
- * @throws where it cannot start
+ * Returns the store thread of this process, and starts it if needed.
+ * @throws if it cannot start
  */
 export async function sharedStoreThread (): Promise<StoreThread> {
   if (shared === undefined || shared.thread.hasEnded) {
@@ -52,17 +54,17 @@ export async function sharedStoreThread (): Promise<StoreThread> {
 }
 
 export class StoreThread {
-  readonly #patience: StorePatience
+  readonly #timeout: StoreTimeout
   readonly #worker: Worker
   readonly #port: MessagePort
   readonly #replies = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
-  /** Bounded by the stores: each has one commit, and some reads of cold shards, under way. */
+  /** Bounded, because each store has only one commit and a few cold reads in flight. */
   readonly #unanswered = new Map<number, ThreadCall>()
   #lastId = 0
   #end: StoreReply | undefined
 
-  constructor (start: (data: ThreadData) => Worker, patience: StorePatience = intervals) {
-    this.#patience = patience
+  constructor (start: (data: ThreadData) => Worker, timeout: StoreTimeout = intervals) {
+    this.#timeout = timeout
     const { port1, port2 } = new MessageChannel()
     this.#worker = start({ port: port2, replies: this.#replies })
     this.#worker.on('error', error => this.#ended(error))
@@ -83,7 +85,7 @@ export class StoreThread {
     return ++this.#lastId
   }
 
-  /** @param handed buffers that are the thread's from now on */
+  /** @param handed buffers that are transferred to the thread */
   send (body: StoreRequest, handed: ArrayBuffer[] = []): ThreadCall {
     const call: ThreadCall = { id: this.nextId(), waitedMs: 0 }
     if (this.#end !== undefined) return { ...call, reply: this.#end }
@@ -95,47 +97,50 @@ export class StoreThread {
 
   /** @throws StoreError */
   async result (call: ThreadCall): Promise<unknown> {
-    if (call.reply === undefined) await new Promise<void>(resolve => call.onReply = resolve)
+    if (call.reply === undefined) await new Promise<void>(done => call.onReply = done)
     return this.resultNow(call)
   }
 
   /**
-   * As `result`, but as `standStill` once intervals.storeStallMs have passed.
-   * @param onSlow is called after intervals.storeSlowMs, while the event loop can still write a log
+   * Like `result`, but blocks the event loop once intervals.storeStallMs have passed.
+   * @param onSlow called after intervals.storeSlowMs, while the event loop can still write a log
    * @throws StoreError
    */
-  async resultOrStandStill (call: ThreadCall, onSlow: () => void): Promise<unknown> {
-    const { storeSlowMs, storeStallMs } = this.#patience
+  async resultOrBlock (call: ThreadCall, onSlow: () => void): Promise<unknown> {
+    const { storeSlowMs, storeStallMs } = this.#timeout
     if (!await this.#isAnsweredWithin(call, storeSlowMs)) onSlow()
     await this.#isAnsweredWithin(call, storeStallMs - storeSlowMs)
-    this.standStill(call)
+    this.blockUntilReply(call)
     return await this.result(call)
   }
 
   /**
-   * Keeps the event loop until the reply is there, or the thread has ended. It has no other bound:
-   * a single turn would let a heartbeat out, and the peers would wait for this node again.
+   * Blocks the event loop until the reply arrives or the thread ends. There is no timeout: a single
+   * iteration of the loop would send a heartbeat, and the peers would wait for this node again.
    */
-  standStill (call: ThreadCall): void {
+  blockUntilReply (call: ThreadCall): void {
     while (call.reply === undefined && this.#isRunning) this.#sleep(call, WAIT_MS)
   }
 
   /**
-   * The event `exit` needs a turn of the event loop, and a thread that runs out of memory sets no
-   * flag. Node gives these figures at once: both 0, or `idle` as -1, for a thread that has ended.
+   * The `exit` event needs the event loop, and a thread that runs out of memory sets no flag. Node
+   * returns these values synchronously. For an ended thread, both are 0 or `idle` is -1.
    */
   get #isRunning (): boolean {
     const { active, idle } = this.#worker.performance.eventLoopUtilization()
     return active > 0 && idle >= 0
   }
 
-  /** Counts short waits: the time in which the process was stopped or busy is not the disk's. */
+  /**
+   * Counts short waits, so that time in which the process was paused or busy is not blamed on the
+   * disk.
+   */
   async #isAnsweredWithin (call: ThreadCall, mostMs: number): Promise<boolean> {
     if (call.reply !== undefined) return true
-    await new Promise<void>(resolve => {
+    await new Promise<void>(done => {
       const end = call.onReply = (): void => {
         clearInterval(timer)
-        resolve()
+        done()
       }
       let waitedMs = 0
       const timer = setInterval(() => {
@@ -145,7 +150,7 @@ export class StoreThread {
     return call.reply !== undefined
   }
 
-  /** Keeps the event loop until the reply is there. @throws StoreError */
+  /** Blocks the event loop until the reply arrives. @throws StoreError */
   resultNow (call: ThreadCall): unknown {
     while (call.reply === undefined) this.waitFor(call, WAIT_MS)
     if ('failure' in call.reply) throw errorOfFailure(call.reply.failure)
@@ -153,12 +158,12 @@ export class StoreThread {
   }
 
   /**
-   * Keeps the event loop until some reply comes, for `waitMs` at most.
-   * @returns whether the call has its reply
+   * Blocks the event loop until any reply arrives, for at most `waitMs`.
+   * @returns whether this call has its reply
    */
   waitFor (call: ThreadCall, waitMs: number): boolean {
     this.#sleep(call, waitMs)
-    if (call.waitedMs >= this.#patience.storeAnswerWaitMs) {
+    if (call.waitedMs >= this.#timeout.storeAnswerWaitMs) {
       const text =
         `the storage thread has not responded for ${call.waitedMs} ms. Check the disk and ` +
         'the system log'
@@ -168,7 +173,7 @@ export class StoreThread {
   }
 
   #sleep (call: ThreadCall, waitMs: number): void {
-    // Before the port is looked at: a reply that comes in between ends the wait at once.
+    // Read the counter before the port, so that a reply in between ends the wait at once.
     const seen = Atomics.load(this.#replies, 0)
     this.#receive()
     if (call.reply !== undefined) return
@@ -204,7 +209,10 @@ export class StoreThread {
     process.off('exit', this.#finish)
   }
 
-  /** The driver may abort the process when its thread is ended in the middle of a call. */
+  /**
+   * Waits for open calls on exit. The driver may abort the process if its thread ends during a
+   * call.
+   */
   readonly #finish = (): void => {
     const last = [...this.#unanswered.values()].pop()
     while (last !== undefined && last.reply === undefined) this.waitFor(last, WAIT_MS)

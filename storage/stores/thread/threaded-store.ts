@@ -11,7 +11,7 @@
  *                         So does readBlockSync.
  *
  * A commit that is overdue keeps the event loop too, on purpose: a node whose disk hangs must fall
- * silent, so that others take its place. Else it stays a holder that confirms nothing.
+ * silent, so that others take its place. Else it stays a replica that confirms nothing.
  */
 import { resolve } from 'node:path'
 import { intervals } from '../../../engine/timing.js'
@@ -23,11 +23,11 @@ import { packedBatch, unpackedBlock, type ShardPage,
 import type { StoreThread, ThreadCall } from './store-thread.js'
 import { coldReadsBy } from '../../cold-reads.js'
 
-/** Most steps of a read take less. A longer one leaves the rest of the turn to the caller. */
+/** Most steps of a read take less. During a longer one, the iteration yields to its caller. */
 const READ_WAIT_MS = 1
 
 export class ThreadedStore implements Store {
-  /** The store may be used once this call has succeeded. It fails as openSqliteStore does. */
+  /** The store may be used once this call has succeeded. It fails like openSqliteStore. */
   readonly opening: ThreadCall
   readonly cold = coldReadsBy(async (method, argument, filter) => {
     this.#assertOpen('read')
@@ -42,8 +42,8 @@ export class ThreadedStore implements Store {
   #closing: Promise<unknown> | undefined
 
   /**
-   * @param onSlow hears of each write that takes longer than intervals.storeSlowMs
-   * @throws TypeError naming the option that cannot be
+   * @param onSlow called for each write that takes longer than intervals.storeSlowMs
+   * @throws TypeError that names the invalid option
    */
   constructor (thread: StoreThread, options: ThreadedStoreOptions, onSlow = (): void => {}) {
     checkSqliteOptions(options)
@@ -63,7 +63,7 @@ export class ThreadedStore implements Store {
   setMeta (name: string, value: string): void {
     this.#assertOpen('write a setting to')
     const call = this.#thread.send({ type: 'set', store: this.#id, name, value })
-    this.#thread.standStill(call)
+    this.#thread.blockUntilReply(call)
     if (call.waitedMs >= intervals.storeSlowMs) this.#onSlow()
     this.#thread.resultNow(call)
   }
@@ -79,12 +79,12 @@ export class ThreadedStore implements Store {
         const call = thread.send({ type: 'read', ...reading })
         while (!thread.waitFor(call, READ_WAIT_MS)) yield null
         const { shards, isLast } = thread.resultNow(call) as ShardPage
-        yield null // to receive a page is a step of its own
-        for (const { isCut, ...piece } of shards) {
+        yield null // receiving a page is a step of its own
+        for (const { isCut, ...chunk } of shards) {
           this.#assertOpen('read')
-          for (const block of piece.blocks) blocks.push(block)
-          for (const delta of piece.deltas) deltas.push(delta)
-          if (isCut !== true) yield { ...piece, blocks: blocks.splice(0), deltas: deltas.splice(0) }
+          for (const block of chunk.blocks) blocks.push(block)
+          for (const delta of chunk.deltas) deltas.push(delta)
+          if (isCut !== true) yield { ...chunk, blocks: blocks.splice(0), deltas: deltas.splice(0) }
         }
         if (isLast) return
       }
@@ -117,7 +117,7 @@ export class ThreadedStore implements Store {
     this.#assertOpen('write to')
     const batch = packedBatch(given)
     const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [batch.buffer])
-    await this.#thread.resultOrStandStill(call, this.#onSlow)
+    await this.#thread.resultOrBlock(call, this.#onSlow)
   }
 
   readonly erase = async (): Promise<void> => {
@@ -128,7 +128,8 @@ export class ThreadedStore implements Store {
   async close (): Promise<void> {
     const isFirst = this.#closing === undefined
     this.#closing ??= this.#thread.result(this.#thread.send({ type: 'close', store: this.#id }))
-    // A later call also returns only when the file is free. The first one tells of a failure.
+    // A later call also returns only once the file is released. Only the first one reports a
+    // failure.
     await (isFirst ? this.#closing : Promise.allSettled([this.#closing]))
   }
 

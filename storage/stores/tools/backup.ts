@@ -1,9 +1,9 @@
 /**
- * Copies stores into a new data directory, whether their node runs or not (SPEC S22).
+ * Backup: copies stores into a new data directory, whether their node runs or not (SPEC S22).
  *
  *   copy into `.partial-*` --> verify and mark the copy --> checkpoint it --> fsync --> rename
  *
- *   invariants   the target is whole, or it is not there
+ * Invariant: the target is either complete or absent.
  */
 import { existsSync, readdirSync, renameSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
@@ -13,18 +13,18 @@ import { makePrivateFolder } from '../files/modes.js'
 import { syncFile, syncFolder } from '../files/sync.js'
 import { settingChecksum } from '../stored-blobs.js'
 import { copyStoreFiles, type BeginStep } from './copy-files.js'
-import { advising, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
+import { withAdvice, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
 
-/** The copy of a damaged store is kept: a salvage may want it. */
+/** The copy of a damaged store is kept, because a salvage may need it. */
 export interface BackedUpStore extends StoreDamage {
   readonly fileBytes: number
 }
 
 /**
  * @param to a directory that does not exist yet
- * @returns by the path of each store
- * @throws StoreError; there is no target then
+ * @returns the result for each store, by its path
+ * @throws StoreError. The target does not exist then
  */
 export function backUpStores (
   paths: readonly string[],
@@ -33,7 +33,7 @@ export function backUpStores (
   begin?: BeginStep
 ): Map<string, BackedUpStore> {
   const target = resolve(to)
-  return advising(`create the backup ${target}`, () => {
+  return withAdvice(`create the backup ${target}`, () => {
     if (existsSync(target)) throw new Error('it already exists. Name a new directory with --to')
     makePrivateFolder(dirname(target))
     return withScratchFolder(`${target}.partial-`, folder => {
@@ -49,7 +49,7 @@ export function backUpStores (
 }
 
 function backUp (path: string, folder: string, limits: Limits, begin?: BeginStep): BackedUpStore {
-  return advising(`copy the store ${path} to ${dirname(folder)}`, () => {
+  return withAdvice(`copy the store ${path} to ${dirname(folder)}`, () => {
     const copy = join(folder, basename(path))
     assertStoreIsThere(path)
     copyStoreFiles(path, copy, limits, undefined, begin)

@@ -1,36 +1,36 @@
 /**
- * Gives the dead rows and the free pages of a closed store back to the file system (SPEC S22).
+ * Compact: returns the dead rows and free pages of a closed store to the file system (SPEC S22).
  *
- *   verify --> delete dead blocks --> take dead deltas out of their rows --> VACUUM
+ *   verify --> delete dead blocks --> remove dead deltas from their rows --> VACUUM
  *
- * Each step is made of transactions in the file itself, and none changes what a node reads. So a
- * kill or a full disk may end the work anywhere. A new file that is renamed would need less room,
- * but a node that waits for the lock meanwhile would get that of the old file.
+ * Each step consists of transactions in the file itself, and none changes what a node reads. So a
+ * kill or a full disk may safely end the work at any point. Writing and renaming a new file would
+ * need less space, but a node that waits for the lock meanwhile would get that of the old file.
  */
 import { statSync } from 'node:fs'
 import type { Limits } from '../../../engine/limits.js'
 import { splitIds } from '../blocks/block-lists.js'
-import { countPlaces, deltaAt, encodeCommit, type CommitRow } from '../commits/commit-row.js'
+import { countDescriptors, deltaAt, encodeCommit, type CommitRow } from '../commits/commit-row.js'
 import { tightenModes } from '../files/modes.js'
 import { removeTrail } from '../files/page-trail.js'
 import { bytesOfLog } from '../sqlite-file.js'
 import type { BeginStep } from './copy-files.js'
 import { countingRows } from './counted-rows.js'
-import { livePlaces, readFoldedNumbers } from './stored-rows.js'
-import { advising, withLockedStore, type ToolFile } from './tool-file.js'
+import { liveDescriptors, readSnapshotSeqs } from './stored-rows.js'
+import { withAdvice, withLockedStore, type ToolFile } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
 
-/** A damaged store keeps all its rows. Bytes are those of the file and its log. */
+/** A damaged store keeps all its rows. The sizes include the file and its log. */
 export interface CompactedStore extends StoreDamage {
   readonly bytesBefore: number
   readonly bytesAfter: number
 }
 
-/** @throws StoreError while its node runs, or for lack of room; no live row has changed then */
+/** @throws StoreError while its node runs, or for lack of space. No live row has changed then */
 export function compactStore (path: string, limits: Limits, begin?: BeginStep): CompactedStore {
   const bytes = (): number =>
     (statSync(path, { throwIfNoEntry: false })?.size ?? 0) + bytesOfLog(path)
-  return advising(`compact the store ${path}`, () => {
+  return withAdvice(`compact the store ${path}`, () => {
     const bytesBefore = bytes()
     const damage = orUnreadable(() =>
       withLockedStore(path, file => compactIfSound(file, limits, begin))
@@ -45,7 +45,7 @@ function compactIfSound (file: ToolFile, limits: Limits, begin?: BeginStep): Sto
   if (damage.damaged > 0) return damage
   removeTrail(path)
   tightenModes(path)
-  db.pragma('synchronous = NORMAL') // each checkpoint has its fsyncs
+  db.pragma('synchronous = NORMAL') // each checkpoint still does its fsyncs
   db.pragma('temp_store = FILE')
   begin?.('removing unused blocks')
   dropDeadBlocks(file)
@@ -57,7 +57,7 @@ function compactIfSound (file: ToolFile, limits: Limits, begin?: BeginStep): Sto
   return damage
 }
 
-/** SQLite keeps the list of the live ones in a temporary file where it is long. */
+/** If the list of live blocks is long, SQLite keeps it in a temporary file. */
 function dropDeadBlocks ({ db }: ToolFile): void {
   db.function(
     'block_ids',
@@ -70,10 +70,10 @@ function dropDeadBlocks ({ db }: ToolFile): void {
     )`)
 }
 
-/** A live delta keeps its number, its checksum and the id of its row. */
+/** A live delta keeps its sequence number, its checksum and the id of its row. */
 function dropDeadDeltas (file: ToolFile, count: () => void): void {
   const { db } = file
-  const folded = readFoldedNumbers(file)
+  const folded = readSnapshotSeqs(file)
   const next = db.prepare<[number], CommitRow>(
     'SELECT id, places, data FROM commits WHERE id > ? ORDER BY id LIMIT 1'
   )
@@ -82,9 +82,9 @@ function dropDeadDeltas (file: ToolFile, count: () => void): void {
   for (let row = next.get(-1); row !== undefined; row = next.get(row.id)) {
     count()
     const { id, places, data } = row
-    const live = livePlaces(places, folded)
+    const live = liveDescriptors(places, folded)
     if (live.length === 0) drop.run(id)
-    else if (live.length < countPlaces(places)) {
+    else if (live.length < countDescriptors(places)) {
       const rest = encodeCommit(live.map(place => ({ ...place, data: deltaAt(data, place) })))
       replace.run(rest.places, rest.data, id)
     }

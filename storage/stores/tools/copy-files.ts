@@ -1,13 +1,13 @@
 /**
- * Copies the files of a store while its node may write them. The copy is as a kill at one moment
- * would have left them. Never call this in the process of that node.
+ * Copies the files of a store while its node may write them. The copy looks as if the node had been
+ * killed at one moment. Never call this in the process of that node.
  *
  *   all pages --> the log --> still the same lap? --yes--> done
  *                    ^               | no
- *                    +--- the pages of the laps that have ended, by the trail
+ *                    +--- the pages of the laps that have ended, from the page trail
  *
- * Within one lap SQLite changes only those pages of the database that are committed in the log. So
- * a page that was copied too early, or torn, is in the log that was copied after it.
+ * Within one lap of its log, SQLite changes only those database pages that are committed in the
+ * log. So a page that was copied too early, or torn, is in the log that was copied after it.
  */
 import { closeSync, existsSync, fdatasyncSync, openSync, readSync, rmSync, statSync, truncateSync,
   writeSync } from 'node:fs'
@@ -19,24 +19,24 @@ import { privateFile } from '../files/modes.js'
 import { PageTrail } from '../files/page-trail.js'
 
 /**
- * Begins a step of a `store` command, and ends the one before it.
- * @param total undefined where it is not known, as for one statement of SQLite
- * @returns takes how many are done by now
+ * Begins a step of a `store` command, and ends the previous one.
+ * @param total undefined if it is unknown, as for a single SQL statement
+ * @returns a function that takes the number of items done so far
  */
 export type BeginStep = (step: string, total?: number) => (done: number) => void
 
-type FileStretch = [from: number, end: number]
+type FileRange = [from: number, end: number]
 
-interface FileMoment {
+interface FileState {
   readonly head: LogHead | undefined
   /** Stays the same for as long as the log has all changes of the database. */
   readonly mark: string
 }
 
 /**
- * @param onPages is called in each pass, between the pages and the log: tests write there
- * @param begin is told of each pass over all pages
- * @throws StoreError when no pass came through; errors of the file system
+ * @param onPages called in each pass, between the pages and the log. Tests write to the store there
+ * @param begin called for each pass over all pages
+ * @throws StoreError if no pass succeeded; errors of the file system
  */
 export function copyStoreFiles (
   from: string,
@@ -53,20 +53,20 @@ export function copyStoreFiles (
       if (errorCodeOf(error) !== 'ENOENT') throw error
     }
   }
-  copyBeside('-count', Infinity) // first: the copy must have each commit that it counts
+  copyBeside('-count', Infinity) // first, so that the copy has every commit that it counts
   const trail = existsSync(`${from}-wal`) ? new PageTrail(from) : undefined
   try {
-    let began = momentOf(from)
-    let changed: FileStretch[] | undefined
+    let began = fileStateOf(from)
+    let changed: FileRange[] | undefined
     for (let passes = 0, whole = 0; passes < limits.maxCopyPasses; passes++) {
       if (changed === undefined && ++whole > limits.maxWholeCopies) break
       const { size } = statSync(from)
-      const tell = changed === undefined ? begin?.('copying bytes', size) : undefined
-      copyRanges(from, to, changed ?? [[0, size]], limits, tell)
+      const report = changed === undefined ? begin?.('copying bytes', size) : undefined
+      copyRanges(from, to, changed ?? [[0, size]], limits, report)
       truncateSync(to, size)
       onPages()
       copyBeside('-wal', readLogFrames(from)?.bytes ?? 0)
-      const ended = momentOf(from)
+      const ended = fileStateOf(from)
       if (ended.mark === began.mark) return copyBeside('-roster', Infinity)
       changed = trail && changesBetween(began.head, ended.head, trail)
       began = ended
@@ -83,7 +83,7 @@ export function copyStoreFiles (
   )
 }
 
-function momentOf (path: string): FileMoment {
+function fileStateOf (path: string): FileState {
   const head = readLogHead(path)
   const { ino, size, ctimeNs } = statSync(path, { bigint: true })
   return { head, mark: `${ino} ${head?.salts ?? `${size} ${ctimeNs}`}` }
@@ -93,11 +93,11 @@ function changesBetween (
   began: LogHead | undefined,
   ended: LogHead | undefined,
   trail: PageTrail
-): FileStretch[] | undefined {
+): FileRange[] | undefined {
   if (began === undefined || ended === undefined || began.lap === ended.lap) return undefined
   const pages = trail.take(began.lap, ended.lap)
   if (pages === undefined) return undefined
-  const ranges: FileStretch[] = []
+  const ranges: FileRange[] = []
   for (const page of Uint32Array.from(pages).sort()) {
     const [last, end] = [ranges.at(-1), page * began.pageBytes]
     if (last?.[1] === end - began.pageBytes) last[1] = end
@@ -106,15 +106,15 @@ function changesBetween (
   return ranges
 }
 
-/** A range ends with the file at the latest. */
+/** A range is cut off at the end of the file. */
 function copyRanges (
   from: string,
   to: string,
-  ranges: readonly FileStretch[],
+  ranges: readonly FileRange[],
   limits: Limits,
   onPosition?: (bytes: number) => void
 ): void {
-  const room = Buffer.allocUnsafeSlow(limits.maxCommitBytes)
+  const buffer = Buffer.allocUnsafeSlow(limits.maxCommitBytes)
   let unsynced = 0
   const source = openSync(from, 'r')
   let target: number | undefined
@@ -122,9 +122,9 @@ function copyRanges (
     target = openSync(privateFile(to), 'r+')
     for (const [start, end] of ranges) {
       for (let at = start; at < end;) {
-        const bytes = readSync(source, room, 0, Math.min(room.length, end - at), at)
+        const bytes = readSync(source, buffer, 0, Math.min(buffer.length, end - at), at)
         if (bytes === 0) break
-        at += writeSync(target, room, 0, bytes, at)
+        at += writeSync(target, buffer, 0, bytes, at)
         onPosition?.(at)
         unsynced += bytes
         if (unsynced < limits.maxUnsyncedCopyBytes) continue

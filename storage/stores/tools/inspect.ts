@@ -1,11 +1,11 @@
-/** Where the bytes of a store are. Neither blocks nor deltas are read for that. */
+/** Inspect: reports what takes the space in a store, without reading blocks or deltas. */
 import { statSync } from 'node:fs'
 import type { Limits } from '../../../engine/limits.js'
-import { weighPlaces, wholePlaces } from '../commits/commit-row.js'
+import { forEachDescriptor, intactDescriptors } from '../commits/commit-row.js'
 import { bytesOfLog } from '../sqlite-file.js'
 import type { BeginStep } from './copy-files.js'
-import { bytesOrNone, namedBlocks, readFoldedNumbers, rowsOfQuery } from './stored-rows.js'
-import { advising, pragmaNumber, withUnchangedStore, type ToolFile } from './tool-file.js'
+import { bytesOrNone, namedBlocks, readSnapshotSeqs, rowsOfQuery } from './stored-rows.js'
+import { withAdvice, pragmaNumber, withUnchangedStore, type ToolFile } from './tool-file.js'
 
 export interface StoredAmount {
   count: number
@@ -15,7 +15,7 @@ export interface StoredAmount {
 export const STORE_PARTS = ['snapshots', 'blocks', 'tails', 'cursors', 'quarantine', 'deadBlocks',
   'deadDeltas', 'freePages'] as const
 
-/** docs/backup.md explains each figure. */
+/** docs/backup.md explains each value. */
 export interface StoreSizes extends Record<typeof STORE_PARTS[number], StoredAmount> {
   readonly schemaVersion: number
   readonly fileBytes: number
@@ -36,11 +36,11 @@ export function inspectStore (path: string, limits: Limits, begin?: BeginStep): 
       snapshots: amountIn(file, 'snapshots WHERE data IS NOT NULL'),
       cursors: amountIn(file, 'cursors'),
       quarantine: amountIn(file, 'quarantine'),
-      ...weighBlocks(file),
-      ...weighDeltas(file, limits)
+      ...measureBlocks(file),
+      ...measureDeltas(file, limits)
     }
   }
-  return advising(
+  return withAdvice(
     `inspect the store ${path}`,
     () => withUnchangedStore(path, limits, sizesOf, begin)
   )
@@ -56,7 +56,7 @@ function addOne (amount: StoredAmount, bytes: number): void {
   amount.bytes += bytes
 }
 
-function weighBlocks (file: ToolFile): Pick<StoreSizes, 'blocks' | 'deadBlocks'> {
+function measureBlocks (file: ToolFile): Pick<StoreSizes, 'blocks' | 'deadBlocks'> {
   const length = file.db.prepare<[number], number>('SELECT LENGTH(data) FROM blocks WHERE id = ?')
     .pluck()
   const blocks = { count: 0, bytes: 0 }
@@ -70,19 +70,19 @@ function weighBlocks (file: ToolFile): Pick<StoreSizes, 'blocks' | 'deadBlocks'>
   return { blocks, deadBlocks: { count: count - blocks.count, bytes: bytes - blocks.bytes } }
 }
 
-function weighDeltas (
+function measureDeltas (
   file: ToolFile,
   { maxStoreReportItems }: Limits
 ): Pick<StoreSizes, 'tails' | 'deadDeltas' | 'longestTails'> {
-  const folded = readFoldedNumbers(file)
+  const folded = readSnapshotSeqs(file)
   const [tails, deadDeltas] = [{ count: 0, bytes: 0 }, { count: 0, bytes: 0 }]
   const byShard = new Map<number, StoreSizes['longestTails'][number]>()
   for (const [places] of rowsOfQuery(file, 'SELECT places FROM commits')) {
-    weighPlaces(wholePlaces(bytesOrNone(places)), (shard, seq, bytes) => {
+    forEachDescriptor(intactDescriptors(bytesOrNone(places)), (shard, seq, bytes) => {
       if (seq <= (folded.get(shard) ?? 0)) return addOne(deadDeltas, bytes)
-      const tail = byShard.get(shard) ?? { shard, count: 0, bytes: 0 }
-      byShard.set(shard, tail)
-      addOne(tail, bytes)
+      const deltaLog = byShard.get(shard) ?? { shard, count: 0, bytes: 0 }
+      byShard.set(shard, deltaLog)
+      addOne(deltaLog, bytes)
       addOne(tails, bytes)
     })
   }

@@ -1,18 +1,18 @@
 /**
- * Goes through the rows that a node would need, one at a time. Memory has a few numbers for each
- * shard; LiveDeltas and BlockLists would have some for each delta and block.
+ * Iterates over the rows that a node would need, one at a time. This keeps only a few numbers per
+ * shard in memory, while LiveDeltas and BlockLists keep some for each delta and block.
  */
 import { isBytes } from '../../../engine/checks/plain.js'
 import { splitIds } from '../blocks/block-lists.js'
-import { placesIn, wholePlaces, type DeltaPlace } from '../commits/commit-row.js'
+import { descriptorsIn, intactDescriptors, type DeltaDescriptor } from '../commits/commit-row.js'
 import { NO_SNAPSHOT } from '../sqlite-contents.js'
-import { placeChecksum, snapshotChecksum } from '../stored-blobs.js'
+import { snapshotRowChecksum, snapshotChecksum } from '../stored-blobs.js'
 import type { ToolFile } from './tool-file.js'
 
-/** By shard, the number of its snapshot or drop: deltas up to that one are dead. */
-export type FoldedNumbers = ReadonlyMap<number, number>
+/** By shard, the sequence number of its snapshot or drop. Deltas up to that number are dead. */
+export type SnapshotSeqs = ReadonlyMap<number, number>
 
-/** One bit may turn a blob into a text. */
+/** A flipped bit may turn a blob into a text. */
 export function bytesOrNone (column: unknown): Uint8Array {
   return isBytes(column) ? column : NO_SNAPSHOT
 }
@@ -21,11 +21,11 @@ export function rowsOfQuery<Row extends unknown[]> ({ db }: ToolFile, sql: strin
   return db.prepare<[], Row>(sql).raw().iterate()
 }
 
-export function readFoldedNumbers (file: ToolFile): FoldedNumbers {
+export function readSnapshotSeqs (file: ToolFile): SnapshotSeqs {
   return new Map(rowsOfQuery<[number, number]>(file, 'SELECT shard, folded FROM snapshots'))
 }
 
-/** The ids of the blocks of each snapshot; undefined for one whose row is damaged. */
+/** Yields the block ids of each snapshot, or undefined if its row is damaged. */
 export function* namedBlocks (
   file: ToolFile
 ): Iterable<[shard: number, ids: number[] | undefined]> {
@@ -34,15 +34,15 @@ export function* namedBlocks (
     'SELECT shard, folded, checksum, row_checksum, data FROM snapshots'
   )
   for (const [shard, folded, checksum, ofRow, data] of rows) {
-    const isWhole = ofRow === placeChecksum(shard, folded, checksum) &&
+    const isWhole = ofRow === snapshotRowChecksum(shard, folded, checksum) &&
       checksum === snapshotChecksum(bytesOrNone(data), shard, folded)
     if (!isWhole) yield [shard, undefined]
     else if (isBytes(data)) yield [shard, splitIds(data).ids]
   }
 }
 
-/** Those places of a commit that are whole, and in the tail of their shard. */
-export function livePlaces (places: unknown, folded: FoldedNumbers): DeltaPlace[] {
-  return placesIn(wholePlaces(bytesOrNone(places)))
+/** The descriptors of a commit that are intact, and belong to the delta log of their shard. */
+export function liveDescriptors (places: unknown, folded: SnapshotSeqs): DeltaDescriptor[] {
+  return descriptorsIn(intactDescriptors(bytesOrNone(places)))
     .filter(({ shard, seq }) => seq > (folded.get(shard) ?? 0))
 }

@@ -1,5 +1,5 @@
 /**
- * Opens a store for the `store` commands. Unlike a node they make, mend and migrate nothing, and
+ * Opens a store for the `store` commands. Unlike a node they make, repair and migrate nothing, and
  * leave tables alone that they do not know. So they have statements of their own.
  */
 import { accessSync, chmodSync, constants, existsSync, mkdtempSync, rmSync,
@@ -39,7 +39,7 @@ export function assertStoreIsThere (path: string): void {
   if (bytes <= 1) throw new NoStoreError('the file is missing or empty')
 }
 
-/** Holds the lock of the file meanwhile. Its log is moved into it at the end. */
+/** Holds the lock of the file during `work`. The log is checkpointed at the end. */
 export function withLockedStore<T> (path: string, work: (file: ToolFile) => T): T {
   assertStoreIsThere(path)
   const db = connectTo(path)
@@ -62,8 +62,8 @@ export function withLockedStore<T> (path: string, work: (file: ToolFile) => T): 
 }
 
 /**
- * Changes no byte of the store. One with a log is read in a temporary copy: its node may run, and
- * else the close would move that log.
+ * Reads a store without changing any byte of it. A store with a log is read from a temporary copy,
+ * because its node may be running, and otherwise closing it would checkpoint that log.
  */
 export function withUnchangedStore<T> (
   path: string,
@@ -99,8 +99,11 @@ export function withScratchFolder<T> (prefix: string, work: (folder: string) => 
   }
 }
 
-/** The advice of sqlite-errors.ts is for a node. @throws StoreError */
-export function advising<T> (doing: string, work: () => T): T {
+/**
+ * Adds advice for a user of the commands. That of sqlite-errors.ts is for a node.
+ * @throws StoreError
+ */
+export function withAdvice<T> (doing: string, work: () => T): T {
   try {
     return work()
   } catch (cause) {

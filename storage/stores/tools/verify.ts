@@ -1,15 +1,15 @@
 /**
- * Finds the damage that a node would find in a store, and mends none (SPEC S22).
+ * Verify: finds the damage that a node would find in a store, and repairs nothing (SPEC S22).
  *
- * Dead blocks, dead deltas and the quarantine are left out. No node needs them, and a damaged delta
- * that a node has set aside stays in its row as a dead one.
+ * Dead blocks, dead deltas and the quarantine are not checked. No node needs them, and a damaged
+ * delta that a node has quarantined stays in its row as a dead one.
  */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { describe, isBytes } from '../../../engine/checks/plain.js'
 import type { Limits } from '../../../engine/limits.js'
 import { COMMIT_COUNT, missingCommits, type SettingRow } from '../commit-count.js'
-import { deltaAt, wholePlaces } from '../commits/commit-row.js'
+import { deltaAt, intactDescriptors } from '../commits/commit-row.js'
 import { REBUILT } from '../reading/rebuild.js'
 import { spareRosterIn } from '../spare-roster.js'
 import { bytesOfLog } from '../sqlite-file.js'
@@ -18,15 +18,15 @@ import { blobChecksum, blockChecksum, cursorChecksum, settingChecksum,
   type BlobRow } from '../stored-blobs.js'
 import type { BeginStep } from './copy-files.js'
 import { countingRows } from './counted-rows.js'
-import { bytesOrNone, livePlaces, namedBlocks, readFoldedNumbers,
+import { bytesOrNone, liveDescriptors, namedBlocks, readSnapshotSeqs,
   rowsOfQuery } from './stored-rows.js'
-import { advising, isDamageError, pragmaNumber, withUnchangedStore,
+import { withAdvice, isDamageError, pragmaNumber, withUnchangedStore,
   type ToolFile } from './tool-file.js'
 
 export interface StoreDamage {
-  /** How many findings there were; 0 for a sound store. */
+  /** The number of findings; 0 for an intact store. */
   readonly damaged: number
-  /** The first of them, in words. */
+  /** The first findings, as text. */
   readonly findings: readonly string[]
 }
 
@@ -36,13 +36,13 @@ const CHECKS = {
   settings: checkSettings,
   log: checkLog,
   snapshots: checkSnapshots,
-  tails: checkTails,
+  tails: checkDeltaLogs,
   cursors: checkCursors
 }
 
-/** @throws StoreError where the store cannot be looked at */
+/** @throws StoreError if the store cannot be examined */
 export function verifyStore (path: string, limits: Limits, begin?: BeginStep): StoreDamage {
-  return advising(
+  return withAdvice(
     `verify the store ${path}`,
     () =>
       orUnreadable(() =>
@@ -144,28 +144,28 @@ function* checkSnapshots (file: ToolFile, begin?: BeginStep): Iterable<string> {
 }
 
 /**
- * Deltas that were copied lie behind later ones. So a tail is judged at the end: its n deltas must
- * have the highest number and the sum that 1 to n have.
+ * Copied deltas lie after later ones, so a delta log is checked only at the end: the numbers of its
+ * n deltas must have the same maximum and sum as 1 to n.
  */
-function* checkTails (file: ToolFile, begin?: BeginStep): Iterable<string> {
+function* checkDeltaLogs (file: ToolFile, begin?: BeginStep): Iterable<string> {
   const countRow = countingRows(file, 'commits', 'checking commits', begin)
-  const folded = readFoldedNumbers(file)
-  const tails = new Map<number, { count: number, last: number, sum: number }>()
+  const folded = readSnapshotSeqs(file)
+  const deltaLogs = new Map<number, { count: number, last: number, sum: number }>()
   const rows = rowsOfQuery<[number, unknown, unknown]>(file, 'SELECT id, places, data FROM commits')
   for (const [id, places, data] of rows) {
     countRow()
-    if (id < 0 || wholePlaces(bytesOrNone(places)) !== places) yield `commit ${id} is damaged`
-    for (const place of livePlaces(places, folded)) {
+    if (id < 0 || intactDescriptors(bytesOrNone(places)) !== places) yield `commit ${id} is damaged`
+    for (const place of liveDescriptors(places, folded)) {
       const { shard, seq, checksum } = place
       if (checksum !== blobChecksum(deltaAt(bytesOrNone(data), place), shard, seq)) {
         yield `delta ${seq} of shard ${shard} is damaged`
       }
       const nth = seq - (folded.get(shard) ?? 0)
-      const { count = 0, last = 0, sum = 0 } = tails.get(shard) ?? {}
-      tails.set(shard, { count: count + 1, last: Math.max(last, nth), sum: sum + nth })
+      const { count = 0, last = 0, sum = 0 } = deltaLogs.get(shard) ?? {}
+      deltaLogs.set(shard, { count: count + 1, last: Math.max(last, nth), sum: sum + nth })
     }
   }
-  for (const [shard, { count, last, sum }] of tails) {
+  for (const [shard, { count, last, sum }] of deltaLogs) {
     if (last === count && sum === count * (count + 1) / 2) continue
     yield `the log of shard ${shard} has a missing or duplicate delta`
   }

@@ -1,4 +1,4 @@
-/** The mistakes of a crew can be held against the faults. */
+/** The mistakes of a load generator can be held against the faults. */
 import test from 'ava'
 import { byRunClock, modelMs } from '../../../chaos/crew/chapter.js'
 import { describe, type Op } from '../../../sim/model.js'

@@ -1,6 +1,6 @@
 /** A firehose overwrites its records again and again, and still finds each write that was lost. */
 import test from 'ava'
-import { judgeBursts, type Burst } from '../../../chaos/crew/bursts.js'
+import { checkBursts, type Burst } from '../../../chaos/crew/bursts.js'
 import { BLOCKS, Firehose, keysOfBlock } from '../../../chaos/crew/firehose.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { UnavailableError } from '../../../engine/errors.js'
@@ -43,7 +43,7 @@ async function pour (
     { length: BLOCKS },
     (_, block) => keysOfBlock('f', block).map(key => records.get(key))
   )
-  const judge = () => judgeBursts('f', bursts, blocks)
+  const judge = () => checkBursts('f', bursts, blocks)
   return { firehose, wrong, judge }
 }
 
@@ -64,7 +64,7 @@ test('one write that was lost long before the end is found', async t => {
 
 test('a record shows no write that was refused, and none of another record', async t => {
   const burst = { block: 0, round: 1, submittedMs: 0 } as const
-  const { problems } = await judgeBursts(
+  const { problems } = await checkBursts(
     'f',
     [{ ...burst, answers: ['unchanged', 5, 'unknown'] }],
     [[{ round: 1, record: 0 }, { round: 1, record: 0 }, { round: 1, record: 2 }]]
@@ -74,7 +74,7 @@ test('a record shows no write that was refused, and none of another record', asy
 
 test('a write that reads miss for minutes is a mistake', async t => {
   const judge = (readMs: number) =>
-    judgeBursts(
+    checkBursts(
       'f',
       [{ block: 0, round: 1, submittedMs: 0, answers: [5] }, {
         block: 0,
@@ -126,7 +126,7 @@ test('a refused put that shows after a second refusal is found (SPEC K3)', async
 })
 
 test('a younger write does not excuse reads that miss an old one', async t => {
-  const { problems } = await judgeBursts(
+  const { problems } = await checkBursts(
     'f',
     [{ block: 0, round: 1, submittedMs: 0, answers: [5] }, {
       block: 0,
@@ -147,7 +147,7 @@ test('a younger write does not excuse reads that miss an old one', async t => {
 
 test('the age of a missed write counts until the read began', async t => {
   const burst = { block: 0 } as const
-  const { problems } = await judgeBursts(
+  const { problems } = await checkBursts(
     'f',
     [{ ...burst, round: 1, submittedMs: 0, answers: [5] }, {
       ...burst,

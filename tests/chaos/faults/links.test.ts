@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { faultOf } from '../../../chaos/faults/faults.js'
 import { Link } from '../../../chaos/network/link.js'
-import type { Arena } from '../../../chaos/scenario.js'
+import type { ScenarioContext } from '../../../chaos/scenario.js'
 import { SimRandom } from '../../../sim/random.js'
 
 /** Does the fault to a link to an echo. Each pause sends a byte, and each put two records. */
@@ -30,7 +30,7 @@ async function isDone (t: ExecutionContext, name: string, isBroken: boolean): Pr
       socket.write('x')
       await (isEchoed ? once(socket, 'data') : sleep(50))
     }
-  } as unknown as Arena)
+  } as unknown as ScenarioContext)
 }
 
 for (const name of ['link-silent', 'link-one-way', 'link-late', 'link-narrow']) {

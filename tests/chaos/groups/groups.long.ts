@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import test from 'ava'
 import { Cluster } from '../../../chaos/machines/cluster.js'
-import { Groups } from '../../../chaos/groups/groups.js'
+import { PacedGroups } from '../../../chaos/groups/groups.js'
 import { SimRandom } from '../../../sim/random.js'
 import { waitFor } from '../../../testing/wait-for.js'
 
@@ -19,11 +19,11 @@ test('a consumer that crashes is a mistake, although the next one reads everythi
     if (process.argv[2]?.includes('paced0-2')) writeFileSync(${JSON.stringify(second)}, '')`
   )
   process.execArgv.push(`--import=${pathToFileURL(crash).href}`)
-  const groups = new Groups(t, {
-    ...cluster.crewOrders(),
+  const groups = new PacedGroups(t, {
+    ...cluster.childConfig(),
     rates: [100],
     random: new SimRandom(1),
-    isApart: () => false
+    isPartitioned: () => false
   })
   await waitFor(() => existsSync(second), 'the second consumer', 120_000)
   const problems = await groups.verdict(cluster.cache)

@@ -1,6 +1,6 @@
-/** The batches of several members are judged together, by the calls of the crew. */
+/** The batches of several members are judged together, by the calls of the load generator. */
 import test from 'ava'
-import { judgeBatches } from '../../../chaos/groups/members.js'
+import { checkBatches } from '../../../chaos/groups/members.js'
 import type { Change } from '../../../engine/changes.js'
 import { Model } from '../../../sim/model.js'
 
@@ -19,7 +19,7 @@ function judge (shown: ReadonlyArray<string | undefined>, final: string | undefi
     return { writtenMs, resets: [], changes: [{ ...change, ...more } as Change] }
   })
   const records = new Map(final === undefined ? [] : [[KEY, { a: final }]])
-  const { wrong, missed } = judgeBatches(batches, new Map([['crew0-0', model]]), records)
+  const { wrong, missed } = checkBatches(batches, new Map([['crew0-0', model]]), records)
   return [...wrong, ...missed].join()
 }
 

@@ -68,10 +68,10 @@ test('a receiver that reads nothing holds its sender up, and the link logs its e
   link.onEvent = what => events.push(what)
   const { socket } = open()
   socket.pause()
-  const piece = Buffer.alloc(1024 * 1024)
+  const chunk = Buffer.alloc(1024 * 1024)
   let mebibytes = 0
   const isTaken = (): Promise<boolean> =>
-    Promise.race([new Promise<boolean>(resolve => socket.write(piece, () => resolve(true))),
+    Promise.race([new Promise<boolean>(resolve => socket.write(chunk, () => resolve(true))),
       sleep(500, false)])
   while (mebibytes < 256 && await isTaken()) mebibytes++
   t.true(mebibytes < 256, 'only the buffers of the sockets take bytes')

@@ -9,12 +9,12 @@ test('a server that ends unasked is told of, also after it was started again', a
   const nats = await NatsCluster.start(t, 1)
   await nats.at(0).kill()
   await nats.restart(0)
-  t.notThrows(() => nats.assertAsOrdered())
+  t.notThrows(() => nats.assertNoServerFailed())
   process.kill(nats.at(0).pid, 'SIGKILL')
   await waitFor(() => !nats.at(0).isRunning, 'the server to end')
   await nats.at(0).kill()
   await nats.restart(0)
-  t.throws(() => nats.assertAsOrdered(), { message: /nats-server 0 exited, although no fault/ })
+  t.throws(() => nats.assertNoServerFailed(), { message: /nats-server 0 exited, although no fault/ })
 })
 
 test('a server whose port was taken meanwhile is told of', async t => {
@@ -24,5 +24,5 @@ test('a server whose port was taken meanwhile is told of', async t => {
   t.teardown(() => void other.close())
   await once(other, 'listening')
   await t.throwsAsync(nats.restart(0))
-  t.throws(() => nats.assertAsOrdered(), { message: /did not start.*run it again/ })
+  t.throws(() => nats.assertNoServerFailed(), { message: /did not start.*run it again/ })
 })

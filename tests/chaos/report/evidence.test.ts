@@ -3,7 +3,7 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { Evidence, troublesIn } from '../../../chaos/report/evidence.js'
+import { Evidence, alertsIn } from '../../../chaos/report/evidence.js'
 
 test('the log of a run is kept, and its stores only after a mistake', async t => {
   const run = await mkdtemp(join(tmpdir(), 'millpond-run-'))
@@ -30,6 +30,6 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
 test('the end of a trouble is no trouble', t => {
   const logged = (event: object): string => `${JSON.stringify({ level: 'warn', ...event })}\n`
   const good = logged({ connected: true, msg: 'connection' }) + logged({ msg: 'clock-agrees' })
-  t.deepEqual(troublesIn(good), [])
-  t.deepEqual(troublesIn(good + logged({ connected: false, msg: 'connection' })), ['connection'])
+  t.deepEqual(alertsIn(good), [])
+  t.deepEqual(alertsIn(good + logged({ connected: false, msg: 'connection' })), ['connection'])
 })

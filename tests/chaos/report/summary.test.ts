@@ -21,11 +21,11 @@ const sample = (atMs: number, changes: Partial<Sample> = {}): Sample => ({
   ...changes
 })
 
-const span = (kind: string, fromMs: number, toMs: number, mendMs = toMs): Span => ({
+const span = (kind: string, fromMs: number, toMs: number, repairMs = toMs): Span => ({
   kind,
   fromMs,
   toMs,
-  mendMs,
+  repairMs,
   toldMs: fromMs + 5,
   toldAs: 'member-left at a'
 })
@@ -66,7 +66,7 @@ test('a rate goes by the time between samples, which are late on a busy machine'
 test('a fault is over for its callers once nodes that were asked after it lack nothing', t => {
   const samples = [
     sample(1000, { isWhole: false }),
-    sample(1500, { askedMs: 1100, failed: { UNAVAILABLE: 2 } }), // it had not been mended then
+    sample(1500, { askedMs: 1100, failed: { UNAVAILABLE: 2 } }), // it had not been repaired then
     sample(2000, { isWhole: false, failed: { UNAVAILABLE: 1, TIMEOUT: 1 } }),
     sample(2500),
     sample(3000, { failed: { STORE: 1 } })

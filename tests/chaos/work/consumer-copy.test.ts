@@ -31,7 +31,7 @@ test('a record may go back only with its own shard, or for another consumer (SPE
   copy.take({ resets: [], changes: [put('r1', 1, 5)] })
   t.deepEqual(copy.take({ resets: [2], changes: [put('r1', 1, 4)] }), ['r1 went back from 5 to 4'])
   t.deepEqual(copy.take({ resets: [1], changes: [put('r1', 1, 3)] }), [])
-  copy.beginsAnew()
+  copy.restart()
   t.deepEqual(copy.take({ resets: [], changes: [put('r1', 1, 2)] }), [])
 })
 

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { makeEveryCall } from '../../../chaos/work/every-call.js'
 import { scanned } from '../../../chaos/work/final-reads.js'
-import { Truth } from '../../../chaos/work/truth.js'
+import { LoadOracle } from '../../../chaos/work/truth.js'
 import { UnavailableError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { openNode } from '../../../node/open-node.js'
@@ -14,7 +14,7 @@ async function mistakesWith (replaced: Partial<Cache>): Promise<string> {
   )
   try {
     const cache = node.cache('offers')
-    const truth = new Truth()
+    const truth = new LoadOracle()
     await makeEveryCall([Object.assign(cache, replaced)], truth)
     return [...truth.wrong, ...truth.judge(await scanned(cache, truth.wrong))].join('\n')
   } finally {

@@ -41,8 +41,8 @@ test('a scan gives no record twice', async t => {
 
 test('replicas that cannot be compared do not pass for the same (SPEC E2)', async t => {
   const encodingsOf = (node: string) =>
-    ['shared', node].map((premise, shard) => {
-      const digest = { premise, bytes: '' }
+    ['shared', node].map((dependency, shard) => {
+      const digest = { dependency, bytes: '' }
       return { shard, asItIs: digest, collected: digest }
     })
   const cluster = { nodes: new Set(['a', 'b']), encodingsOf } as unknown as Cluster

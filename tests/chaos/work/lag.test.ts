@@ -1,15 +1,15 @@
 /** The chaos suite excuses a stale read only where SPEC R27 does. */
 import test from 'ava'
-import { CONFIRMED_EVERY_MS, Lag, LAG_MS } from '../../../chaos/work/lag.js'
+import { CONFIRMED_EVERY_MS, StalenessBound, LAG_MS } from '../../../chaos/work/lag.js'
 
-const lagOf = (isByAll: boolean, ...timesMs: readonly number[]): Lag => {
-  const lag = new Lag()
+const lagOf = (isByAll: boolean, ...timesMs: readonly number[]): StalenessBound => {
+  const lag = new StalenessBound()
   timesMs.forEach((atMs, state) => lag.acknowledge('r', { state, atMs, isByAll }))
   return lag
 }
 
-/** All holders confirm writes to another record. */
-function confirm (lag: Lag, fromMs: number, toMs: number, everyMs = 100): void {
+/** All replicas confirm writes to another record. */
+function confirm (lag: StalenessBound, fromMs: number, toMs: number, everyMs = 100): void {
   for (let atMs = fromMs; atMs <= toMs; atMs += everyMs) {
     lag.acknowledge('other', { state: atMs, atMs, isByAll: true })
   }

@@ -1,6 +1,6 @@
 /** The chaos suite tells where one cache shows something of another. */
 import test, { type ExecutionContext } from 'ava'
-import { Neighbour } from '../../../chaos/work/neighbour.js'
+import { IsolationCheck } from '../../../chaos/work/neighbour.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { openNode } from '../../../node/open-node.js'
 
@@ -12,7 +12,7 @@ async function twoCaches (t: ExecutionContext) {
 
 async function verdictOf (left: Cache, right: Cache, restart = () => Promise.resolve()) {
   const caches = new Map([['left', left], ['right', right]])
-  const neighbour = await Neighbour.start({ caches, restart }, 'group')
+  const neighbour = await IsolationCheck.start({ caches, restart }, 'group')
   return (await neighbour.verdict()).join('\n')
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
-import { line, lineOf, ShownRecords, stateOf } from '../../../chaos/work/shown.js'
+import { line, lineOf, DeliveryLog, stateOf } from '../../../chaos/work/shown.js'
 
 async function fileOf (t: ExecutionContext, lines: readonly string[]): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'millpond-shown-'))
@@ -23,7 +23,7 @@ const states = (records: Readonly<Record<string, Fields>>): Map<string, string> 
 test('a record that the group was last shown in another state is wrong', async t => {
   const file = await fileOf(t, [show('a b', 1, { n: 1, m: 2 }), show('b', 1, { n: 1 }),
     show('b', 2)])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   const now = states({ 'a b': { m: 2, n: 1 }, b: { n: 2 }, c: { n: 1 } })
   t.deepEqual(shown.wrong(now), ['b', 'c'])
@@ -41,7 +41,7 @@ test('a record that the group was last shown in another state is wrong', async t
 test('a line within which a consumer was killed is none', async t => {
   const file = await fileOf(t, [show('record 12', 1, { n: 1 }).slice(0, -4),
     `\n${line('begin a')}`])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   t.deepEqual(shown.wrong(new Map()), [])
 })
@@ -49,7 +49,7 @@ test('a line within which a consumer was killed is none', async t => {
 test('a copy of a shard begins anew with a reset', async t => {
   const file = await fileOf(t, [show('a', 1, { n: 1 }, 1), show('b', 1, { n: 1 }, 2),
     line('reset 1')])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   t.deepEqual(shown.wrong(states({ b: { n: 1 } })), [])
 })
@@ -57,7 +57,7 @@ test('a copy of a shard begins anew with a reset', async t => {
 test('a change that no commit covers has to be shown again to the next consumer', async t => {
   const file = await fileOf(t, [show('a', 1, { n: 1 }), line('commit'), show('a', 2, { n: 2 }),
     show('b', 3, { n: 2 })])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   const now = states({ a: { n: 2 }, b: { n: 2 } })
   t.deepEqual(shown.wrong(now), [], 'its consumer goes on')
@@ -73,7 +73,7 @@ test('a change that no commit covers has to be shown again to the next consumer'
 test('where a consumer was killed in its commit, the group may have committed or not', async t => {
   const file = await fileOf(t, [show('a', 1, { n: 1 }), line('commit'), show('a', 2, { n: 2 }),
     show('b', 3, { n: 2 }), line('committing'), line('begin b')])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   for (const n of [1, 2]) t.deepEqual(shown.wrong(states({ a: { n } })), [])
   t.deepEqual(shown.wrong(states({ a: { n: 2 }, b: { n: 2 } })), [])
@@ -84,7 +84,7 @@ test('a shard that began anew is as before where no commit covers that', async t
   const begun = [show('a', 1, { n: 1 }), show('b', 1, { n: 1 }), line('commit'), line('reset 1'),
     show('a', 2, { n: 2 })]
   const after = async (...then: readonly string[]): Promise<(records: object) => string[]> => {
-    const shown = new ShownRecords(await fileOf(t, [...begun, ...then]))
+    const shown = new DeliveryLog(await fileOf(t, [...begun, ...then]))
     await shown.read()
     return records => shown.wrong(states(records as Record<string, Fields>))
   }
@@ -100,7 +100,7 @@ test('an older version than was committed is a mistake, unless the shard began a
   const committed = [line('begin a'), show('a', 5, { n: 1 }), line('commit'),
     show('a', 7, { n: 2 })]
   const problems = async (...then: readonly string[]): Promise<number> => {
-    const shown = new ShownRecords(await fileOf(t, [...committed, ...then]))
+    const shown = new DeliveryLog(await fileOf(t, [...committed, ...then]))
     await shown.read()
     return shown.problems.length
   }
@@ -115,10 +115,10 @@ test('an older version than was committed is a mistake, unless the shard began a
 })
 
 test('a group that commits one record again and again has cursors that go back', async t => {
-  const problems = async (lives: number, ...then: readonly string[]): Promise<string[]> => {
-    const life = [line('begin a'), show('crew0-0.c.u.1', 5, { n: 1 }), ...then]
-    const shown = new ShownRecords(
-      await fileOf(t, Array.from({ length: lives }, () => life).flat())
+  const problems = async (incarnations: number, ...then: readonly string[]): Promise<string[]> => {
+    const incarnation = [line('begin a'), show('crew0-0.c.u.1', 5, { n: 1 }), ...then]
+    const shown = new DeliveryLog(
+      await fileOf(t, Array.from({ length: incarnations }, () => incarnation).flat())
     )
     await shown.read()
     return shown.problems
@@ -131,7 +131,7 @@ test('a group that commits one record again and again has cursors that go back',
 test('a mistake is told with the lines that show it, whatever came after them', async t => {
   const later = Array.from({ length: 20 }, (_, i) => show('a', 6 + i, { n: i }))
   const file = await fileOf(t, [show('a', 3, { n: 1 }), show('a', 5, { n: 2 }), line('commit')])
-  const shown = new ShownRecords(file)
+  const shown = new DeliveryLog(file)
   await shown.read()
   await appendFile(file, ['\n', line('begin b'), show('a', 4, { n: 0 }), ...later].join(''))
   await shown.read()

@@ -1,7 +1,7 @@
 /** A Truth whose clock a test sets. */
-import { Truth } from '../../../chaos/work/truth.js'
+import { LoadOracle } from '../../../chaos/work/truth.js'
 
-export class TimedTruth extends Truth {
+export class TimedTruth extends LoadOracle {
   atMs = 0
 
   override get nowMs (): number {

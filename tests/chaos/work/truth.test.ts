@@ -1,13 +1,13 @@
 /** The judge of the chaos suite finds each kind of mistake, and excuses none that it should not. */
 import test from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
-import { Truth } from '../../../chaos/work/truth.js'
+import { LoadOracle } from '../../../chaos/work/truth.js'
 
-const judge = (truth: Truth, records: Readonly<Record<string, Fields>>): string[] =>
+const judge = (truth: LoadOracle, records: Readonly<Record<string, Fields>>): string[] =>
   truth.judge(new Map(Object.entries(records)))
 
 test('a counter has every increment that was done, and none twice', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.added('c', 5, 'done')
   truth.added('c', 2, 'maybe')
   truth.added('c', 3, 'not')
@@ -17,7 +17,7 @@ test('a counter has every increment that was done, and none twice', t => {
 })
 
 test('a record shows its last acknowledged state, or one that was tried later', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.reached('r', 2, 'done')
   truth.reached('r', 3, 'maybe')
   for (const state of [2, 3]) t.deepEqual(judge(truth, { r: { state } }), [])
@@ -31,7 +31,7 @@ test('a record shows its last acknowledged state, or one that was tried later', 
 })
 
 test('an element that was added is there, and one that was removed does not come back', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.element('s', 'x', 'added', 'done', 0)
   truth.element('s', 'y', 'added', 'done', 0)
   truth.element('s', 'y', 'removed', 'done', 0)
@@ -41,14 +41,14 @@ test('an element that was added is there, and one that was removed does not come
 })
 
 test('a record that every reader has to find is a mistake where it is not there', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.keeps('k', { n: 1 })
   t.deepEqual(judge(truth, { k: { n: 1 } }), [])
   t.deepEqual(judge(truth, {}), ['k is gone'])
 })
 
 test('a fault is told of, mended and over at times of its own', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.begins('node-killed')
   truth.note('kill a')
   truth.told('b', 'member-left')
@@ -57,21 +57,21 @@ test('a fault is told of, mended and over at times of its own', t => {
   truth.told('c', 'drain-ended')
   const [span] = truth.spans
   t.deepEqual([span?.toldAs, truth.lateHandOvers], ['member-left at b', 1])
-  const times = [span?.fromMs, span?.toldMs, span?.mendMs, span?.toMs].map(Number)
+  const times = [span?.fromMs, span?.toldMs, span?.repairMs, span?.toMs].map(Number)
   t.deepEqual(times, times.toSorted((a, b) => a - b))
   truth.begins('node-slow')
   truth.ends('node-slow')
-  t.is(truth.spans[1]?.mendMs, truth.spans[1]?.toMs, 'nothing had to be mended')
+  t.is(truth.spans[1]?.repairMs, truth.spans[1]?.toMs, 'nothing had to be mended')
 })
 
 test('no number of changes excuses "not found" for a record that is never deleted', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (const key of ['r0', 'r1']) truth.reached(key, 20, 'done')
   t.deepEqual(['r0', 'r1'].map(key => truth.isPossible(key, undefined, 0)), [true, false])
 })
 
 test('a wrong counter is told with its increments, and with no other lines', async t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (let call = 0; call < 20; call++) {
     truth.added('c', 1, await truth.write('c', '+1', 2, Promise.resolve()))
     truth.log.note('c', `shown ${call}`)
@@ -83,7 +83,7 @@ test('a wrong counter is told with its increments, and with no other lines', asy
 })
 
 test('a stale record is told with two writes, however long ago the first was', async t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (let state = 0; state < 100; state++) {
     truth.reached('r1', state, await truth.write('r1', `put ${state}`, 2, Promise.resolve()))
     truth.log.note('r1', `shown ${state}`)
@@ -93,7 +93,7 @@ test('a stale record is told with two writes, however long ago the first was', a
 })
 
 test('a counter that was deleted stays away, and one that counts is a whole number', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.added('c', 1, 'not')
   t.deepEqual(judge(truth, {}), [])
   for (const n of [0, 7]) t.is(judge(truth, { c: { n } }).length, 1)
@@ -102,13 +102,13 @@ test('a counter that was deleted stays away, and one that counts is a whole numb
 })
 
 test('a set has no element twice, and none that nobody added', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   truth.element('s', 'x', 'added', 'done', 0)
   for (const more of ['x', 'z']) t.is(judge(truth, { s: { tags: ['x', more] } }).length, 1)
 })
 
 test('an element that is added again after its removal is there', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (const what of ['added', 'removed', 'added'] as const) {
     truth.element('s', 'x', what, 'done', 0)
   }
@@ -117,7 +117,7 @@ test('an element that is added again after its removal is there', t => {
 })
 
 test('a put that was read is not refused afterwards (SPEC K3)', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (const state of [0, 1]) {
     truth.reached('r', state, 'maybe')
     truth.wasRead('r', { state: 0 })
@@ -127,7 +127,7 @@ test('a put that was read is not refused afterwards (SPEC K3)', t => {
 })
 
 test('a handler that throws in a node is a mistake', t => {
-  const truth = new Truth()
+  const truth = new LoadOracle()
   for (const event of ['member-left', 'handler-failed']) truth.told('a', event)
   t.regex(truth.wrong.join(), /^a logged handler-failed at \d+$/)
 })

@@ -1,6 +1,6 @@
 /** How often `consume --until-idle` reads again, with a link whose answers the test times. */
 import test from 'ava'
-import { EndOfConsumer } from '../../../cli/commands/outage.js'
+import { IdleEndCheck } from '../../../cli/commands/outage.js'
 import { intervals } from '../../../engine/timing.js'
 import { limits, type MillpondEvent } from '../../../index.js'
 
@@ -9,14 +9,14 @@ type Round = 'well' | 'slow' | 'cut'
 /** Each round ends as idle. The last kind goes on for ever. */
 async function roundsOf (...kinds: Round[]) {
   let [nowMs, rounds] = [0, 0]
-  const ending = new EndOfConsumer(() => nowMs)
-  const hear = (event: object): void => ending.hear(event as MillpondEvent)
+  const ending = new IdleEndCheck(() => nowMs)
+  const onEvent = (event: object): void => ending.onEvent(event as MillpondEvent)
   for (let goesOn = true; goesOn && rounds < 100; rounds++) {
     const kind = kinds[rounds] ?? kinds.at(-1)
     if (kind === 'cut') {
-      for (const connected of [false, true]) hear({ type: 'connection', connected })
+      for (const connected of [false, true]) onEvent({ type: 'connection', connected })
     }
-    hear({ type: 'consumer-ended', why: 'idle' })
+    onEvent({ type: 'consumer-ended', why: 'idle' })
     const delaysMs = kind === 'slow' ? [intervals.heldUpAnswerMs + 1] : []
     const has = (): Promise<boolean> => {
       nowMs += delaysMs.pop() ?? 0

@@ -23,7 +23,7 @@ interface Trial {
   readonly address?: string
 }
 
-const PATIENCE_MS = 120_000
+const TIMEOUT_MS = 120_000
 const USER = { user: 'u', pass: 'hush-1' }
 const withPassword = (pass: string): string => `authorization { user: u, password: "${pass}" }\n`
 const BY_TOKEN = 'authorization { token: "hush-1" }\n'
@@ -178,7 +178,7 @@ test('each trial has a cause', t => {
 
 for (const [credential, cause] of Object.entries(CAUSES)) {
   test.serial(`${credential}: a right one works, a wrong one is named (SPEC N3)`, async t => {
-    t.timeout(PATIENCE_MS)
+    t.timeout(TIMEOUT_MS)
     const place = newPlace(t)
     const trial = await TRIALS[credential]?.(t, place) as Trial
     const { url, port } = await newServer(t, trial.server)
@@ -212,7 +212,7 @@ async function isReachable (t: ExecutionContext, nats: NonNullable<ClientConfig[
 }
 
 test.serial('a node takes a new password, also after its file was away (SPEC N4)', async t => {
-  t.timeout(PATIENCE_MS)
+  t.timeout(TIMEOUT_MS)
   const [place, server] = [newPlace(t), await newServer(t, withPassword('hush-1'))]
   const nats = { servers: server.url, user: 'u', passFile: place.file('pass', 'hush-1') }
   const { problems } = await nodeWithRecord(t, nats)
@@ -226,18 +226,18 @@ test.serial('a node takes a new password, also after its file was away (SPEC N4)
 })
 
 test.serial('a node goes on with new creds when its JWT has ended (SPEC N4)', async t => {
-  t.timeout(PATIENCE_MS)
+  t.timeout(TIMEOUT_MS)
   const [place, operator] = [newPlace(t), newOperator()]
   const { url } = await newServer(t, operator.config)
   const credsFile = place.file('a.creds', operator.creds(Math.ceil(Date.now() / 1000) + 8))
   const { problems } = await nodeWithRecord(t, { servers: url, credsFile })
-  await waitFor(() => problems.some(it => it.includes('expired at')), 'its end', PATIENCE_MS)
+  await waitFor(() => problems.some(it => it.includes('expired at')), 'its end', TIMEOUT_MS)
   place.file('a.creds', operator.creds())
   await isReachable(t, { servers: url, credsFile })
 })
 
 test.serial('a node goes on with the certificates of a new authority (SPEC N4)', async t => {
-  t.timeout(PATIENCE_MS)
+  t.timeout(TIMEOUT_MS)
   const [first, second] = [await certificates(t), await certificates(t)]
   const server = await newServer(t, first.mutual)
   const nats = { servers: server.url, tls: first.tls }

@@ -1,13 +1,13 @@
 import test from 'ava'
 import { beyondLimits, beyondMeasured } from '../../../cli/sizing/caveats.js'
-import { planCluster, USABLE_SHARE, type SizeQuestion } from '../../../cli/sizing/cluster-plan.js'
-import { figuresOf, INCREMENT_COSTS } from '../../../cli/sizing/unit-costs.js'
+import { planCluster, USABLE_SHARE, type SizeRequest } from '../../../cli/sizing/cluster-plan.js'
+import { resourcesOf, INCREMENT_COSTS } from '../../../cli/sizing/unit-costs.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Placement } from '../../../replication/membership/placement.js'
 
 const GIB = 2 ** 30
-const SMALL: SizeQuestion = {
+const SMALL: SizeRequest = {
   regions: 1,
   records: 100_000,
   recordBytes: 200,
@@ -21,7 +21,7 @@ const SMALL: SizeQuestion = {
   diskBytes: 100 * GIB,
   networkBytesPerSecond: 125_000_000
 }
-const plan = (given: Partial<SizeQuestion>, within = limits) =>
+const plan = (given: Partial<SizeRequest>, within = limits) =>
   planCluster({ ...SMALL, ...given }, within)
 
 test('a small cache takes its replicas and one more node, without a caveat (SPEC I15)', t => {
@@ -61,7 +61,7 @@ test('the fullest node is that of the placement, while one node is down (SPEC I1
   const owned = groupedBy(new Placement('first', shape).among(members).flat(), id => id)
   t.true([...owned.values()].every(({ length }) => length <= fullest.heldGroups))
   t.true(fullest.heldGroups > 64 * 2 / members.length)
-  t.like(figures, { ...figuresOf(fullest), diskBytes: 2 * figuresOf(fullest).diskBytes })
+  t.like(figures, { ...resourcesOf(fullest), diskBytes: 2 * resourcesOf(fullest).diskBytes })
 })
 
 test('a placement group with more shards than the others counts for more (SPEC I15)', t => {
@@ -96,7 +96,7 @@ test('a shard of large records has fewer of them (SPEC I15)', t => {
 })
 
 test('a plan says where a node that is down, or the disk, would fail its gets (SPEC I15)', t => {
-  const textOf = (given: Partial<SizeQuestion>) => beyondLimits(plan(given), limits).join('\n')
+  const textOf = (given: Partial<SizeRequest>) => beyondLimits(plan(given), limits).join('\n')
   t.regex(textOf({ replicas: 1 }), /^with one replica, /)
   t.regex(textOf({ residentShare: 0.5, getsPerSecond: 6000 }), /^1,500 gets a second from the disk/)
   t.is(textOf({ getsPerSecond: 6000 }), '')

@@ -8,14 +8,14 @@ import { textOfCursors } from '../../../pubsub/cursors/cursor-text.js'
 const topology = new Topology({ shards: 4, groups: 1, history: 's' })
 const TEXT = textOfCursors({ cache: 'c', topology }, [])
 /** The children of shard 0 are 2 and 3, those of shard 1 are 4 and 5. */
-const HEIRS = new Map([2, 3, 4, 5].map(shard => [shard, TEXT]))
+const CHILDREN = new Map([2, 3, 4, 5].map(shard => [shard, TEXT]))
 
 function sinks () {
   const database = sqliteDatabase(new Database(':memory:'))
   const of = (owner: string) => new ClaimedShards(database, { name: 'n', owner })
   const store = async (owner: string): Promise<number[]> => {
     const found: number[] = []
-    await database.store({ name: 'n', owner }, HEIRS, async (_, owned) => void found.push(...owned))
+    await database.store({ name: 'n', owner }, CHILDREN, async (_, owned) => void found.push(...owned))
     return found
   }
   return { a: of('a'), b: of('b'), store }
@@ -25,7 +25,7 @@ test('a sink has the heirs of the shards that are still its own (SPEC R68)', asy
   const { a, b, store } = sinks()
   await a.claim([0, 1])
   await b.claim([1])
-  t.is(await a.inherit(HEIRS), undefined)
+  t.is(await a.inherit(CHILDREN), undefined)
   t.deepEqual(await store('a'), [2, 3])
   t.deepEqual(await b.claim([0]), [], 'to look stores no cursor')
 })
@@ -33,8 +33,8 @@ test('a sink has the heirs of the shards that are still its own (SPEC R68)', asy
 test('a sink at a parent ends where another has stored a cursor of an heir (SPEC R68)', async t => {
   const { a, b, store } = sinks()
   await a.claim([0, 1])
-  await a.inherit(HEIRS)
+  await a.inherit(CHILDREN)
   await store('a')
   await b.claim([0, 1]) // it has not heard of the split
-  t.is(await b.inherit(HEIRS), 2)
+  t.is(await b.inherit(CHILDREN), 2)
 })

@@ -58,7 +58,7 @@ test('a retry counts no increment twice (SPEC K11)', async t => {
   const failed: unknown[] = []
   const onFailed = ({ code }: { code?: string }) => void failed.push(code)
   const { time, network, write, end, get } = await open(t, { ack: 'all', onFailed }, ['a', 'b'])
-  network.partition('a', 'b') // a holder takes each write, and cannot confirm it
+  network.partition('a', 'b') // a replica takes each write, and cannot confirm it
   write({ key: 'with', increment: 'n', id: 'one' }, { key: 'without', increment: 'n' })
   await time.advance(20_000)
   network.heal()

@@ -1,6 +1,6 @@
 /** Many events are told as one number a second, and none of them is lost. */
 import test from 'ava'
-import { Tally } from '../../../engine/base/tally.js'
+import { ThrottledCounter } from '../../../engine/base/tally.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('events of one second are told together, those of the next ones apart', async t => {
@@ -8,7 +8,7 @@ test('events of one second are told together, those of the next ones apart', asy
   const told: Array<[atMs: number, count: number]> = []
   const ports = time.ports('tally')
   const startMs = ports.clock.monotonicMs()
-  const tally = new Tally(ports.timers, count => {
+  const tally = new ThrottledCounter(ports.timers, count => {
     told.push([Math.round(ports.clock.monotonicMs() - startMs), count])
   })
   for (let i = 0; i < 1000; i++) tally.add()
@@ -25,7 +25,7 @@ test('events of one second are told together, those of the next ones apart', asy
 test('what was not told is told at the end, and nothing after it', async t => {
   const time = new VirtualTime(1)
   const told: number[] = []
-  const tally = new Tally(time.ports('tally').timers, count => {
+  const tally = new ThrottledCounter(time.ports('tally').timers, count => {
     told.push(count)
   })
   tally.add()

@@ -4,16 +4,16 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { decodeBlock } from '../../../engine/blocks/block.js'
-import { ShardFold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
+import { ShardCompaction, compactWhole, type CompactedShard } from '../../../engine/blocks/fold.js'
 import { decodeSnapshot, isPage, type Snapshot } from '../../../engine/blocks/snapshot.js'
 import { changesSince, type ChangedRecord } from '../../../engine/changes.js'
 import { startOf } from '../../../engine/cursor.js'
-import { isMute } from '../../../engine/garbage/garbage.js'
+import { isTombstone } from '../../../engine/garbage/garbage.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { decodeEntries } from '../../../engine/log/update.js'
-import { claimsOf, entriesOf } from '../../../engine/record/record.js'
+import { fieldStatesOf, entriesOf } from '../../../engine/record/record.js'
 import { fieldsIn } from '../../../engine/row/row.js'
-import { unfolded } from '../../../sim/checkers/stores.js'
+import { shardOfCompaction } from '../../../sim/checkers/stores.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
@@ -43,7 +43,7 @@ function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRac
     }
   }
   merge(before)
-  const fold = new ShardFold(shard, limitsWith({ maxBlockBytes }))
+  const fold = new ShardCompaction(shard, limitsWith({ maxBlockBytes }))
   for (const blocks: Uint8Array[] = [];;) {
     const { index, block, snapshot } = fold.step()
     blocks.push(block)
@@ -52,9 +52,9 @@ function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRac
   }
 }
 
-const headOf = ({ snapshot }: FoldedShard) => decodeSnapshot(snapshot, limits) as Snapshot
+const headOf = ({ snapshot }: CompactedShard) => decodeSnapshot(snapshot, limits) as Snapshot
 
-function readerOf (folded: FoldedShard, reads: number[] = []): Promise<ColdReader> {
+function readerOf (folded: CompactedShard, reads: number[] = []): Promise<ColdReader> {
   const read = async (index: number) => {
     reads.push(index)
     return folded.blocks[index]
@@ -74,14 +74,14 @@ test('the blocks of a fold merge to the shard as it is at the last step (SPEC S9
     FILE,
     fc.property(races, drawn => {
       const { shard, folded } = race(drawn)
-      assert.deepEqual(unfolded(folded, limits)?.encode(), shard.encode())
+      assert.deepEqual(shardOfCompaction(folded, limits)?.encode(), shard.encode())
       const { facts } = headOf(folded)
       for (const entry of [...shard.index.values()].flatMap(entriesOf)) {
         const expires = entry.shape.set > 0 ? entry.extra?.expires ?? 0 : 0
         assert.ok(entry.version <= facts.newestVersion)
         assert.ok(expires === 0 || expires >= facts.nextExpiry)
-        assert.ok(!isMute(entry) || entry.stamp >= facts.oldestTombstone)
-        assert.ok(claimsOf(entry).every(({ field }) => facts.claimedFields?.includes(field)))
+        assert.ok(!isTombstone(entry) || entry.stamp >= facts.oldestTombstone)
+        assert.ok(fieldStatesOf(entry).every(({ field }) => facts.claimedFields?.includes(field)))
       }
     }),
     400
@@ -128,15 +128,15 @@ test('no block is larger than its bound, but for one of a single entry (SPEC S9)
       expires: 2 ** 52
     })
   }
-  const folded = foldWhole(shard, limits)
+  const folded = compactWhole(shard, limits)
   const large = folded.blocks.filter(({ length }) => length > limits.maxBlockBytes)
   t.deepEqual(large.map(block => decodeEntries(decodeBlock(block).update, limits).length), [1, 1,
     1])
-  t.deepEqual(unfolded(folded, limits)?.encode(), shard.encode())
+  t.deepEqual(shardOfCompaction(folded, limits)?.encode(), shard.encode())
 })
 
 test('a get reads a key page and a block, and a poll no key page (SPEC S10)', async t => {
-  const folded = foldWhole(filled(20_000), limits)
+  const folded = compactWhole(filled(20_000), limits)
   const reads: number[] = []
   const reader = await readerOf(folded, reads)
   const keyPagesRead = () => reads.splice(0).map(index => isPage(headOf(folded), index))
@@ -152,15 +152,15 @@ test('a change has the part of its record that lies below the cursor (SPEC S10)'
   const shard = filled(5000)
   const seen = new Map(shard.stateVector)
   shard.write(put('k7', 2, { stock: 3 }))
-  const { changes } = await (await readerOf(foldWhole(shard, limits))).changes(seen, 10, 0)
+  const { changes } = await (await readerOf(compactWhole(shard, limits))).changes(seen, 10, 0)
   t.deepEqual(changes.map(({ row, changed }) => [fieldsIn(row), changed]), [
     [{ price: 7, stock: 3 }, ['stock']]
   ])
 })
 
 test('a block of another snapshot, or none, is an error and not an answer (SPEC S10)', async t => {
-  const { snapshot } = foldWhole(filled(3), limits)
-  for (const blocks of [foldWhole(filled(2), limits).blocks, []]) {
+  const { snapshot } = compactWhole(filled(3), limits)
+  for (const blocks of [compactWhole(filled(2), limits).blocks, []]) {
     await t.throwsAsync((await readerOf({ snapshot, blocks })).get('k2', 0), { code: 'STORE' })
   }
 })

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
 import { decodeBlock } from '../../../engine/blocks/block.js'
-import { foldWhole } from '../../../engine/blocks/fold.js'
-import { ShardRemains } from '../../../engine/blocks/salvage.js'
+import { compactWhole } from '../../../engine/blocks/fold.js'
+import { ShardSalvage } from '../../../engine/blocks/salvage.js'
 import { limits } from '../../../engine/limits.js'
 import { entriesIn } from '../../../engine/log/run.js'
 import { decodeEntries } from '../../../engine/log/update.js'
@@ -17,7 +17,7 @@ const FILE = 'tests/engine/blocks/salvage.test.ts'
 const TINY = { ...limits, maxBlockBytes: 200 }
 
 function salvaged (blocks: readonly Uint8Array[]) {
-  const remains = new ShardRemains(new Map(), TINY)
+  const remains = new ShardSalvage(new Map(), TINY)
   for (const block of blocks) remains.block(block)
   const shard = openShard(2)
   shard.merge(remains.diff())
@@ -28,7 +28,7 @@ test('a missing block costs its own entries, and no other record (SPEC S11)', as
   const property = fc.property(histories, steps => {
     const whole = openShard(1)
     for (const delta of play(steps, false).deltas) whole.merge(delta)
-    const [first, ...others] = foldWhole(whole, TINY).blocks
+    const [first, ...others] = compactWhole(whole, TINY).blocks
     const lost = decodeEntries(decodeBlock(first as Uint8Array).update, TINY).map(({ key }) => key)
     const shard = salvaged(others)
     assert.equal(shard.liveEntries, whole.liveEntries - lost.length)
@@ -42,28 +42,28 @@ test('a missing block costs its own entries, and no other record (SPEC S11)', as
 test('a block of an earlier fold brings nothing back that a later one lacks (SPEC S11)', t => {
   const whole = openShard(1)
   for (const key of 'ab') whole.write(put(key, 1, { n: 1 }))
-  const earlier = foldWhole(whole, TINY).blocks
+  const earlier = compactWhole(whole, TINY).blocks
   whole.write(del('a', 2))
   whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
-  t.deepEqual([...salvaged([...earlier, ...foldWhole(whole, TINY).blocks]).index.keys()], ['b'])
+  t.deepEqual([...salvaged([...earlier, ...compactWhole(whole, TINY).blocks]).index.keys()], ['b'])
 })
 
 test('nor does it where the life that wrote it was retired since (SPEC S11)', t => {
   const [first, whole] = [openShard(3), openShard(1)]
   first.write(put('a', 1, { n: 1 }))
   whole.merge(first.encode())
-  const earlier = foldWhole(whole, limits).blocks
+  const earlier = compactWhole(whole, limits).blocks
   whole.write(del('a', 2))
   whole.write(put('b', 3, { n: 1 }))
   whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
   t.deepEqual(whole.retire(whole.stateVector, new Set([1])), [3])
   for (let i = 0; i < 9; i++) whole.write(put(`more ${i}`, 4, { n: 1 }))
   for (const bounds of [limits, TINY]) {
-    const { blocks } = foldWhole(whole, bounds)
+    const { blocks } = compactWhole(whole, bounds)
     for (const all of [[...earlier, ...blocks], [...blocks, ...earlier]]) {
       t.deepEqual(dump(salvaged(all)), dump(whole))
     }
-    const remains = new ShardRemains(new Map(), bounds)
+    const remains = new ShardSalvage(new Map(), bounds)
     for (const block of blocks) remains.block(block)
     remains.delta(first.encode())
     t.false(entriesIn(remains.diff()).some(({ key }) => key === 'a'))
@@ -73,10 +73,10 @@ test('nor does it where the life that wrote it was retired since (SPEC S11)', t 
 test('of two copies of an entry the one counts that has lost more (SPEC S11)', t => {
   const whole = openShard(1)
   whole.write(put('k', 1, { stays: 1, goes: 1 }))
-  const earlier = foldWhole(whole, limits).blocks
+  const earlier = compactWhole(whole, limits).blocks
   whole.write({ key: 'k', version: 2, stamp: 2, row: unsetting(['goes']) })
   whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
-  t.deepEqual(salvaged([...foldWhole(whole, limits).blocks, ...earlier]).get('k'), { stays: 1 })
+  t.deepEqual(salvaged([...compactWhole(whole, limits).blocks, ...earlier]).get('k'), { stays: 1 })
 })
 
 test('a block of an unknown form does not pass for a key page (SPEC S11)', t => {

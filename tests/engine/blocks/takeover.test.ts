@@ -4,15 +4,15 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
-import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/garbage/floor.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
-import { closeEras, inherit, lifeOf, openWithFewLives, plus } from '../lives.js'
+import { closeWriterSummaries, inherit, incarnationOf, openWithFewIncarnations, plus } from '../lives.js'
 import { assertWhole, del, dump, openShard, put, replace } from '../shards.js'
 
 function replicas () {
-  const [a, b] = [openWithFewLives(1), openWithFewLives(2)]
-  lifeOf(10, [put('other', 1, { x: 1 })], a, b)
+  const [a, b] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
+  incarnationOf(10, [put('other', 1, { x: 1 })], a, b)
   return { a, b }
 }
 
@@ -23,13 +23,13 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
     field: 'top',
     value: 7
   }, { kind: 'increment', field: 'once', by: 3, once: true }] as const
-  lifeOf(11, [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }], a, b)
-  lifeOf(12, [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }], a, b)
+  incarnationOf(11, [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }], a, b)
+  incarnationOf(12, [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }], a, b)
   const [records, entries] = [dump(a), a.liveEntries]
   const twice = (
     shard: Shard,
-    heir: number
-  ): Uint8Array[] => [...inherit(shard, () => heir + 1), ...inherit(shard, () => heir)]
+    target: number
+  ): Uint8Array[] => [...inherit(shard, () => target + 1), ...inherit(shard, () => target)]
   const [ofA, ofB] = [twice(a, 100), twice(b, 200)]
   for (const delta of ofA) b.merge(delta)
   for (const delta of ofB) a.merge(delta)
@@ -42,26 +42,26 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
 
 test('a life that had not ended counts on beside its copied increments (SPEC E29, E15)', t => {
   const { a } = replicas()
-  const life = lifeOf(11, [plus('k', 5, 2)], a)
+  const incarnation = incarnationOf(11, [plus('k', 5, 2)], a)
   inherit(a, () => 100)
-  life.merge(a.encode())
-  life.write(plus('k', 6, 1))
-  a.merge(life.encode())
-  t.deepEqual([a.get('k'), life.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 3])
+  incarnation.merge(a.encode())
+  incarnation.write(plus('k', 6, 1))
+  a.merge(incarnation.encode())
+  t.deepEqual([a.get('k'), incarnation.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 3])
 })
 
 test('a write that the heir had not seen wins over the copy, by one stamp (SPEC E29, E10)', t => {
   const { a } = replicas()
-  lifeOf(11, [put('k', 5, { x: 'first' }, 7)], a)
+  incarnationOf(11, [put('k', 5, { x: 'first' }, 7)], a)
   inherit(a, () => 100)
-  lifeOf(3, [put('k', 5, { x: 'second' }, 8)], a)
+  incarnationOf(3, [put('k', 5, { x: 'second' }, 8)], a)
   t.deepEqual(a.get('k'), { x: 'second' })
 })
 
 test('the copy of a replacement waits for the write that took its fields (SPEC E29)', t => {
   const { a, b } = replicas()
-  lifeOf(11, [replace('k', 5, { x: 1 })], a, b)
-  const later = lifeOf(500, [put('k', 6, { x: 2 }), put('large', 6, { x: 1 })], a)
+  incarnationOf(11, [replace('k', 5, { x: 1 })], a, b)
+  const later = incarnationOf(500, [put('k', 6, { x: 2 }), put('large', 6, { x: 1 })], a)
   const [copies = new Uint8Array()] = inherit(a, () => 100)
   t.is(b.merge(copies).outcome, 'gap')
   t.deepEqual(b.get('k'), { x: 1 })
@@ -72,30 +72,30 @@ test('the copy of a replacement waits for the write that took its fields (SPEC E
 
 test('a delete that has lost a tie stays below the winner as a copy (SPEC E29)', t => {
   const { a } = replicas()
-  lifeOf(11, [del('k', 5)], a)
+  incarnationOf(11, [del('k', 5)], a)
   t.is(inherit(a, () => 100).length, 1)
-  lifeOf(12, [put('k', 5, { x: 1 })], a)
+  incarnationOf(12, [put('k', 5, { x: 1 })], a)
   t.deepEqual(a.get('k'), { x: 1 })
 })
 
 test('an id that the shard has seen is no heir (SPEC E29, A5)', t => {
   const { a } = replicas()
-  for (const id of [11, 100]) lifeOf(id, [put(`k${id}`, 5, { x: 1 })], a)
+  for (const id of [11, 100]) incarnationOf(id, [put(`k${id}`, 5, { x: 1 })], a)
   t.deepEqual(inherit(a, () => 100), [])
 })
 
 for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) {
   test(`a copy that comes by ${way} undoes no delete whose grave is gone (SPEC E29)`, t => {
     const { a, b } = replicas()
-    lifeOf(11, [put('k', 5, { x: 1 }), plus('k', 5, 2), put('stays', 5, { x: 1 })], a, b)
+    incarnationOf(11, [put('k', 5, { x: 1 }), plus('k', 5, 2), put('stays', 5, { x: 1 })], a, b)
     const copies = inherit(a, () => 100)
     b.write(del('k', 6))
     b.collect({ stable: b.known, before: Infinity, forcedBefore: 0 })
-    const forgetful = openWithFewLives(3)
-    forgetful.reset(b.encode(), { ...NO_FLOOR, below: b.floor.below })
+    const forgetful = openWithFewIncarnations(3)
+    forgetful.reset(b.encode(), { ...NO_HORIZON, below: b.horizon.below })
     if (way === 'a delta') t.like(copies.map(it => forgetful.merge(it)), [{ isTrimmed: true }])
-    if (way === 'a reset of the other side') forgetful.reset(a.encode(), a.floor)
-    a.reset(forgetful.encode(), forgetful.floor)
+    if (way === 'a reset of the other side') forgetful.reset(a.encode(), a.horizon)
+    a.reset(forgetful.encode(), forgetful.horizon)
     forgetful.merge(a.encode(forgetful.known))
     t.deepEqual(dump(a), { other: { x: 1 }, stays: { x: 1 } })
     t.deepEqual(forgetful.encode(), a.encode())
@@ -103,16 +103,16 @@ for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) 
 }
 
 test('the copies of an element that many lives added come a few at a time (SPEC E29, B6)', t => {
-  const a = openWithFewLives(1)
+  const a = openWithFewIncarnations(1)
   const operations = [{ kind: 'add', field: 'tags', element: 'new' }] as const
-  for (let id = 10; id < 266; id++) lifeOf(id, [{ ...plus('k', id, 1), operations }], a)
+  for (let id = 10; id < 266; id++) incarnationOf(id, [{ ...plus('k', id, 1), operations }], a)
   t.is(inherit(a, () => 5).length, 16)
   t.deepEqual(a.get('k'), { tags: ['new'] })
 })
 
 test('the copies of a counter of many lives do not meet each other (SPEC E29, B6)', t => {
-  const a = openWithFewLives(1)
-  for (let id = 10; id < 266; id++) lifeOf(id, [plus('k', id, 1)], a)
+  const a = openWithFewIncarnations(1)
+  for (let id = 10; id < 266; id++) incarnationOf(id, [plus('k', id, 1)], a)
   t.is(inherit(a, () => 5).length, 1)
   t.deepEqual(a.get('k'), { n: 256 })
 })
@@ -120,15 +120,15 @@ test('the copies of a counter of many lives do not meet each other (SPEC E29, B6
 test('takeovers and eras at any points of a history change no record (SPEC E29, E1)', async t => {
   const points = fc.array(fc.boolean(), { minLength: 8 })
   const property = fc.property(histories, points, (steps, takes) => {
-    const [plain, heir, peer] = [openShard(1), openShard(2), openShard(3)]
+    const [plain, target, peer] = [openShard(1), openShard(2), openShard(3)]
     for (const [at, delta] of play(steps, false).deltas.entries()) {
-      for (const shard of [plain, heir, peer]) shard.merge(delta)
+      for (const shard of [plain, target, peer]) shard.merge(delta)
       if (takes[at % takes.length] === true) {
-        for (const each of [...inherit(heir, () => 7000 - at), ...closeEras(heir)]) peer.merge(each)
+        for (const each of [...inherit(target, () => 7000 - at), ...closeWriterSummaries(target)]) peer.merge(each)
       }
       assert.deepEqual(
-        [dump(heir), dump(peer), peer.digest],
-        [dump(plain), dump(plain), heir.digest]
+        [dump(target), dump(peer), peer.digest],
+        [dump(plain), dump(plain), target.digest]
       )
     }
   })

@@ -21,12 +21,12 @@ function transfer (from: Shard, to: Shard, between: (answer: number) => unknown 
   for (let answer = 0;; between(answer++)) {
     const sent = sendBlocks(from, incoming, TINY)
     const { sender, blocks, isLast } = sent
-    const setback = incoming.hear(sent)
+    const setback = incoming.checkReply(sent)
     if (setback !== null) return setback
     for (const block of blocks) incoming.keep(block)
     if (!isLast) continue
     const runs = incoming.runs(sender.known)
-    if (!canPatch(from.floor, to.known)) return to.reset(runs, from.floor).outcome
+    if (!canPatch(from.horizon, to.known)) return to.reset(runs, from.horizon).outcome
     const stored = openShard(3)
     for (const update of [to.encode(), asOneUpdate(runs, TINY)]) stored.merge(update as Uint8Array)
     const { outcome } = to.merge(runs)
@@ -109,9 +109,9 @@ test('writers that are faster than the transfer cost it one more answer (SPEC R2
 test('blocks of another replica, and a block that comes twice, are not kept', t => {
   const incoming = new IncomingDiff(new Map(), TINY)
   const { blocks, ...sent } = sendBlocks(shardWith(1, 'ab'), incoming, TINY)
-  t.is(incoming.hear(sent), null)
+  t.is(incoming.checkReply(sent), null)
   t.is(
-    incoming.hear(sendBlocks(shardWith(2, 'ab'), incoming, TINY)),
+    incoming.checkReply(sendBlocks(shardWith(2, 'ab'), incoming, TINY)),
     'cannot continue a transfer from another node'
   )
   incoming.keep(blocks[0] as Uint8Array)
@@ -128,8 +128,8 @@ test('another sender continues a reset only with the same graves (SPEC R31)', t 
   const setbacks = [false, true].map(isTidy => {
     if (isTidy) tidy(other)
     const incoming = new IncomingDiff(new Map(), TINY)
-    incoming.hear(sendBlocks(from, incoming, TINY))
-    return incoming.hear(sendBlocks(other, incoming, TINY))
+    incoming.checkReply(sendBlocks(from, incoming, TINY))
+    return incoming.checkReply(sendBlocks(other, incoming, TINY))
   })
   t.deepEqual(setbacks, ['cannot continue a transfer from another node', null])
 })
@@ -164,7 +164,7 @@ test('a full resync does not go on at a replica that has purged less (SPEC E28)'
   second.collect({ stable, before: 150, forcedBefore: 0 })
   const incoming = new IncomingDiff(openShard(3).known, TINY)
   const sent = sendBlocks(first, incoming, TINY)
-  t.is(incoming.hear(sent), null)
+  t.is(incoming.checkReply(sent), null)
   for (const block of sent.blocks) incoming.keep(block)
-  t.regex(incoming.hear(sendBlocks(second, incoming, TINY)) ?? '', /another node/)
+  t.regex(incoming.checkReply(sendBlocks(second, incoming, TINY)) ?? '', /another node/)
 })

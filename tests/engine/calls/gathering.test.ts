@@ -1,12 +1,12 @@
 /** Things leave at once after quiet, and together under load. */
 import test from 'ava'
-import { Gathering } from '../../../engine/calls/gathering.js'
+import { Linger } from '../../../engine/calls/gathering.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 async function runsIn100Ms (perMs: number, intervalMs = 10): Promise<number> {
   const time = new VirtualTime(1)
   let runs = 0
-  const gathering = new Gathering(time.ports('a'), intervalMs, () => runs++)
+  const gathering = new Linger(time.ports('a'), intervalMs, () => runs++)
   await time.advance(intervalMs)
   for (let ms = 0; ms < 100; ms++) {
     for (let i = 0; i < perMs; i++) gathering.add()
@@ -30,7 +30,7 @@ test('a long interval saves messages also where things are few', async t => {
 test('pauses of less than a millisecond add up', async t => {
   const time = new VirtualTime(1)
   let runs = 0
-  const gathering: Gathering = new Gathering(time.ports('a'), 10, () => {
+  const gathering: Linger = new Linger(time.ports('a'), 10, () => {
     if (++runs < 1000) gathering.add()
   })
   gathering.add()

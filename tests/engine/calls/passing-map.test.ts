@@ -1,13 +1,13 @@
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import test from 'ava'
-import { PassingMap } from '../../../engine/calls/passing-map.js'
+import { TransientValueMap } from '../../../engine/calls/passing-map.js'
 
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as (how?: { type: 'minor' }) => void
 
 test('values are set, replaced and deleted as in a Map', t => {
-  const map = new PassingMap<string, number>()
+  const map = new TransientValueMap<string, number>()
   for (const [i, key] of ['a', 'b', 'c', 'a'].entries()) map.set(key, i)
   for (const key of ['b', 'unknown']) map.delete(key)
   t.deepEqual([...map.keys()].map(key => [key, map.get(key)]), [['a', 3], ['c', 2]])
@@ -16,7 +16,7 @@ test('values are set, replaced and deleted as in a Map', t => {
 })
 
 test('a scavenge frees the values that have left an old map', t => {
-  const map = new PassingMap<number, string>()
+  const map = new TransientValueMap<number, string>()
   const bytes = Buffer.alloc(10_000)
   const [count, inFlight] = [2000, 4]
   collect()

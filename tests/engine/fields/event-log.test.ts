@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert'
 import test from 'ava'
 import * as fc from 'fast-check'
 import { covers, meet } from '../../../engine/base/state-vector.js'
-import { takeOver } from '../../../engine/blocks/takeover.js'
+import { compactWriters } from '../../../engine/blocks/takeover.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -153,9 +153,9 @@ function expected (log: readonly Event[], now: number) {
 }
 
 function pull (to: TestShard, from: TestShard) {
-  const result = canPatch(from.floor, to.known)
+  const result = canPatch(from.horizon, to.known)
     ? to.merge(from.encode(to.known))
-    : to.reset(from.encode(), from.floor)
+    : to.reset(from.encode(), from.horizon)
   if (result.outcome === 'refused' || result.outcome === 'gap') {
     throw new Error(JSON.stringify(result))
   }
@@ -167,7 +167,7 @@ function syncAll (shards: TestShard[]) {
   }
 }
 
-/** As the upkeep finds it: nothing while another replica has entries that this one lacks. */
+/** As the maintenance finds it: nothing while another replica has entries that this one lacks. */
 function stableAt (shard: TestShard, shards: TestShard[]) {
   return shards.every(other => covers(shard.known, other.known))
     ? shards.map(({ known }) => known).reduce(meet)
@@ -201,7 +201,7 @@ for (
           else if (does === 'copy') {
             const ended = new Map([...shard.stateVector].filter(([id]) => id !== shard.incarnation))
             const options = { drawIncarnation: () => drawn++, limits }
-            for (const { delta } of takeOver(shard, ended, options)) shard.merge(delta)
+            for (const { delta } of compactWriters(shard, ended, options)) shard.merge(delta)
           } else if (does === 'purge') {
             const stable = stableAt(shard, shards)
             shard.collect({ stable, before: now, forcedBefore: 0 })

@@ -3,14 +3,14 @@
  * check` fails when a line is no error that is marked as one, or the other way round.
  */
 import { counter, type CounterKind } from '../../../engine/fields/aggregates.js'
-import type { FieldKindCells } from '../../../engine/fields/kind.js'
-import { KINDS, type Claim, type FieldKind, type Kinds,
+import type { FieldKindDefinition } from '../../../engine/fields/kind.js'
+import { KINDS, type FieldState, type FieldKind, type Kinds,
   type Operation } from '../../../engine/fields/kinds.js'
 
 type Same<A, B> = [A] extends [B] ? [B] extends [A] ? true : false : false
 function same<A, B> (_: Same<A, B>): void {}
 
-type Cells = FieldKindCells<CounterKind>
+type Cells = FieldKindDefinition<CounterKind>
 declare function whole (cells: Cells): void
 declare function without<C extends keyof Cells> (cell: C): Omit<Cells, C>
 
@@ -85,11 +85,11 @@ export function lines (): void {
   registry({ ...KINDS, max: counter })
 }
 
-/** The unions of claims, operations and kinds follow from the one union of kinds. */
+/** The unions of field states, operations and kinds follow from the one union of kinds. */
 export function unions (): void {
   same<FieldKind, 'register' | keyof Kinds>(true)
   same<
-    Claim['kind'],
+    FieldState['kind'],
     'counter' | 'expiry' | 'add' | 'remove' | 'max' | 'min' | 'sequenced' | 'update' | 'merged'
   >(true)
   same<Operation['kind'], 'increment' | 'add' | 'remove' | 'max' | 'min' | 'sequenced' | 'edit'>(

@@ -1,19 +1,19 @@
-/** The registry of field kinds, and the form of every kind of claim in bytes. */
+/** The registry of field kinds, and the form of every kind of field state in bytes. */
 import { aggregateOf, headOf } from '../../../engine/fields/aggregate-claims.js'
 import { plainRow } from '../../../engine/fields/operation-rows.js'
 import { fieldsOf } from '../../../engine/record/reading.js'
 import test from 'ava'
 import { counter } from '../../../engine/fields/aggregates.js'
-import { KINDS, type Claim } from '../../../engine/fields/kinds.js'
-import { claimOfCode, codeOf, FIELD_KINDS, findKindOfOperation, kindOf,
+import { KINDS, type FieldState } from '../../../engine/fields/kinds.js'
+import { fieldStateOfCode, codeOf, FIELD_KINDS, findKindOfOperation, kindOf,
   kindOfOperation } from '../../../engine/fields/lookup.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { decodeEntry, encodeEntry } from '../../../engine/record/entry-bytes.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 
-const claimed = (...claims: Claim[]): Entry =>
-  new Entry('k', 7, 8, NO_ROW, false, 3, 4, { expires: 0, late: 0, claims })
+const claimed = (...fieldStates: FieldState[]): Entry =>
+  new Entry('k', 7, 8, NO_ROW, false, 3, 4, { expires: 0, late: 0, fieldStates })
 
 const summary = <K extends 'max' | 'min'>(kind: K) => ({
   ...headOf(kind, 'm', 3),
@@ -21,9 +21,11 @@ const summary = <K extends 'max' | 'min'>(kind: K) => ({
   form: 'summary' as const
 })
 
-/** Each kind of claim, its code, and the bytes of an entry that holds one such claim. */
+/**
+ * Each kind of field state, its code, and the bytes of an entry that holds one such field state.
+ */
 const SERIES = { field: 'd', epoch: 5, origin: 3, last: 7 }
-const CLAIMS: ReadonlyArray<readonly [claim: Claim, code: number, bytes: string]> = [
+const FIELD_STATES: ReadonlyArray<readonly [claim: FieldState, code: number, bytes: string]> = [
   [aggregateOf({ ...headOf('counter', 'n', 3, 6), clock: 4 }, [
     { ...plainRow(5, -2), identity: 'id', writer: 9, sequence: 2, isEvent: true, expires: 9 },
     { ...plainRow(7, 0.5), identity: 'position', writer: 8, sequence: 1, isEnded: true }
@@ -80,25 +82,25 @@ test('the counters, maxima and minima of schema 10 are read, and written in the 
 /** Codes that were in use before the first release. */
 const RETIRED: readonly number[] = [0, 1, 2]
 
-for (const [claim, code, bytes] of CLAIMS) {
-  const what = 'part' in claim
-    ? `for part ${claim.part} `
-    : 'value' in claim && claim.value === undefined
+for (const [fieldState, code, bytes] of FIELD_STATES) {
+  const what = 'part' in fieldState
+    ? `for part ${fieldState.part} `
+    : 'value' in fieldState && fieldState.value === undefined
     ? 'that unsets '
     : ''
-  test(`a claim ${what}of kind ${claim.kind} has code ${code} and the same bytes for ever`, t => {
-    t.is(codeOf(claim), code)
-    t.is(claimOfCode(code)?.claim, claim.kind)
-    const encoded = encodeEntry(claimed(claim))
+  test(`a claim ${what}of kind ${fieldState.kind} has code ${code} and the same bytes for ever`, t => {
+    t.is(codeOf(fieldState), code)
+    t.is(fieldStateOfCode(code)?.claim, fieldState.kind)
+    const encoded = encodeEntry(claimed(fieldState))
     t.is(Buffer.from(encoded).toString('hex'), bytes.replace(' ', ''))
-    t.deepEqual(decodeEntry(encoded, { of: 3, clock: 4 }, limits), claimed(claim))
+    t.deepEqual(decodeEntry(encoded, { of: 3, clock: 4 }, limits), claimed(fieldState))
   })
 }
 
 test('every kind of claim of the registry is among those whose bytes are pinned', t => {
-  const pinned = new Set(CLAIMS.map(([{ kind }]) => kind))
+  const pinned = new Set(FIELD_STATES.map(([{ kind }]) => kind))
   const known = Object.values(KINDS).flatMap(({ codes }) => Object.keys(codes))
-  t.deepEqual(known.filter(kind => !pinned.has(kind as Claim['kind'])), [])
+  t.deepEqual(known.filter(kind => !pinned.has(kind as FieldState['kind'])), [])
   const codes = Object.values(KINDS).flatMap(kind =>
     Object.values<readonly number[]>(kind.codes).flat()
   )
@@ -107,12 +109,12 @@ test('every kind of claim of the registry is among those whose bytes are pinned'
 })
 
 test('a code that no kind has stands for nothing, whatever it looks like', t => {
-  for (const code of [4711, -1, 1.5, 2 ** 40]) t.is(claimOfCode(code), undefined)
+  for (const code of [4711, -1, 1.5, 2 ** 40]) t.is(fieldStateOfCode(code), undefined)
 })
 
 test('the order in which kinds are read, where a field was used as several, never changes', t => {
   t.deepEqual(Object.keys(KINDS), ['sequenced', 'set', 'counter', 'max', 'min', 'document'])
-  t.deepEqual(CLAIMS.map(([claim]) => kindOf(claim).rank), [2, 2, 1, 1, 3, 4, 0, 0, 5, 5, 5])
+  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).rank), [2, 2, 1, 1, 3, 4, 0, 0, 5, 5, 5])
 })
 
 test('a schema may declare registers and every kind of the registry', t => {
@@ -121,7 +123,7 @@ test('a schema may declare registers and every kind of the registry', t => {
 })
 
 test('claims and operations find their kind; names that only look like one find none', t => {
-  t.deepEqual(CLAIMS.map(([claim]) => kindOf(claim).name), ['counter', 'counter', 'set', 'set',
+  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).name), ['counter', 'counter', 'set', 'set',
     'max', 'min', 'sequenced', 'sequenced', 'document', 'document', 'document'])
   t.is(kindOfOperation('increment').name, 'counter')
   t.is(findKindOfOperation('remove'), findKindOfOperation('add'))

@@ -47,7 +47,7 @@ test('a first attempt that a frozen replica takes an hour later counts once', t 
   other.collect({ stable: other.stateVector, before: Infinity, forcedBefore: 0 })
   attempt(frozen, 0)
   other.merge(frozen.encode())
-  frozen.reset(other.encode(), other.floor)
+  frozen.reset(other.encode(), other.horizon)
   t.deepEqual([frozen.get('k'), other.get('k')], [{ n: 5 }, { n: 5 }])
 })
 

@@ -19,9 +19,9 @@ function threeReplicas () {
   const open = (id: number): TestShard => openShardWithClock(id, () => now, limits, MIN_AGE_MS)
   const all = [open(1), open(2), open(3)] as const
   const pull = (to: TestShard, from: TestShard): void => {
-    const { outcome } = canPatch(from.floor, to.known)
+    const { outcome } = canPatch(from.horizon, to.known)
       ? to.merge(from.encode(to.known))
-      : to.reset(from.encode(), from.floor)
+      : to.reset(from.encode(), from.horizon)
     assert(outcome === 'merged' || outcome === 'known', outcome)
   }
   return {
@@ -195,7 +195,7 @@ test('hidden values are compacted once they are old and all replicas have them (
   for (const shard of all) {
     t.deepEqual(dump(shard), { k: { f: 90 } })
     t.is(shard.index.get('k')?.next, null)
-    t.is(shard.index.get('k')?.extra?.claims.length, 1)
+    t.is(shard.index.get('k')?.extra?.fieldStates.length, 1)
   }
 })
 

@@ -6,16 +6,16 @@ import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { meet } from '../../../engine/base/state-vector.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
-import { claimsAbout } from '../../../engine/record/record.js'
+import { statesOfField } from '../../../engine/record/record.js'
 import { NO_ROW } from '../../../engine/row/row.js'
-import { enteredAs, type Entered } from '../../../engine/write/write.js'
+import { writeIdentityOf, type WriteIdentity } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
 import { dump, openShardWithClock, type TestShard } from '../shards.js'
 
 const MINUTE_MS = 60_000
 const MIN_AGE_MS = 10 * MINUTE_MS
 
-const WITH_ID = enteredAs('id')
+const WITH_ID = writeIdentityOf('id')
 
 const replica = fc.constantFrom(0, 1, 2)
 const step = fc.record({
@@ -26,8 +26,8 @@ const step = fc.record({
 })
 
 function pull (to: TestShard, from: TestShard): void {
-  if (canPatch(from.floor, to.known)) to.merge(from.encode(to.known))
-  else to.reset(from.encode(), from.floor)
+  if (canPatch(from.horizon, to.known)) to.merge(from.encode(to.known))
+  else to.reset(from.encode(), from.horizon)
 }
 
 test('replicas agree on a set, whenever each of them purges a removal (SPEC E2, E21)', async t => {
@@ -36,15 +36,15 @@ test('replicas agree on a set, whenever each of them purges a removal (SPEC E2, 
     const all = [1, 2, 3].map(id => openShardWithClock(id, () => now, limits, MIN_AGE_MS))
     /** By writer, the number of its last add, until a removal has seen that. */
     const added = new Map<number, number>()
-    const operate = (takers: readonly TestShard[], kind: 'add' | 'remove', entered: Entered) => {
+    const operate = (takers: readonly TestShard[], kind: 'add' | 'remove', entered: WriteIdentity) => {
       const operations = [{ kind, field: 'tags', element: 'x' }]
       const write = { key: 'k', version: ++now, stamp: now, row: NO_ROW, operations, entered }
       for (const shard of takers) {
         if (shard.standingAbove(write) > 0) continue
         if (kind === 'add') added.set(entered.writer, entered.sequence)
-        for (const claim of kind === 'add' ? [] : claimsAbout(shard.index.get('k'), 'tags')) {
-          if (claim.kind !== 'add' || claim.writer === WITH_ID.writer) continue
-          if (added.get(claim.writer) === claim.sequence) added.delete(claim.writer)
+        for (const fieldState of kind === 'add' ? [] : statesOfField(shard.index.get('k'), 'tags')) {
+          if (fieldState.kind !== 'add' || fieldState.writer === WITH_ID.writer) continue
+          if (added.get(fieldState.writer) === fieldState.sequence) added.delete(fieldState.writer)
         }
         shard.write(write, true)
       }

@@ -1,9 +1,12 @@
-/** A grave decides between writes of one event time as its tombstone did (SPEC E2, E3, E21). */
+/**
+ * A compacted tombstone decides between writes of one event time as its tombstone did (SPEC E2, E3,
+ * E21).
+ */
 import test from 'ava'
 import { mostRows } from '../../../engine/archive/archive.js'
 import { hash32 } from '../../../engine/base/hash.js'
-import { decodeFloor, encodeFloor, floorOf, isBuried, joinFloors,
-  type Floor } from '../../../engine/garbage/floor.js'
+import { decodeHorizon, encodeHorizon, horizonOf, isPurged, joinHorizons,
+  type Horizon } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -20,9 +23,9 @@ function collect (shard: TestShard): void {
   shard.collect({ stable: shard.stateVector, before: 1000, forcedBefore: 0 })
 }
 
-function floorWith (key: string, version: number, stamp: number): Floor {
+function horizonWith (key: string, version: number, stamp: number): Horizon {
   const tombstone = { key, version, stamp, incarnation: 1, clock: 0, clears: true, extra: null }
-  return floorOf([{ ...tombstone, fields: {} } as unknown as Entry])
+  return horizonOf([{ ...tombstone, fields: {} } as unknown as Entry])
 }
 
 for (const [name, end] of Object.entries(ENDS)) {
@@ -36,7 +39,7 @@ for (const [name, end] of Object.entries(ENDS)) {
         if (way === 'a late write') dropped.write(put(stamp))
         else away.write(put(stamp))
         if (way === 'a merge') dropped.merge(away.encode())
-        away.reset(dropped.encode(), dropped.floor)
+        away.reset(dropped.encode(), dropped.horizon)
         for (const shard of [dropped, kept]) shard.merge(away.encode())
         t.deepEqual([dropped, kept, away].map(shard => shard.get('k')), [left, left, left])
       })
@@ -45,14 +48,14 @@ for (const [name, end] of Object.entries(ENDS)) {
 }
 
 test('of two graves of a name the later one stays, in whichever order they are joined', t => {
-  const floors = [floorWith('k', 9, 900), floorWith('k', 10, 10), floorWith('k', 10, 30),
-    floorWith('k', 10, 5)]
-  for (const order of [floors, floors.toReversed()]) {
-    const floor = order.reduce((a, b) => joinFloors(a, b, limits))
-    const buried = (stamp: number): boolean =>
-      isBuried(floor, { key: 'k', version: 10, stamp }, 'v')
-    t.deepEqual([29, 30].map(buried), [true, false])
-    t.deepEqual(encodeFloor(decodeFloor(encodeFloor(floor), limits)), encodeFloor(floor))
+  const horizons = [horizonWith('k', 9, 900), horizonWith('k', 10, 10), horizonWith('k', 10, 30),
+    horizonWith('k', 10, 5)]
+  for (const order of [horizons, horizons.toReversed()]) {
+    const horizon = order.reduce((a, b) => joinHorizons(a, b, limits))
+    const purged = (stamp: number): boolean =>
+      isPurged(horizon, { key: 'k', version: 10, stamp }, 'v')
+    t.deepEqual([29, 30].map(purged), [true, false])
+    t.deepEqual(encodeHorizon(decodeHorizon(encodeHorizon(horizon), limits)), encodeHorizon(horizon))
   }
 })
 
@@ -71,5 +74,5 @@ test('300,000 names have as many graves, where 32 bits would give ten of them no
     { length: 300_000 },
     (_, i) => new Entry(`order-${i}`, AT, AT, NO_ROW, true, 1, i)
   )
-  t.is(mostRows(floorOf(tombstones).archive), tombstones.length)
+  t.is(mostRows(horizonOf(tombstones).archive), tombstones.length)
 })

@@ -3,10 +3,10 @@
  * back.
  */
 import test, { type ExecutionContext } from 'ava'
-import { canPatch, decodeFloor, encodeFloor, floorOf,
-  NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { canPatch, decodeHorizon, encodeHorizon, horizonOf,
+  NO_HORIZON } from '../../../engine/garbage/floor.js'
 import { sketchOf } from '../../../engine/garbage/grave-sketch.js'
-import { eraOf } from '../../../engine/garbage/eras.js'
+import { writerSummaryOf } from '../../../engine/garbage/eras.js'
 import { archiveOf } from '../../../engine/archive/archive.js'
 import { tableOf } from '../../../engine/archive/table.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
@@ -16,7 +16,7 @@ import { startOf, type Cursor } from '../../../engine/cursor.js'
 import { digestOf, join, meet, type StateVector } from '../../../engine/base/state-vector.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
 import { seedsWithinBudget } from '../../support/properties.js'
-import { foldWhole } from '../../../engine/blocks/fold.js'
+import { compactWhole } from '../../../engine/blocks/fold.js'
 import { decodeSnapshot } from '../../../engine/blocks/snapshot.js'
 import { assertWhole, del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
@@ -30,16 +30,16 @@ const FORCED = {
 }
 
 /**
- * Lets `from` tell `to` the rest, or everything anew where that is not enough; nothing while `from`
- * lies below its floor.
+ * Lets `from` tell `to` the rest, or everything again where that is not enough; nothing while
+ * `from` lies below its GC horizon.
  */
 function tell (from: TestShard, to: TestShard): 'patched' | 'reset' | 'nothing' {
-  if (!canPatch(to.floor, from.known) && canPatch(from.floor, to.known)) return 'nothing'
+  if (!canPatch(to.horizon, from.known) && canPatch(from.horizon, to.known)) return 'nothing'
   const since = to.known
-  if (canPatch(from.floor, since)) {
+  if (canPatch(from.horizon, since)) {
     to.merge(from.encode(since))
     const retired = new Map(
-      [...from.floor.below].filter(([incarnation, end]) =>
+      [...from.horizon.below].filter(([incarnation, end]) =>
         !from.stateVector.has(incarnation) && since.get(incarnation) === end
       )
     )
@@ -47,7 +47,7 @@ function tell (from: TestShard, to: TestShard): 'patched' | 'reset' | 'nothing' 
     to.retire(retired, new Set())
     return 'patched'
   }
-  to.reset(from.encode(), from.floor)
+  to.reset(from.encode(), from.horizon)
   return 'reset'
 }
 
@@ -192,8 +192,8 @@ test('an incarnation owning nothing live is retired, and returns whole if alive 
 })
 
 test('a floor is the same after a journey as bytes', t => {
-  const eras = [eraOf(new Map([[5, 1], [9, 2 ** 40]]))]
-  const floors = [NO_FLOOR, { ...NO_FLOOR, eras }, {
+  const eras = [writerSummaryOf(new Map([[5, 1], [9, 2 ** 40]]))]
+  const horizons = [NO_HORIZON, { ...NO_HORIZON, eras }, {
     eras,
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
     archive: archiveOf(
@@ -208,11 +208,11 @@ test('a floor is the same after a journey as bytes', t => {
     forgotten: 12,
     newest: 1.7e15
   }]
-  for (const floor of floors) t.deepEqual(decodeFloor(encodeFloor(floor), limits), floor)
+  for (const horizon of horizons) t.deepEqual(decodeHorizon(encodeHorizon(horizon), limits), horizon)
   for (
     const bytes of [new Uint8Array(0), Uint8Array.of(200), Uint8Array.of(1, 0, 5),
       Uint8Array.of(1, 0, 0, 0, 200, 200, 2)]
-  ) t.throws(() => decodeFloor(bytes, limits), { instanceOf: RangeError })
+  ) t.throws(() => decodeHorizon(bytes, limits), { instanceOf: RangeError })
 })
 
 test('a life that was retired while a replica was away is forgotten there (SPEC E22)', t => {
@@ -224,7 +224,7 @@ test('a life that was retired while a replica was away is forgotten there (SPEC 
   tell(writer, stayed)
   stayed.write(put('k', 30, { x: 3 }))
   t.deepEqual(stayed.retire(new Map(stayed.stateVector), new Set([1])), [5])
-  away.reset(stayed.encode(), stayed.floor)
+  away.reset(stayed.encode(), stayed.horizon)
   t.deepEqual([...away.stateVector], [...stayed.stateVector])
   writer.write(put('later', 40, { y: 1 }))
   t.is(away.merge(writer.encode(away.known)).outcome, 'merged')
@@ -593,8 +593,8 @@ test('a claim that stands proves that an equal hash is that of another name (SPE
       clears: false,
       shape: { names: ['b'] }
     }
-    const { archive } = floorOf([{ ...unset, extra: null } as unknown as Entry])
-    shard.restoreFloor({ ...shard.floor, archive })
+    const { archive } = horizonOf([{ ...unset, extra: null } as unknown as Entry])
+    shard.restoreHorizon({ ...shard.horizon, archive })
   }
   a.write(increment('a', 30))
   tell(a, b)
@@ -658,6 +658,6 @@ test('a shard that more lives wrote to than it may list is stored and read back 
     shard.retire(shard.known, new Set([1]))
   }
   t.is(shard.stateVector.size, 1)
-  const stored = decodeSnapshot(foldWhole(shard, narrow).snapshot, narrow)
-  t.is(stored?.floor.below.size, 38)
+  const stored = decodeSnapshot(compactWhole(shard, narrow).snapshot, narrow)
+  t.is(stored?.horizon.below.size, 38)
 })

@@ -1,10 +1,10 @@
-/** The sketch of forgotten graves errs in one direction only (SPEC E28). */
+/** The sketch of forgotten compacted tombstones errs in one direction only (SPEC E28). */
 import test from 'ava'
 import * as fc from 'fast-check'
 import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSketch,
-  type GraveSketch } from '../../../engine/garbage/grave-sketch.js'
+  type TombstoneSketch } from '../../../engine/garbage/grave-sketch.js'
 import { assertProperty } from '../../support/properties.js'
 
 const Graves = fc.array(
@@ -15,7 +15,7 @@ const Graves = fc.array(
   { maxLength: 12 }
 )
 
-function bytesOf (sketch: GraveSketch): Uint8Array {
+function bytesOf (sketch: TombstoneSketch): Uint8Array {
   const writer = ByteWriter.begin()
   writeSketch(writer, sketch)
   return writer.end()
@@ -26,7 +26,7 @@ test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E2
     t,
     'tests/engine/garbage/grave-sketch.test.ts',
     fc.property(fc.array(Graves), fc.integer({ min: 1, max: 40 }), (lists, most) => {
-      const joined = (order: typeof lists): GraveSketch =>
+      const joined = (order: typeof lists): TombstoneSketch =>
         order.reduce((all, list) => joinSketches(all, sketchOf(list), most), NO_SKETCH)
       const sketch = readSketch(new ByteReader(bytesOf(joined(lists))))
       return lists.flat().every(({ hash, version }) => sketchedVersion(sketch, hash) >= version) &&

@@ -12,15 +12,15 @@ import type { StateVector } from '../../../engine/base/state-vector.js'
 import { readRows } from '../../../engine/fields/operation-rows.js'
 import { MARKS, readWire, textOf, type WireEntry, type WireUpdate } from '../../fuzz/wire.js'
 
-type ClaimKind = 'counter' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'
+type FieldStateKind = 'counter' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'
 
 /**
- * A claim of an entry about a field that is more than a register. `what` and the rest are as they
- * stand in the bytes.
+ * A field state of an entry about a field that is more than a register. `what` and the rest are as
+ * they stand in the bytes.
  */
-export interface LoggedClaim {
+export interface LoggedFieldState {
   readonly entry: LoggedEntry
-  readonly kind: ClaimKind
+  readonly kind: FieldStateKind
   readonly field: string
   readonly epoch: number
   /** An increment, an element, a maximum, a minimum or a sequence number. */
@@ -44,7 +44,7 @@ export interface LoggedEntry {
   readonly clears: boolean
   /** When its fields are over; 0 for never. */
   readonly expires: number
-  readonly claims: readonly LoggedClaim[]
+  readonly fieldStates: readonly LoggedFieldState[]
 }
 
 export class LogOracle {
@@ -84,22 +84,22 @@ export class LogOracle {
 }
 
 /**
- * Per field the latest register that no delete or replacement hides, unless there are claims: then
- * what they come to.
+ * Per field the latest register that no delete or replacement hides, unless there are field states:
+ * then what they come to.
  */
 function recordOf (entries: readonly LoggedEntry[], now: number): Record<string, unknown> {
   const lastClear = latest(entries.filter(({ clears }) => clears))
   const left = entries.filter(entry => lastClear === undefined || compare(entry, lastClear) >= 0)
-  const allClaims = entries.flatMap(({ claims }) => claims)
+  const allFieldStates = entries.flatMap(({ fieldStates }) => fieldStates)
   const names = [
     ...new Set([...left.flatMap(({ fields }) => Object.keys(fields)),
-      ...allClaims.map(({ field }) => field)])
+      ...allFieldStates.map(({ field }) => field)])
   ].sort()
   const read = (name: string): unknown => {
     const register = latest(left.filter(({ fields }) => name in fields))
     const ended = Math.max(lastClear?.version ?? 0, register?.version ?? 0)
     const isOver = register !== undefined && register.expires !== 0 && register.expires <= now
-    return claimed(allClaims.filter(({ field }) => field === name), ended) ??
+    return claimed(allFieldStates.filter(({ field }) => field === name), ended) ??
       (isOver ? undefined : register?.fields[name])
   }
   return Object.fromEntries(
@@ -108,15 +108,15 @@ function recordOf (entries: readonly LoggedEntry[], now: number): Record<string,
 }
 
 /**
- * The value of one field, by those of its claims that no reset of the version `ended` has made
- * history (SPEC E18).
+ * The value of one field, by those of its field states that no reset of the version `ended` has
+ * made history (SPEC E18).
  */
-function claimed (all: readonly LoggedClaim[], ended: number): unknown {
-  const claims = all.filter(claim =>
-    claim.epoch >= ended && !isCopy(claim, all) && claim.what !== ENDED
+function claimed (all: readonly LoggedFieldState[], ended: number): unknown {
+  const fieldStates = all.filter(fieldState =>
+    fieldState.epoch >= ended && !isCopy(fieldState, all) && fieldState.what !== ENDED
   )
-  const of = (...kinds: readonly ClaimKind[]): LoggedClaim[] =>
-    claims.filter(({ kind }) => kinds.includes(kind))
+  const of = (...kinds: readonly FieldStateKind[]): LoggedFieldState[] =>
+    fieldStates.filter(({ kind }) => kinds.includes(kind))
   // Of the kinds it was used as, one is read: the first of these that has a value (SPEC E19).
   const numbered = of('sequenced')
   const value = numbered.length === 0
@@ -125,7 +125,7 @@ function claimed (all: readonly LoggedClaim[], ended: number): unknown {
   if (value !== undefined) return value
   const held = elements(of('add', 'remove'))
   if (held !== undefined) return held
-  const values = (kind: ClaimKind): number[] => of(kind).map(({ what }) => what as number)
+  const values = (kind: FieldStateKind): number[] => of(kind).map(({ what }) => what as number)
   if (of('counter').length > 0) return values('counter').reduce((sum, by) => sum + by)
   if (of('max').length > 0) return Math.max(...values('max'))
   return of('min').length > 0 ? Math.min(...values('min')) : undefined
@@ -135,15 +135,15 @@ function claimed (all: readonly LoggedClaim[], ended: number): unknown {
  * The number of the source decides; one that was used twice goes to the later epoch, then to the
  * later entry (SPEC E17).
  */
-function compareNumbers (a: LoggedClaim, b: LoggedClaim): number {
+function compareNumbers (a: LoggedFieldState, b: LoggedFieldState): number {
   return (a.what as number) - (b.what as number) || a.epoch - b.epoch || compare(a.entry, b.entry)
 }
 
 /** Of the increments with one id the earliest counts, then the greatest dot (SPEC E15). */
-function isCopy (claim: LoggedClaim, all: readonly LoggedClaim[]): boolean {
-  return claim.id !== undefined && all.some(other =>
-    other.id === claim.id &&
-    (claim.epoch - other.epoch || other.of - claim.of || other.clock - claim.clock) > 0
+function isCopy (fieldState: LoggedFieldState, all: readonly LoggedFieldState[]): boolean {
+  return fieldState.id !== undefined && all.some(other =>
+    other.id === fieldState.id &&
+    (fieldState.epoch - other.epoch || other.of - fieldState.of || other.clock - fieldState.clock) > 0
   )
 }
 
@@ -151,10 +151,10 @@ function isCopy (claim: LoggedClaim, all: readonly LoggedClaim[]): boolean {
  * Each element of which some add is not taken back, by a removal that names it or a later one of
  * the same writer (SPEC E16).
  */
-function elements (claims: readonly LoggedClaim[]): unknown {
-  const adds = claims.filter(({ kind }) => kind === 'add')
+function elements (fieldStates: readonly LoggedFieldState[]): unknown {
+  const adds = fieldStates.filter(({ kind }) => kind === 'add')
   const there = adds.filter(add =>
-    !claims.some(({ kind, what, of, clock }) =>
+    !fieldStates.some(({ kind, what, of, clock }) =>
       kind === 'remove' && what === add.what && of === add.of && clock >= add.clock
     )
   )
@@ -177,7 +177,7 @@ function compare (a: LoggedEntry, b: LoggedEntry): number {
 }
 
 /** By code. */
-const KINDS: Record<number, ClaimKind> = {
+const KINDS: Record<number, FieldStateKind> = {
   5: 'sequenced',
   6: 'add',
   7: 'remove',
@@ -200,8 +200,8 @@ function entryOf (
   const fields = Object.fromEntries(names.map((name, i) => [name, values[i]]))
   const [expires, , tuples] = (marks & MARKS.extra) === 0
     ? [0, 0, []]
-    : decodeCbor(extra) as [number, number, ClaimBytes[]]
-  const claims: LoggedClaim[] = []
+    : decodeCbor(extra) as [number, number, FieldStateBytes[]]
+  const fieldStates: LoggedFieldState[] = []
   const entry: LoggedEntry = {
     incarnation,
     clock,
@@ -211,27 +211,27 @@ function entryOf (
     fields,
     clears: (marks & MARKS.clears) !== 0,
     expires,
-    claims
+    fieldStates
   }
   for (const [code, field, epoch, what, more, last] of tuples) {
-    const kind = KINDS[code] as ClaimKind
+    const kind = KINDS[code] as FieldStateKind
     if (more instanceof Uint8Array && code >= 10) {
       for (const { first, value, isEnded, identity, writer, sequence } of readRows(more)) {
         const id = identity !== 'none' && { id: `${writer} ${sequence}` }
         const operation = { epoch: first, what: isEnded ? ENDED : value, value: undefined, ...id }
-        claims.push({ entry, kind, field, of: incarnation, clock, ...operation })
+        fieldStates.push({ entry, kind, field, of: incarnation, clock, ...operation })
       }
       continue
     }
     const dot = kind === 'add' || kind === 'remove'
       ? { of: more as number, clock: last as number }
       : { of: incarnation, clock }
-    claims.push({ entry, kind, field, epoch, what, value: more, ...dot })
+    fieldStates.push({ entry, kind, field, epoch, what, value: more, ...dot })
   }
   return entry
 }
 
-type ClaimBytes = readonly [
+type FieldStateBytes = readonly [
   kind: number,
   field: string,
   epoch: number,

@@ -7,7 +7,7 @@ function append (slots: Slots, first: number, count: number): void {
   for (let clock = first; clock < first + count; clock++) slots.push(clock, 1, 0)
 }
 
-function bury (slots: Slots, clock: number): number {
+function markSuperseded (slots: Slots, clock: number): number {
   slots.exchange(clock, 0)
   return slots.tidy()
 }
@@ -23,7 +23,7 @@ test('live entries come in order, from any clock on, whatever lies between', t =
   append(slots, 0, 3)
   append(slots, 10, 2)
   append(slots, 2 ** 40, 1) // further off than an offset can say
-  bury(slots, 1)
+  markSuperseded(slots, 1)
   const left = [0, 2, 10, 11, 2 ** 40]
   for (const from of [0, 1, 2, 3, 9, 10, 11, 12, 2 ** 40]) {
     t.deepEqual(
@@ -45,11 +45,11 @@ test('a walk over slots stops when it is told to', t => {
 
 test('only an entry that is there can be superseded', t => {
   const slots = new Slots(7, limits)
-  t.throws(() => bury(slots, 0), { message: /no live entry/ })
+  t.throws(() => markSuperseded(slots, 0), { message: /no live entry/ })
   append(slots, 3, 2)
-  bury(slots, 3)
+  markSuperseded(slots, 3)
   for (const clock of [0, 2, 3, 5]) {
-    t.throws(() => bury(slots, clock), { message: /no live entry stands at clock/ })
+    t.throws(() => markSuperseded(slots, clock), { message: /no live entry stands at clock/ })
   }
   t.deepEqual(clocks(slots), [4])
 })
@@ -69,7 +69,7 @@ for (
     const below = (end: number): number => random.uint32() % end
     const slots = new Slots(7, limitsWith({ maxSlotsPerChunk, minHolesToPack }))
     const live: number[] = []
-    let buried = 0
+    let purged = 0
     let taken = 0
     let end = 0
     for (let step = 0; step < 400; step++) {
@@ -87,8 +87,8 @@ for (
           below(step % 3 === 0 ? Math.min(10, live.length) : live.length),
           1
         ) as [number]
-        taken += bury(slots, clock)
-        buried++
+        taken += markSuperseded(slots, clock)
+        purged++
         if (slots.holes > (minHolesToPack + 1) * live.length) {
           t.fail(`${describeSeed(seed)}: ${slots.holes} holes, ${live.length} live`)
         }
@@ -101,12 +101,12 @@ for (
         `${describeSeed(seed)}, step ${step}, from ${from}`
       )
       t.is(slots.isEmpty, live.length === 0)
-      t.is(buried - taken, slots.holes, 'each hole is counted once')
+      t.is(purged - taken, slots.holes, 'each hole is counted once')
     }
     taken += slots.pack()
-    t.deepEqual([slots.holes, taken], [0, buried])
+    t.deepEqual([slots.holes, taken], [0, purged])
     t.deepEqual(clocks(slots), live)
-    for (const clock of live) bury(slots, clock)
+    for (const clock of live) markSuperseded(slots, clock)
     t.true(slots.isEmpty)
     t.is(slots.holes, 0)
   })
@@ -122,7 +122,7 @@ test('with many live entries, at most a quarter of the slots are holes (SPEC E12
   for (let end = at.length; end < 20 * at.length; end++) {
     const victim = random.uint32() % at.length
     append(slots, end, 1)
-    bury(slots, at[victim] as number)
+    markSuperseded(slots, at[victim] as number)
     at[victim] = end
     if (end % 1000 === 0) {
       t.true(slots.holes <= at.length / 2, `${describeSeed(seed)}: ${slots.holes} holes`)

@@ -1,19 +1,19 @@
-/** Retired incarnations become eras, and all that knew them by their ids goes on. */
+/** Retired incarnations become writer summaries, and all that knew them by their ids goes on. */
 import test from 'ava'
 import { changesSince } from '../../../engine/changes.js'
 import { comparePositions, encodeCursor, joinCursors, mayLackDeletes,
   startOf } from '../../../engine/cursor.js'
-import { canPatch, decodeFloor, encodeFloor } from '../../../engine/garbage/floor.js'
+import { canPatch, decodeHorizon, encodeHorizon } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import type { Shard } from '../../../engine/shard.js'
 import { SimRandom } from '../../../sim/random.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
-import { closeEras, FEW_LIVES, inherit, lifeOf, openWithFewLives, pageOf, plus } from '../lives.js'
+import { closeWriterSummaries, FEW_INCARNATIONS, inherit, incarnationOf, openWithFewIncarnations, pageOf, plus } from '../lives.js'
 import { assertWhole, del, dump, openShard, put } from '../shards.js'
 
 /** Each life overwrites what the one before has written. */
 function pass (from: number, count: number, ...shards: Shard[]): void {
-  for (let id = from; id < from + count; id++) lifeOf(id, [put('last', id, { id })], ...shards)
+  for (let id = from; id < from + count; id++) incarnationOf(id, [put('last', id, { id })], ...shards)
 }
 
 function dropAll (shard: Shard): void {
@@ -24,136 +24,136 @@ test('5,000 lives that each leave a record keep vectors and cursors short (SPEC 
   const [shard, random] = [openShard(1), new SimRandom(1)]
   const draw = (): number => random.uint32()
   const unheard = { onMoved: () => {}, onEvent: () => {} }
-  const committed = new CommittedCursors({ limits, floorOf: () => shard.floor, ...unheard })
-  let [cursor, mostLives, mostBytes, given] = [startOf(0), 0, 0, 0]
+  const committed = new CommittedCursors({ limits, horizonOf: () => shard.horizon, ...unheard })
+  let [cursor, mostIncarnations, mostBytes, given] = [startOf(0), 0, 0, 0]
   for (let life = 1; life <= 5000; life++) {
-    lifeOf(draw(), [put(`k${life}`, life, { life })], shard)
+    incarnationOf(draw(), [put(`k${life}`, life, { life })], shard)
     if (life % 10 > 0) continue
     const page = pageOf(shard, cursor)
     given += page.keys.length
     cursor = page.cursor
     mostBytes = Math.max(mostBytes, committed.commit('g', cursor)?.length ?? Infinity)
-    mostLives = Math.max(mostLives, shard.known.size)
+    mostIncarnations = Math.max(mostIncarnations, shard.known.size)
     inherit(shard, draw, limits)
-    closeEras(shard, limits)
+    closeWriterSummaries(shard, limits)
   }
-  t.log({ mostLives, mostBytes, given, floorBytes: encodeFloor(shard.floor).length })
+  t.log({ mostIncarnations, mostBytes, given, horizonBytes: encodeHorizon(shard.horizon).length })
   t.is(shard.countRecords(), 5000)
-  t.true(mostLives < 64 && mostBytes < 800 && given < 6 * 5000)
+  t.true(mostIncarnations < 64 && mostBytes < 800 && given < 6 * 5000)
 })
 
 test('a replica closes an era once it needs nothing of its members (SPEC E30)', t => {
-  const [a, b] = [openWithFewLives(1), openWithFewLives(2)]
-  lifeOf(9, [del('gone', 5)], a, b)
+  const [a, b] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
+  incarnationOf(9, [del('gone', 5)], a, b)
   pass(10, 2, a)
   dropAll(a)
-  const [era = new Uint8Array()] = closeEras(a)
+  const [writerSummary = new Uint8Array()] = closeWriterSummaries(a)
   const outcomes = [10, 11, 11, 11].map(next => {
-    const { outcome } = b.merge(era)
+    const { outcome } = b.merge(writerSummary)
     pass(next, 1, b)
     return outcome
   })
   t.deepEqual(outcomes, ['gap', 'gap', 'merged', 'known'])
-  t.deepEqual([b.digest, b.encode(), b.floor], [a.digest, a.encode(), a.floor])
+  t.deepEqual([b.digest, b.encode(), b.horizon], [a.digest, a.encode(), a.horizon])
   assertWhole(t, b)
 })
 
 test('an old delta of a member is known, and its lost tail is taken (SPEC E30, E22)', t => {
-  const a = openWithFewLives(1)
-  const life = lifeOf(9, [put('last', 1, { id: 9 })], a)
+  const a = openWithFewIncarnations(1)
+  const incarnation = incarnationOf(9, [put('last', 1, { id: 9 })], a)
   pass(10, 4, a)
-  closeEras(a)
-  life.write(put('tail', 2, { x: 1 }))
-  life.flush()
-  t.deepEqual(life.deltas.map(delta => a.merge(delta).outcome), ['known', 'merged'])
+  closeWriterSummaries(a)
+  incarnation.write(put('tail', 2, { x: 1 }))
+  incarnation.flush()
+  t.deepEqual(incarnation.deltas.map(delta => a.merge(delta).outcome), ['known', 'merged'])
   t.deepEqual(dump(a), { last: { id: 13 }, tail: { x: 1 } })
 })
 
-for (const [lives, how] of [[4, 'remembered'], [40, 'forgotten']] as const) {
+for (const [incarnations, how] of [[4, 'remembered'], [40, 'forgotten']] as const) {
   test(`a replica from before eras that are ${how} counts nothing twice (SPEC E30)`, t => {
-    const [a, away] = [openWithFewLives(1), openWithFewLives(2)]
-    lifeOf(8, [put('deleted', 1, { x: 1 }), plus('k', 1, 5)], a, away)
+    const [a, away] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
+    incarnationOf(8, [put('deleted', 1, { x: 1 }), plus('k', 1, 5)], a, away)
     away.write(put('own', 2, { x: 1 }))
-    lifeOf(9, [del('deleted', 3)], a)
+    incarnationOf(9, [del('deleted', 3)], a)
     inherit(a, () => 1000)
     dropAll(a)
-    closeEras(a)
-    pass(10, lives, a)
-    closeEras(a)
-    t.false(canPatch(a.floor, away.known))
-    away.reset(a.encode(), decodeFloor(encodeFloor(a.floor), FEW_LIVES))
+    closeWriterSummaries(a)
+    pass(10, incarnations, a)
+    closeWriterSummaries(a)
+    t.false(canPatch(a.horizon, away.known))
+    away.reset(a.encode(), decodeHorizon(encodeHorizon(a.horizon), FEW_INCARNATIONS))
     a.merge(away.encode(a.known))
     away.merge(a.encode(away.known))
-    const records = { k: { n: 5 }, last: { id: 9 + lives }, own: { x: 1 } }
+    const records = { k: { n: 5 }, last: { id: 9 + incarnations }, own: { x: 1 } }
     t.deepEqual([dump(a), dump(away), away.digest], [records, records, a.digest])
     t.is(a.known.has(8), how === 'forgotten')
   })
 }
 
 test('eras of two replicas at once are both taken, and a cursor goes on (SPEC E30, C3)', t => {
-  const [a, b] = [openWithFewLives(1), openWithFewLives(2)]
+  const [a, b] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
   pass(10, 3, a, b)
-  const ofA = closeEras(a)
+  const ofA = closeWriterSummaries(a)
   pass(13, 2, a, b)
-  const ofB = closeEras(b)
+  const ofB = closeWriterSummaries(b)
   const { cursor } = pageOf(a, startOf(0))
   t.is(changesSince(b, cursor, 1).outcome, 'behind')
   for (const delta of ofB) a.merge(delta)
-  for (const delta of [...ofA, ...closeEras(a)]) b.merge(delta)
+  for (const delta of [...ofA, ...closeWriterSummaries(a)]) b.merge(delta)
   const next = pageOf(b, cursor)
   t.deepEqual([b.digest, b.known.size, next.keys], [a.digest, 2, []])
   t.true(comparePositions(next.cursor, cursor) > 0)
 })
 
 test('a reader that has missed a member is reset (SPEC E30, C11)', t => {
-  const a = openWithFewLives(1)
-  lifeOf(8, [put('k', 1, { x: 1 })], a)
+  const a = openWithFewIncarnations(1)
+  incarnationOf(8, [put('k', 1, { x: 1 })], a)
   const { cursor } = pageOf(a, startOf(0))
-  lifeOf(9, [del('k', 2)], a)
+  incarnationOf(9, [del('k', 2)], a)
   dropAll(a)
-  closeEras(a)
+  closeWriterSummaries(a)
   t.is(changesSince(a, cursor, 1).outcome, 'reset')
 })
 
 test('a reader that never comes to the end outlasts all remembered eras (SPEC E30)', t => {
-  const a = openWithFewLives(1)
-  lifeOf(5, Array.from({ length: 500 }, (_, i) => put(`k${i}`, 1, { i })), a)
+  const a = openWithFewIncarnations(1)
+  incarnationOf(5, Array.from({ length: 500 }, (_, i) => put(`k${i}`, 1, { i })), a)
   pass(6, 4, a)
-  closeEras(a)
+  closeWriterSummaries(a)
   let cursor = startOf(0)
   for (let id = 10; id < 60; id++) {
     pass(id, 1, a)
     cursor = pageOf(a, pageOf(a, cursor, 4).cursor, 4).cursor
-    closeEras(a)
+    closeWriterSummaries(a)
   }
   t.not(cursor.round, undefined)
   t.true(encodeCursor(cursor).length < 150)
 })
 
 test('deletes that a new reader passed over within an era still count (SPEC E30, C15)', t => {
-  const a = openWithFewLives(1)
-  lifeOf(5, [put('k', 1, { x: 1 }), put('j', 1, { x: 1 })], a)
+  const a = openWithFewIncarnations(1)
+  incarnationOf(5, [put('k', 1, { x: 1 }), put('j', 1, { x: 1 })], a)
   const earlier = pageOf(a, startOf(0)).cursor
-  for (const id of [8, 9]) lifeOf(id, [del('k', id)], a)
-  const begun = { ...startOf(0), witness: new Map(a.known), floor: new Map(a.known) }
+  for (const id of [8, 9]) incarnationOf(id, [del('k', id)], a)
+  const begun = { ...startOf(0), readDependency: new Map(a.known), horizon: new Map(a.known) }
   dropAll(a)
-  closeEras(a)
+  closeWriterSummaries(a)
   const { cursor } = pageOf(a, begun)
   t.false(mayLackDeletes(joinCursors(begun, cursor)))
   t.true(mayLackDeletes(joinCursors(earlier, cursor)))
 })
 
 test('a process whose era is forgotten uses no dot again (SPEC E30, E15)', t => {
-  const a = openWithFewLives(1)
+  const a = openWithFewIncarnations(1)
   a.write(put('x', 1, { x: 1 }))
   a.write(plus('k', 1, 5))
   pass(10, 1, a)
   inherit(a, () => 1000)
-  closeEras(a)
+  closeWriterSummaries(a)
   pass(11, 40, a)
-  closeEras(a)
+  closeWriterSummaries(a)
   a.write(plus('k', 99, 1))
-  const b = openWithFewLives(2)
-  b.reset(a.encode(), a.floor)
+  const b = openWithFewIncarnations(2)
+  b.reset(a.encode(), a.horizon)
   t.deepEqual([a.stateVector.get(1), b.get('k')], [3, { n: 6 }])
 })

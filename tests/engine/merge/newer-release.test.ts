@@ -20,7 +20,7 @@ const decode = (extra: unknown, marks: number = MARKS.extra): unknown =>
     { of: 3, clock: 4 },
     limits
   )
-const claimed = (...claims: unknown[]): unknown => [0, 0, claims]
+const claimed = (...fieldStates: unknown[]): unknown => [0, 0, fieldStates]
 const told = ({ events }: TestShard): Extract<EngineEvent, { type: 'newer-release' }>[] =>
   events.filter(event => event.type === 'newer-release')
 
@@ -65,10 +65,10 @@ test('an entry of more parts than this release knows is of a newer one (SPEC E26
 
 test('a claim that begins as no claim of any release begins is no entry at all', t => {
   for (
-    const claim of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711, 7, 0,
+    const fieldState of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711, 7, 0,
       1], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price', 0,
       1], ['0', 'price', 0, 1], [null, 'price', 0, 1], 7, null]
-  ) t.is(decode(claimed(claim)), null, JSON.stringify(claim))
+  ) t.is(decode(claimed(fieldState)), null, JSON.stringify(fieldState))
 })
 
 test('a shard refuses an unknown kind whole, changes nothing, and names it (SPEC E26, E6)', t => {
@@ -162,7 +162,7 @@ test('a whole state of a peer that cannot be read resets nothing (SPEC E26)', t 
   older.write(put('mine', 10, { a: 1 }))
   sequenced(newer, 'k', 20)
   const before = [older.encode(), dump(older)]
-  t.is(older.reset(withUnknownKind(newer.encode()), newer.floor).outcome, 'refused')
+  t.is(older.reset(withUnknownKind(newer.encode()), newer.horizon).outcome, 'refused')
   t.deepEqual([older.encode(), dump(older)], before)
   t.is(told(older).length, 1)
 })

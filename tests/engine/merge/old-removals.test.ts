@@ -5,7 +5,7 @@
  */
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
-import { decodeFloor, encodeFloor } from '../../../engine/garbage/floor.js'
+import { decodeHorizon, encodeHorizon } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
@@ -52,7 +52,7 @@ function patch (from: TestShard, to: TestShard): void {
 
 const MEETINGS: Record<string, (shards: ReturnType<typeof afterCut>) => void> = {
   'the add comes to the removal': ({ apart, keeps, dropped }) => {
-    apart.reset(dropped.encode(), dropped.floor)
+    apart.reset(dropped.encode(), dropped.horizon)
     for (const to of [dropped, keeps]) patch(apart, to)
   },
   'the removal comes to the add': ({ apart, keeps, dropped }) => {
@@ -60,8 +60,8 @@ const MEETINGS: Record<string, (shards: ReturnType<typeof afterCut>) => void> = 
     patch(keeps, apart)
   },
   'the add comes in a whole state': ({ apart, keeps, dropped }) => {
-    apart.reset(dropped.encode(), dropped.floor)
-    keeps.reset(apart.encode(), apart.floor)
+    apart.reset(dropped.encode(), dropped.horizon)
+    keeps.reset(apart.encode(), apart.horizon)
   }
 }
 
@@ -116,10 +116,10 @@ test('replicas do not answer each other with a removal that is old on arrival (S
 const AT_THE_GRAVE: typeof MEETINGS = {
   'the add comes to the grave': ({ apart, dropped }) => patch(apart, dropped),
   'the add comes in a whole state': ({ apart, dropped }) => {
-    dropped.reset(apart.encode(), apart.floor)
+    dropped.reset(apart.encode(), apart.horizon)
   },
   'the grave comes to the add': ({ apart, dropped }) => {
-    apart.reset(dropped.encode(), decodeFloor(encodeFloor(dropped.floor), limits))
+    apart.reset(dropped.encode(), decodeHorizon(encodeHorizon(dropped.horizon), limits))
   }
 }
 

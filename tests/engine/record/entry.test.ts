@@ -79,7 +79,7 @@ const EDGES = [0, 1, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 30 * 2 ** 32, 3
   65 * 2 ** 32, 128 * 2 ** 32, 2 ** 51, 2 ** 52 - 1, 2 ** 52, Number.MAX_SAFE_INTEGER]
 
 test('entries of any version and stamp are told apart, and keep both through every change', t => {
-  const extra = { expires: 5, late: 0, claims: [] }
+  const extra = { expires: 5, late: 0, fieldStates: [] }
   const other = new Entry('k', 1, 1, rowOf({ b: 1 }), false)
   for (const version of EDGES) {
     for (const stamp of EDGES) {

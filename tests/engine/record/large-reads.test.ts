@@ -1,4 +1,4 @@
-/** Reads of a record that has many entries, at its holder. */
+/** Reads of a record that has many entries, at its replica. */
 import test, { type ExecutionContext } from 'ava'
 import { startCluster } from '../../support/cluster.js'
 import { rowWith } from '../../../engine/record/reading.js'
@@ -6,7 +6,7 @@ import { fieldsIn, NO_ROW } from '../../../engine/row/row.js'
 import { openShard, put } from '../shards.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import type { Transport } from '../../../replication/transport/transport.js'
-import { Turns } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/turns.js'
 
 async function withLargeSet (t: ExecutionContext) {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
@@ -27,11 +27,11 @@ test('one element of a large set is found without the others (SPEC B9)', async t
 
 test('a loop of reads of a large set gives way once the turn is over (SPEC B6)', async t => {
   const { time, cache } = await withLargeSet(t)
-  const isOver = Object.getOwnPropertyDescriptor(Turns.prototype, 'isOver') as PropertyDescriptor
-  Turns.prototype.isOver = () => true
+  const isOver = Object.getOwnPropertyDescriptor(TimeSlicer.prototype, 'isOver') as PropertyDescriptor
+  TimeSlicer.prototype.isOver = () => true
   let reads = 0
   const all = Array.from({ length: 8 }, () => cache.get('k').then(() => reads++))
-  Object.defineProperty(Turns.prototype, 'isOver', isOver)
+  Object.defineProperty(TimeSlicer.prototype, 'isOver', isOver)
   await Promise.resolve()
   t.is(reads, 1)
   await time.wait(Promise.all(all))

@@ -4,9 +4,9 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
-import type { Claim } from '../../../engine/fields/kinds.js'
+import type { FieldState } from '../../../engine/fields/kinds.js'
 import { fieldsOf, isDeleted, versionOf } from '../../../engine/record/reading.js'
-import { admit, claimsOf, entriesOf, type AdmitSinks,
+import { admit, fieldStatesOf, entriesOf, type AdmitSinks,
   type Index } from '../../../engine/record/record.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
@@ -19,7 +19,7 @@ type Draft = readonly [
   stamp: number,
   incarnation: number,
   clock: number,
-  content: Fields | readonly Claim[] | null,
+  content: Fields | readonly FieldState[] | null,
   clears?: true
 ]
 
@@ -30,9 +30,9 @@ function entryOf ([version, stamp, incarnation, clock, content, clears]: Draft):
     const entry = new Entry('k', version, stamp, NO_ROW, false, 0, 0, {
       expires: 0,
       late: 0,
-      claims: (content as readonly Claim[]).map(claim => ({
-        ...claim,
-        ...'of' in claim ? { of: incarnation } : {}
+      fieldStates: (content as readonly FieldState[]).map(fieldState => ({
+        ...fieldState,
+        ...'of' in fieldState ? { of: incarnation } : {}
       }))
     })
     entry.setDot(incarnation, clock)
@@ -65,7 +65,7 @@ function outcome (t: ExecutionContext, drafts: readonly Draft[]): string {
   t.deepEqual(recordProblems('k', head), [])
   const alive = entriesOf(head).map(
     entry => [entry.incarnation, entry.clock, entry.version, entry.stamp, entry.clears,
-      sorted(entry.fields as Fields), claimsOf(entry)]
+      sorted(entry.fields as Fields), fieldStatesOf(entry)]
   )
   t.is(alive.length + dead.length, drafts.length)
   return JSON.stringify({
@@ -138,7 +138,7 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
   const random = seededRandom(seed)
   const below = (end: number): number => random.uint32() % end
   const pick = <T>(items: readonly T[]): T => items[below(items.length)] as T
-  const claim = (): Claim => {
+  const fieldState = (): FieldState => {
     const base = { field: pick(['a', 'b']), epoch: pick([0, 0, 2, 3]) }
     const element = pick(['x', 'y'])
     switch (below(6)) {
@@ -170,9 +170,9 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
           ? [...dot, { a: i }, true]
           : [...dot, { [pick(['a', 'b', 'c'])]: i }]
       }
-      const claims = [claim(), ...below(2) === 0 ? [claim()] : []]
+      const fieldStates = [fieldState(), ...below(2) === 0 ? [fieldState()] : []]
       return [...dot,
-        claims.filter((one, at) => claims.findIndex(other => other.field === one.field) === at)]
+        fieldStates.filter((one, at) => fieldStates.findIndex(other => other.field === one.field) === at)]
     })
     assertOrderIrrelevant(t, drafts, describeSeed(seed))
   }

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { leftBy } from '../../../engine/fields/claims.js'
-import type { Claim } from '../../../engine/fields/kinds.js'
+import { remainderAfterMerge } from '../../../engine/fields/claims.js'
+import type { FieldState } from '../../../engine/fields/kinds.js'
 import { kindOf } from '../../../engine/fields/lookup.js'
-import { rivalsOf } from '../../../engine/record/rivals.js'
+import { competitorsOf } from '../../../engine/record/rivals.js'
 import { assertProperty } from '../../support/properties.js'
 import { batchOf } from '../aggregates.js'
 
@@ -17,18 +17,18 @@ const ofSet = fc.record({
   writer: fc.nat(1),
   sequence: small
 })
-const claim: fc.Arbitrary<Claim> = fc.oneof(
+const fieldState: fc.Arbitrary<FieldState> = fc.oneof(
   { arbitrary: ofSet, weight: 6 },
   fc.record({ ...base, id: small, clock: small }).map(it => batchOf('counter', it, 1, it))
 )
 
 test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', async t => {
-  const property = fc.property(claim, fc.array(claim, { minLength: 9 }), (one, among) => {
-    const matters = (other: Claim): boolean =>
+  const property = fc.property(fieldState, fc.array(fieldState, { minLength: 9 }), (one, among) => {
+    const matters = (other: FieldState): boolean =>
       other.field === one.field &&
-      (kindOf(other) !== kindOf(one) || leftBy(one, other, true) !== one ||
-        leftBy(other, one, false) !== other)
-    assert.deepEqual(rivalsOf(one, among).filter(matters), among.filter(matters))
+      (kindOf(other) !== kindOf(one) || remainderAfterMerge(one, other, true) !== one ||
+        remainderAfterMerge(other, one, false) !== other)
+    assert.deepEqual(competitorsOf(one, among).filter(matters), among.filter(matters))
   })
   await assertProperty(t, 'tests/engine/record/rivals.test.ts', property, 500)
 })
@@ -36,7 +36,7 @@ test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, 
 test('an add has no rival among the adds of other elements (SPEC B9)', t => {
   const adds = Array.from(
     { length: 128 },
-    (_, element): Claim => ({ kind: 'add', field: 's', epoch: 1, element, writer: 1, sequence: 1 })
+    (_, element): FieldState => ({ kind: 'add', field: 's', epoch: 1, element, writer: 1, sequence: 1 })
   )
-  t.deepEqual(rivalsOf(adds[7] as Claim, adds), [adds[7]])
+  t.deepEqual(competitorsOf(adds[7] as FieldState, adds), [adds[7]])
 })

@@ -1,13 +1,13 @@
 import test from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { READS_BEFORE_CONSTRUCTOR } from '../../../engine/row/constructors.js'
-import { checkedRow, fieldsIn, keepOf, NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { checkedRow, fieldsIn, filterRow, NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 const FIELDS = { price: 2.5, tags: ['a', { b: null }], gone: undefined, name: 'Lampe für außen' }
 
 test('a row reads back as the fields that it was made of', t => {
   t.deepEqual(fieldsIn(rowOf(FIELDS)), FIELDS)
-  t.deepEqual(fieldsIn(keepOf(rowOf(FIELDS), name => name !== 'tags')), {
+  t.deepEqual(fieldsIn(filterRow(rowOf(FIELDS), name => name !== 'tags')), {
     price: 2.5,
     gone: undefined,
     name: 'Lampe für außen'
@@ -16,7 +16,7 @@ test('a row reads back as the fields that it was made of', t => {
 
 test('there is one row without fields', t => {
   t.is(rowOf({}), NO_ROW)
-  t.is(keepOf(rowOf(FIELDS), () => false), NO_ROW)
+  t.is(filterRow(rowOf(FIELDS), () => false), NO_ROW)
 })
 
 test('a shape that is read often gives the same records, whatever its names (SPEC E14)', t => {
@@ -52,7 +52,7 @@ test('a record is checked by itself, whichever came before it or within it (SPEC
 
 test('rows of one wide shape share what is left of it, but for the first that is cut', t => {
   const fields = Object.fromEntries(Array.from({ length: 40 }, (_, i) => [`wide${i}`, i]))
-  const [first, second, third] = [1, 2, 3].map(() => keepOf(rowOf(fields), it => it !== 'wide7'))
+  const [first, second, third] = [1, 2, 3].map(() => filterRow(rowOf(fields), it => it !== 'wide7'))
   t.is(second?.shape, third?.shape)
   t.is(first?.shape.text, second?.shape.text)
   t.is(first?.bytes, second?.bytes)

@@ -5,7 +5,7 @@ import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import { readShapes, ShapeTable } from '../../../engine/row/shape-table.js'
 import { shapeOf, type Shape } from '../../../engine/row/shape.js'
 
-// Names that come once fill the walk by which shapes are found, and it is begun anew. A table that
+// Names that come once fill the walk by which shapes are found, and it is begun again. A table that
 // took equal shapes for different ones could not be read back.
 test('equal shapes have one place in a table, however many came between them', t => {
   const once = (round: number): Shape[] =>

@@ -3,8 +3,8 @@ import test from 'ava'
 import { hashOfText, hexOf } from '../../../engine/base/hash.js'
 import { GroupSketch, itemOf, type ItemKind } from '../../../engine/sketch/group-sketch.js'
 import { peel } from '../../../engine/sketch/peeling.js'
-import { estimateOf } from '../../../engine/sketch/probes.js'
-import { differenceOf, noSymbols, PRIME, type Symbols } from '../../../engine/sketch/symbols.js'
+import { estimateDifferences } from '../../../engine/sketch/probes.js'
+import { differenceOf, emptySymbols, PRIME, type Symbols } from '../../../engine/sketch/symbols.js'
 import { SimRandom } from '../../../sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 
@@ -20,7 +20,7 @@ function sketchOf (seen: readonly number[], sketch = new GroupSketch(SHARDS)): G
 }
 
 function symbolsOf (sketch: GroupSketch, count: number): Symbols {
-  const symbols = noSymbols(count)
+  const symbols = emptySymbols(count)
   sketch.addTo(symbols)
   return symbols
 }
@@ -79,14 +79,14 @@ test('probes tell the number of differences within a half', t => {
   const random = new SimRandom(1)
   for (const k of [5, 50, 500, 2500]) {
     const { ours, theirs } = differing(random, k)
-    const estimate = estimateOf(theirs.probes, ours.probes, ours.places)
+    const estimate = estimateDifferences(theirs.probes, ours.probes, ours.places)
     t.true(Math.abs(estimate - k) <= k / 2, `${estimate} for ${k}`)
   }
 })
 
 test('symbols of no sketch tell nothing', t => {
   const random = new SimRandom(1)
-  const forged = noSymbols(2000).map(() => random.int(0, PRIME - 1))
+  const forged = emptySymbols(2000).map(() => random.int(0, PRIME - 1))
   t.is(peel(forged, item => item >= 0 && item < 2 ** 17), null)
 })
 

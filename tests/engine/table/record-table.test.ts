@@ -2,7 +2,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { decodeEntries } from '../../../engine/log/update.js'
 import type { Entry } from '../../../engine/record/entry.js'
-import { admit, entriesOf, UNHEARD } from '../../../engine/record/record.js'
+import { admit, entriesOf, NO_SINKS } from '../../../engine/record/record.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 import { assertWhole, del, openShard, openShardWithClock, put, replace } from '../shards.js'
 
@@ -30,7 +30,7 @@ for (const [keys, longest] of [[6, 20], [300, 3000], [40, 20_000]] as const) {
       for (const [from, to] of [shards, shards.toReversed()]) {
         for (const delta of from?.deltas.splice(0) ?? []) {
           t.is(to?.merge(delta).outcome, 'merged')
-          for (const entry of decodeEntries(delta, limits)) admit(objects, entry, UNHEARD)
+          for (const entry of decodeEntries(delta, limits)) admit(objects, entry, NO_SINKS)
         }
       }
     }

@@ -1,10 +1,10 @@
 import test from 'ava'
 import { forgottenAt, isStart, startOf, type Cursor } from '../../../engine/cursor.js'
-import { eraOf, spelledOut } from '../../../engine/garbage/eras.js'
-import { decodeFloor, encodeFloor, NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { writerSummaryOf, expandWriterSummaries } from '../../../engine/garbage/eras.js'
+import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
-import { passedOn } from '../../../engine/split/inherited-cursors.js'
-import { shiftedFloor } from '../../../engine/split/shifting.js'
+import { inheritCursors } from '../../../engine/split/inherited-cursors.js'
+import { shiftedHorizon } from '../../../engine/split/shifting.js'
 import { Generations, isHistory } from '../../../engine/topology/generations.js'
 import { isSameTopology, Topology } from '../../../engine/topology/topology.js'
 
@@ -13,7 +13,7 @@ const MERGED = new Topology({ shards: 1, groups: 1, history: 'sm' })
 
 function at (shard: number, clock: number, generation = 0): Cursor {
   const seen = new Map([[70, clock]])
-  return { ...startOf(shard, generation), seen, witness: seen }
+  return { ...startOf(shard, generation), seen, readDependency: seen }
 }
 
 test('each key has one way from each of its parents, and no two ways meet (SPEC R60)', t => {
@@ -39,7 +39,7 @@ test('histories that have parted are of different caches (SPEC R65)', t => {
 })
 
 test('the cursors of siblings stand side by side, and a start takes both (SPEC R64)', t => {
-  const merged = (...cursors: Cursor[]) => passedOn(cursors, MERGED)[0] as Cursor
+  const merged = (...cursors: Cursor[]) => inheritCursors(cursors, MERGED)[0] as Cursor
   t.deepEqual([...merged(at(1, 5), at(2, 9)).seen], [[70, 5], [71, 9]])
   t.deepEqual([...merged(at(2, 9)).seen], [[71, 9]])
   const anew = merged(startOf(1, 1), at(2, 9, 5))
@@ -48,9 +48,9 @@ test('the cursors of siblings stand side by side, and a start takes both (SPEC R
 })
 
 test('a shifted floor still tells the members of its eras (SPEC R60)', t => {
-  const era = eraOf(new Map([[70, 5], [90, 2]]))
-  const floor = { ...NO_FLOOR, below: new Map([[era.id, era.height]]), eras: [era] }
-  const { eras, below } = decodeFloor(encodeFloor(shiftedFloor(floor, 1)), limits)
-  const all = spelledOut(eras, below)
-  t.deepEqual([71, 91, 70, era.id].map(id => all.get(id)), [5, 2, undefined, undefined])
+  const writerSummary = writerSummaryOf(new Map([[70, 5], [90, 2]]))
+  const horizon = { ...NO_HORIZON, below: new Map([[writerSummary.id, writerSummary.height]]), eras: [writerSummary] }
+  const { eras, below } = decodeHorizon(encodeHorizon(shiftedHorizon(horizon, 1)), limits)
+  const all = expandWriterSummaries(eras, below)
+  t.deepEqual([71, 91, 70, writerSummary.id].map(id => all.get(id)), [5, 2, undefined, undefined])
 })

@@ -51,7 +51,7 @@ test('a split keeps a key among the heirs of its shard, in its group and slice (
       const [grandparent, parent, shard] = all.map(it => it.shardOf(`k${i}`)) as [0, 0, 0]
       const group = before.groupOf(grandparent)
       t.deepEqual(last.ancestorsOf(shard), [parent, grandparent])
-      t.true(last.heirsOf(grandparent).includes(shard) && !last.includes(parent))
+      t.true(last.childrenOf(grandparent).includes(shard) && !last.includes(parent))
       t.deepEqual([last.groupOf(shard), last.sliceOf(shard)], [group, before.sliceOf(grandparent)])
       t.is(last.shardsOf(group)[last.placeInGroup(shard)], shard)
     }

@@ -4,7 +4,7 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { isEmpty } from '../../../engine/archive/archive.js'
 import { LAST_SECOND } from '../../../engine/archive/table.js'
-import { takeOver } from '../../../engine/blocks/takeover.js'
+import { compactWriters } from '../../../engine/blocks/takeover.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { finish } from '../../../engine/steps.js'
@@ -26,9 +26,9 @@ function replicas () {
   let now = 0
   const all = [1, 2, 3].map(id => openShardWithClock(id, () => now, limits))
   const pull = (to: TestShard, from: TestShard) =>
-    canPatch(from.floor, to.known)
+    canPatch(from.horizon, to.known)
       ? to.merge(from.encode(to.known))
-      : to.reset(from.encode(), from.floor)
+      : to.reset(from.encode(), from.horizon)
   const settle = (some = all) => {
     while (new Set(some.map(({ digest }) => digest)).size > 1) {
       for (const to of some) for (const from of some) if (to !== from) pull(to, from)
@@ -108,7 +108,7 @@ test('nothing is left of a key that only had expiring writes', t => {
   a.write(expiring(put('k', 30, { f: 3, g: 3 })))
   purge()
   forget()
-  for (const { index, floor } of all) t.true(index.size === 0 && isEmpty(floor.archive))
+  for (const { index, horizon } of all) t.true(index.size === 0 && isEmpty(horizon.archive))
 })
 
 for (const isCopied of [false, true]) {
@@ -119,7 +119,7 @@ for (const isCopied of [false, true]) {
     for (const shard of all) shard.flush()
     settle()
     if (isCopied) {
-      const copies = [...takeOver(away, away.stateVector, { drawIncarnation: () => 9, limits })]
+      const copies = [...compactWriters(away, away.stateVector, { drawIncarnation: () => 9, limits })]
       t.true(copies.length > 0)
       for (const { delta } of copies) away.merge(delta)
     }

@@ -50,7 +50,7 @@ class World {
   }
 }
 
-/** An event as it is written down anew each time that it is read. */
+/** An event as it is written down again each time that it is read. */
 type Event = Omit<Write, 'stamp'>
 
 /**

@@ -16,7 +16,7 @@ function run (t: ExecutionContext, seed: number): void {
   const below = (end: number): number => random.uint32() % end
   const pick = <T>(items: readonly T[]): T => items[below(items.length)] as T
   const replicas = [1, 2, 3].map(incarnation => openShard(incarnation))
-  // Records of many claims have an index (record/crowds.ts).
+  // Records of many field states have an index (record/crowds.ts).
   const [elements, most] = seed % 8 === 0 ? [150, 40] : [3, 2]
   let count = 0
   const draw = (): Write => {

@@ -288,7 +288,7 @@ test('an operation of a writer whose clock is behind does not set its record bac
   t.deepEqual(shard.get('k'), { m: 8, n: 2, q: 'x', s: ['a'] })
 })
 
-/** An operation as it entered in one process life, which several holders may take. */
+/** An operation as it entered in one incarnation, which several replicas may take. */
 function entered (writer: number, at: number, ...operations: Operation[]): Write {
   return {
     key: 'k',

@@ -8,12 +8,12 @@ import { openShardWithClock, put, replace } from '../shards.js'
 
 const REFUSED = { code: 'LIMIT_EXCEEDED', message: /record "k" would have more than 10000 bytes/ }
 const text = 'x'.repeat(3000)
-const open = (life: number) =>
-  openShardWithClock(life, () => 0, { ...limits, maxRecordBytes: 10_000 })
+const open = (incarnation: number) =>
+  openShardWithClock(incarnation, () => 0, { ...limits, maxRecordBytes: 10_000 })
 
-function filled (life: number) {
-  const shard = open(life)
-  for (const n of [1, 2, 3]) shard.write(put('k', n, { [`${life} ${n}`]: text }))
+function filled (incarnation: number) {
+  const shard = open(incarnation)
+  for (const n of [1, 2, 3]) shard.write(put('k', n, { [`${incarnation} ${n}`]: text }))
   return shard
 }
 

@@ -3,7 +3,7 @@ import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { KindError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/kinds.js'
-import { enteredAs, type Entered, type Write } from '../../../engine/write/write.js'
+import { writeIdentityOf, type WriteIdentity, type Write } from '../../../engine/write/write.js'
 import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShard, openShardWithClock, put, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
@@ -16,7 +16,7 @@ const increment = (by: number): Operation => ({ kind: 'increment', field: 'n', b
 
 const sequenced: Operation = { kind: 'sequenced', field: 'n', sequence: 5, value: 'v' }
 
-function operation (version: number, what: Operation, entered?: Entered): Write {
+function operation (version: number, what: Operation, entered?: WriteIdentity): Write {
   return {
     key: 'k',
     version,
@@ -65,7 +65,7 @@ test('a value that a set refuses changes nothing, whatever its time is (SPEC E19
 })
 
 test('a removal takes back an add of its process that comes later (SPEC E16)', t => {
-  const entered = (sequence: number): Entered => ({ writer: 9, sequence })
+  const entered = (sequence: number): WriteIdentity => ({ writer: 9, sequence })
   const removal = { ...remove('x'), follows: true } as Operation
   const [a, b] = [openShardWithClock(1, () => 100), openShardWithClock(2, () => 100)]
   a.write(operation(10, add('x'), entered(1)))
@@ -85,7 +85,7 @@ test('an id is remembered for as long as its removal may still be anywhere (SPEC
     openShardWithClock(incarnation, () => minute * MINUTE)
   const [a, b] = [open(1), open(2)]
   const call = (shard: TestShard): unknown =>
-    shard.write(operation(minute * MINUTE, add('x'), enteredAs('message 17')))
+    shard.write(operation(minute * MINUTE, add('x'), writeIdentityOf('message 17')))
   const collect = (shard: TestShard): number =>
     shard.collect({ stable: shard.stateVector, before: minute * MINUTE, forcedBefore: 0 })
   call(a)
@@ -113,7 +113,7 @@ test('an add with an id that was long on its way is dated anew, by a slow clock 
   shard.write(operation(minute * MINUTE + 1, remove('y')))
   minute = 30
   shard.collect({ stable: shard.stateVector, before: minute * MINUTE, forcedBefore: 0 })
-  const call = (version: number): Write => operation(version, add('x'), enteredAs('message 17'))
+  const call = (version: number): Write => operation(version, add('x'), writeIdentityOf('message 17'))
   t.is(shard.standingAbove(call(minute * MINUTE)), 0)
   const above = shard.standingAbove(call(25 * MINUTE))
   t.true(above > 25 * MINUTE)
@@ -160,7 +160,7 @@ test('a copy of an operation that a reset has ended is not taken (SPEC E18)', t 
 
 test('a copy of a removal takes back no add that came after it (SPEC E9)', t => {
   const [a, b] = [openShard(1), openShard(2)]
-  const by = (sequence: number): Entered => ({ writer: 7, sequence })
+  const by = (sequence: number): WriteIdentity => ({ writer: 7, sequence })
   const removal = operation(110, remove('x'), by(2))
   a.write(operation(100, add('x'), by(1)))
   a.write(removal)
@@ -177,7 +177,7 @@ test('a copy of a removal takes back no add that came after it (SPEC E9)', t => 
   t.deepEqual(b.get('k'), { tags: ['x'] }, 'dated anew it leaves what its own process added later')
 })
 
-/** Takes a write that its writer waits for: it is dated anew where it has to be. */
+/** Takes a write that its writer waits for: it is dated again where it has to be. */
 function enter (shard: TestShard, write: Write): Write {
   const above = shard.standingAbove(write)
   if (above > 0) return enter(shard, { ...write, version: above + 1, stamp: above + 1 })

@@ -50,7 +50,7 @@ async function withDeletes (
     const { shards, topology } = cluster.insides.get(node)?.replicas.get(CACHE)?.replicator ??
       t.fail()
     return [...topology.allShards()].map(shard =>
-      shards.withRecords(shard)?.floor.archive ?? t.fail()
+      shards.withRecords(shard)?.horizon.archive ?? t.fail()
     )
   }
   return { cluster, time, client, cache, assertExact, archivesOf }
@@ -249,7 +249,7 @@ test('a damaged page is fetched again even if a compaction and a kill come first
     await time.advance(4000)
     cluster.commitMs = 100
     damagedBlock = archivesOf('a')[0]?.pages?.firstBlock ?? t.fail()
-    cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.folds.soon(0)
+    cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.compactions.soon(0)
     await time.until(() => cluster.eventsOf('tombstones-damaged').length > 0, 'the damage')
     await time.advance(400)
     damagedBlock = -1

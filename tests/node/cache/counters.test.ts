@@ -108,7 +108,7 @@ test('an increment without an id counts once, though its node is killed', async 
 test('a copy on a node that was away during the compaction does not count again', async t => {
   const timing = { diskLostAfterMs: 2 * SECOND }
   const { cluster, time, cache, get, each, entriesOn } = await start(t, ['a', 'b', 'c'], { timing })
-  const [away = '', ...others] = [...new Set([...cluster.holders(0), 'a', 'b', 'c'])]
+  const [away = '', ...others] = [...new Set([...cluster.replicas(0), 'a', 'b', 'c'])]
   cluster.network.partition([away], [...others, 'w'])
   await time.wait(cluster.cache(away).increment('k', 'n', 1, { id: 'order 7', ack: 'durable' }))
   cluster.kill(away)
@@ -127,7 +127,7 @@ test('a retry that went to the other side of a long partition does not count aga
   const { cluster, time, cache, get, each } = await start(t, ['a', 'b', 'c'], { timing })
   await each(20, () => cache.increment('k', 'n'))
   // The first replica takes the increment, but nobody on the side of the client hears of it.
-  const [one = '', other = ''] = cluster.holders(0)
+  const [one = '', other = ''] = cluster.replicas(0)
   const third = ['a', 'b', 'c'].find(name => name !== one && name !== other) ?? ''
   for (const [taker, away] of [[one, other], [other, one]] as const) {
     cluster.network.partition([taker, third], [away, 'w'], 'one-way')

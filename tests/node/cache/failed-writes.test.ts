@@ -3,7 +3,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { RemoteError, UnavailableError, WriteConcernError,
   WritesFailedError } from '../../../engine/errors.js'
-import { WriteAccount } from '../../../node/cache/write-account.js'
+import { FlushEpoch } from '../../../node/cache/write-account.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
 async function failureOf (work: Promise<unknown>): Promise<WritesFailedError | undefined> {
@@ -121,7 +121,7 @@ test('flush does not wait for writes that begin after it (SPEC B5)', async t => 
 })
 
 test('an account of failures stays small, and says what is true of all of them (B1, B5)', t => {
-  const account = new WriteAccount({ maxFailedKeys: 3, maxFailureCodes: 2 })
+  const account = new FlushEpoch({ maxFailedKeys: 3, maxFailureCodes: 2 })
   t.is(account.error(CACHE), undefined)
   for (let i = 0; i < 1000; i++) {
     account.begun()

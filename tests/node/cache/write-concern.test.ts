@@ -25,14 +25,14 @@ async function failureOf (cluster: Cluster, write: Promise<void>): Promise<Millp
 }
 
 /** A key that this node holds, and whose placement group is held by these nodes only. */
-function keyHeldBy (cluster: Cluster, holders: readonly string[]): string {
+function keyHeldBy (cluster: Cluster, replicas: readonly string[]): string {
   for (let i = 0; i < 10_000; i++) {
-    const owners = cluster.holders(topology.groupOfKey(`key${i}`))
-    if (owners.length === holders.length && holders.every(name => owners.includes(name))) {
+    const owners = cluster.replicas(topology.groupOfKey(`key${i}`))
+    if (owners.length === replicas.length && replicas.every(name => owners.includes(name))) {
       return `key${i}`
     }
   }
-  throw new Error(`no key is held by exactly ${holders.join()}`)
+  throw new Error(`no key is held by exactly ${replicas.join()}`)
 }
 
 for (const ack of ['buffered', 'durable', 'majority', 'all', 1, 2, 3] as const) {
@@ -211,13 +211,13 @@ test('of two events at one time the later wins, also after a holder died (SPEC E
   for (let round = 0; round < 5; round++) {
     const at = EVENT_MS + round
     await cluster.time.wait(client.put(key, { n: `${round} first` }, { at, ack: 'all' }))
-    const [holder] = firstHolder(cluster, key)
-    if (round === 2 && holder !== undefined) cluster.kill(holder)
+    const [replica] = firstReplica(cluster, key)
+    if (round === 2 && replica !== undefined) cluster.kill(replica)
     if (round === 3) cluster.network.partition('writer', [...cluster.nodes.keys()][0] as string)
     await cluster.time.wait(client.put(key, { n: `${round} second` }, { at, timeoutMs: 30_000 }))
     cluster.network.heal()
     await cluster.untilSettled()
-    for (const name of cluster.holders(topology.groupOfKey(key))) {
+    for (const name of cluster.replicas(topology.groupOfKey(key))) {
       t.deepEqual((await cluster.scan(cluster.cache(name), name)).get(key), {
         n: `${round} second`
       })
@@ -226,15 +226,15 @@ test('of two events at one time the later wins, also after a holder died (SPEC E
 })
 
 test('a write that waits for replicas goes on to another holder when its own dies', async t => {
-  // A holder may take as long to answer as the write concern may take, so its death has to be
+  // A replica may take as long to answer as the write concern may take, so its death has to be
   // noticed by other means.
   const cluster = await startCluster(t, NAMES, { replicas: 3 })
   const client = await cluster.client('writer')
-  const [holder] = firstHolder(cluster, 'key')
-  cluster.network.partition('writer', holder ?? '', 'one-way')
+  const [replica] = firstReplica(cluster, 'key')
+  cluster.network.partition('writer', replica ?? '', 'one-way')
   const write = client.put('key', { n: 1 }, { ack: 'majority' })
   await cluster.time.advance(50)
-  cluster.kill(holder ?? '')
+  cluster.kill(replica ?? '')
   await cluster.time.wait(write)
   t.deepEqual(await cluster.time.wait(client.get('key')), { n: 1 })
 })
@@ -250,7 +250,7 @@ test('a write is tried again until its time is up', async t => {
   t.deepEqual(await cluster.time.wait(client.get('key')), { n: 1 })
 })
 
-function firstHolder (cluster: Cluster, key: string): readonly string[] {
+function firstReplica (cluster: Cluster, key: string): readonly string[] {
   const group = topology.groupOfKey(key)
   for (const node of cluster.nodes.values()) {
     const held = node.status().caches[CACHE]?.held.find(candidate => candidate.group === group)

@@ -13,7 +13,7 @@ import { systemPorts } from '../../../node/system-ports.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { isTakenIn } from '../../../replication/groups/taken-in.js'
+import { acceptsWrite } from '../../../replication/groups/taken-in.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
@@ -27,7 +27,7 @@ const NOW_MS = 1_700_000_000_000
 function dispatcherOn (
   phase: Phase | undefined,
   outcome: (write: Write) => Promise<void> = () => Promise.resolve(),
-  holders: readonly string[] = ['here'],
+  replicas: readonly string[] = ['here'],
   above = 0
 ) {
   const [here, elsewhere, failed] = [[] as string[], [] as string[], [] as unknown[]]
@@ -43,12 +43,12 @@ function dispatcherOn (
     monotonic: { monotonicMs: () => 0 },
     ports: systemPorts,
     turns: { giveWay: () => Promise.resolve() },
-    router: { shape: SHAPE, topology: new Topology(SHAPE), holders: () => holders, here: 'here' },
+    router: { shape: SHAPE, topology: new Topology(SHAPE), replicas: () => replicas, here: 'here' },
     local: {
       held: { phase: () => phase, isParting: () => false },
       writes: {
         together: (takeAll: () => void) => takeAll(),
-        takes: (_: number, write: Write) => isTakenIn(phase, write, 0),
+        takes: (_: number, write: Write) => acceptsWrite(phase, write, 0),
         take: (_: number, write: Write) => {
           here.push(write.key)
           return outcome(write)
@@ -74,7 +74,7 @@ function dispatcherOn (
       takenHere: () => {},
       has: () => false,
       restamping: {},
-      holderToRead: () => undefined
+      replicaToRead: () => undefined
     },
     onWriteFailed: (_cache: string, _key: string, error: unknown) => {
       failed.push(error)
@@ -190,7 +190,7 @@ test('a durable write goes to another holder when the store here fails (SPEC K4)
     t.deepEqual([two.here, two.elsewhere], [['k', 'n'], ['k', 'n']])
   }
   for (
-    const [write, ack, holders] of [
+    const [write, ack, replicas] of [
       [fields('k'), 'durable', ['here']],
       [{ ...raise('k'), operations: [{ kind: 'remove', field: 's', element: 1 }] }, 'durable', [
         'here',
@@ -198,7 +198,7 @@ test('a durable write goes to another holder when the store here fails (SPEC K4)
       ]]
     ] as const
   ) {
-    const { dispatcher, elsewhere } = dispatcherOn('ready', failing, holders)
+    const { dispatcher, elsewhere } = dispatcherOn('ready', failing, replicas)
     await t.throwsAsync(dispatcher.send(write, { ack }))
     t.deepEqual(elsewhere, [])
   }
@@ -232,7 +232,7 @@ test('the stamp before that of an event is given to no other write (SPEC E10)', 
   for (const stamp of events) t.false(all.includes(stamp - 1))
 })
 
-// A holder that had just taken over the placement group lacked an event of the future (seed 347).
+// A replica that had just taken over the placement group lacked an event of the future (seed 347).
 test('a write for another holder is dated after what this node still has (SPEC T2)', async t => {
   const above = NOW_MS * 1000 + 5_000_000
   const versions: number[] = []

@@ -1,7 +1,7 @@
 /** Writes beyond the window of a cache. All times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { guardedPorts } from '../../../node/guards/guarded-ports.js'
 import { Cluster, startCluster } from '../../support/cluster.js'
 
@@ -125,7 +125,7 @@ test('a node that is busy with other work does not shrink the window (SPEC K15)'
   const cache = await cluster.client('far')
   for (let n = 0; n < 8; n++) {
     turnMs = 400
-    turnsOf(guardedPorts(ports)).isOver() // begins a long turn of the node's event loop
+    timeSlicerOf(guardedPorts(ports)).isOver() // begins a long turn of the node's event loop
     turnMs = 0
     await time.advance(10)
     await time.wait(cache.put('k', { n }))

@@ -1,4 +1,4 @@
-/** Every holder of a placement group is gone: the one that is back first waits for the others. */
+/** Every replica of a placement group is gone: the one that is back first waits for the others. */
 import test from 'ava'
 import { CACHE, Cluster, startCluster } from '../../support/cluster.js'
 

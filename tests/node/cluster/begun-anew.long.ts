@@ -1,5 +1,5 @@
 /**
- * A node began anew while another one was away: that one brings what nobody else has. Both have it
+ * A node began again while another one was away: that one brings what nobody else has. Both have it
  * before the other one says that it is ready.
  */
 import test from 'ava'

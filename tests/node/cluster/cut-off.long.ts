@@ -1,5 +1,5 @@
 /**
- * Holders that were cut off from each other: until one exchange after they meet again, neither
+ * Replicas that were cut off from each other: until one exchange after they meet again, neither
  * says "not found" or takes an operation.
  */
 import test from 'ava'
@@ -116,7 +116,7 @@ const keysOf = (cluster: Cluster, name: string, count: number): string[] => {
     .filter(key => held.has(topology.groupOfKey(key))).slice(0, count)
 }
 
-// A node that heard no other took itself for the first holder of everything.
+// A node that heard no other took itself for the first replica of everything.
 test('a node that is cut off answers nothing of what it never held (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 1, expect: ['write-failed'] })
   const { time } = cluster

@@ -1,5 +1,5 @@
 /**
- * Operations that several holders take, because the answer of the first is lost: each is one
+ * Operations that several replicas take, because the answer of the first is lost: each is one
  * operation, wherever and whenever its copies are taken (SPEC E9, E16, E18).
  */
 import test from 'ava'
@@ -11,7 +11,7 @@ const KEYS = Array.from({ length: 20 }, (_, i) => `k${i}`)
 type Call = (cache: Cache, key: string) => Promise<unknown>
 
 /**
- * Each holder takes the operations, and the answer of the first is lost. Then they are taken back,
+ * Each replica takes the operations, and the answer of the first is lost. Then they are taken back,
  * where only the second one hears of it, and the first goes on.
  */
 async function takenTwice (cluster: Cluster, operate: Call, takeBack: Call): Promise<Cache> {

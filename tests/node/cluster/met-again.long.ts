@@ -12,7 +12,7 @@ const sees = (cluster: Cluster, name: string): number => cluster.node(name).stat
 const phases = (cluster: Cluster, name: string): string =>
   [...new Set(cluster.node(name).status().caches[CACHE]?.held.map(({ phase }) => phase))].join()
 
-// The first heartbeat of a holder from the other side still said that it was ready.
+// The first heartbeat of a replica from the other side still said that it was ready.
 test('a holder from the other side is asked once it has heard this one (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, seed: 5, shards: 8, groups: 4 })
   const { time, network } = cluster
@@ -83,7 +83,7 @@ test('a holder that took writes without the proven one is not passed over (SPEC 
   }
 })
 
-// Its new life had published nothing, so the proven holder saw no reason to wait for it.
+// Its new life had published nothing, so the proven replica saw no reason to wait for it.
 test('a holder that took writes in a cut and was restarted is waited for (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, seed: 5, shards: 8, groups: 4 })
   const { time, network } = cluster

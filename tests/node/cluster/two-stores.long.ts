@@ -61,7 +61,8 @@ test('a disk that has long been full delays no put that others can store (SPEC K
   disk.isFull = true
   await time.wait(client.put('first', { n: 1 }))
   await time.advance(20_000)
-  // They travel in the same batches as the puts, and only the holder that took them can store them.
+  // They travel in the same batches as the puts, and only the replica that took them can store
+  // them.
   for (let i = 0; i < 20; i++) {
     void client.raiseTo(`k${i}`, 'most', 1, { ack: { durable: 2 }, timeoutMs: 500 })
   }

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { FairQueue } from '../../../node/life/fair-queue.js'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** A queue whose turn is used up. */
@@ -10,34 +10,34 @@ function busy () {
   const plain = time.ports('a')
   let workedMs = 0
   const ports = { ...plain, clock: { ...plain.clock, monotonicMs: () => time.nowMs + workedMs } }
-  turnsOf(ports).isOver()
+  timeSlicerOf(ports).isOver()
   workedMs += intervals.turnBudgetMs
   const done: string[] = []
-  const piece = (name: string, tookMs = 1) => () => {
+  const chunk = (name: string, tookMs = 1) => () => {
     workedMs += tookMs
     done.push(name)
   }
-  return { time, queue: new FairQueue(ports), piece, done }
+  return { time, queue: new FairQueue(ports), chunk, done }
 }
 
 test('processes take turns, however many requests each has sent (SPEC B11)', async t => {
-  const { time, queue, piece, done } = busy()
-  await time.wait(Promise.all(Array.from('aaaabbc', name => queue.request(name, piece(name)))))
+  const { time, queue, chunk, done } = busy()
+  await time.wait(Promise.all(Array.from('aaaabbc', name => queue.request(name, chunk(name)))))
   t.is(done.join(''), 'abcabaa')
 })
 
 test('writes and requests have half of the time each (SPEC B11)', async t => {
-  const { time, queue, piece, done } = busy()
-  const requests = Array.from('abcd', name => queue.request(name, piece(name, 3)))
-  const writes = Array.from('1234567', name => queue.write(piece(name)))
+  const { time, queue, chunk, done } = busy()
+  const requests = Array.from('abcd', name => queue.request(name, chunk(name, 3)))
+  const writes = Array.from('1234567', name => queue.write(chunk(name)))
   await time.wait(Promise.all([...requests, ...writes]))
   t.is(done.join(''), '1a234b567cd')
 })
 
 test('the process that has most waiting makes room, and is told so (SPEC B11)', async t => {
-  const { time, queue, piece, done } = busy()
-  const [first, last] = [queue.request('a', piece('1')), queue.request('a', piece('2'))]
-  t.deepEqual(Array.from('abb', name => queue.makeRoomFor(name)), [false, true, false])
+  const { time, queue, chunk, done } = busy()
+  const [first, last] = [queue.request('a', chunk('1')), queue.request('a', chunk('2'))]
+  t.deepEqual(Array.from('abb', name => queue.freeCapacityFor(name)), [false, true, false])
   t.like(await t.throwsAsync(last), { code: 'TOO_BUSY', changed: 'no', retryable: true })
   await time.wait(first)
   t.deepEqual(done, ['1'])

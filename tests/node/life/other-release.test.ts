@@ -13,11 +13,11 @@ const message =
 
 /** A network on which heartbeats come in the envelope of format 1. */
 function withEarlierNode (t: ExecutionContext) {
-  const beat = Buffer.from('4d500101000000000000000000000001a0', 'hex')
-  beat.writeInt32BE(checksum32(beat.subarray(8)) ^ 0x9e3779b1 ^ hash32(SUBJECT), 4)
+  const heartbeat = Buffer.from('4d500101000000000000000000000001a0', 'hex')
+  heartbeat.writeInt32BE(checksum32(heartbeat.subarray(8)) ^ 0x9e3779b1 ^ hash32(SUBJECT), 4)
   const network = createNetwork()
   const transport = network.connect('earlier', { onProblem: () => {} })
-  const timer = setInterval(() => transport.publish(SUBJECT, beat), 10)
+  const timer = setInterval(() => transport.publish(SUBJECT, heartbeat), 10)
   t.teardown(async () => {
     clearInterval(timer)
     await transport.close()

@@ -3,7 +3,7 @@ import test from 'ava'
 import { Readiness } from '../../../node/life/readiness.js'
 import { StoreError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import type { Store } from '../../../storage/store.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
@@ -110,7 +110,7 @@ test('a node that has to give way says that it is ready only while it is (SPEC R
   const ports = { ...others, clock: { ...clock, monotonicMs: () => time.nowMs + workedMs } }
   let lack: string | undefined
   const readiness = new Readiness(ports, () => lack)
-  turnsOf(ports).isOver()
+  timeSlicerOf(ports).isOver()
   workedMs += intervals.turnBudgetMs
   let isReady = false
   const ready = readiness.when({}).then(() => {

@@ -1,6 +1,6 @@
 /** Requests whose answers wait for a store, as commits and imports do. */
 import test from 'ava'
-import { Serving, type ServingParts } from '../../../node/life/serving.js'
+import { NodeServer, type NodeServerParts } from '../../../node/life/serving.js'
 import type { NodeContext } from '../../../node/node-context.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -15,7 +15,7 @@ test('requests count against their bound until they are answered (SPEC B1)', asy
     messenger: { serve: handlers.set.bind(handlers) }
   }
   const parts = { self: { name: 'a', id: 'a' }, requests: { answer: () => Promise.resolve() } }
-  new Serving(context as unknown as NodeContext, parts as unknown as ServingParts).start()
+  new NodeServer(context as unknown as NodeContext, parts as unknown as NodeServerParts).start()
   const serve = handlers.get(subjects.requests('a')) as (...all: unknown[]) => Promise<unknown>
   const ask = () => serve({}, subjects.requests('a'))
   const taken = [ask(), ask()]

@@ -1,7 +1,7 @@
 /** Batches of writes that arrive together are taken over several turns of the event loop. */
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { Turns } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/turns.js'
 import { patch } from '../../../sim/patch.js'
 import { startCluster } from '../../support/cluster.js'
 
@@ -9,9 +9,9 @@ test('batches wait for a turn with room, and those beyond the bound come again (
   const limits = limitsWith({ maxWritesPerBatch: 8, maxWaitingWriteBytes: 1 })
   const cluster = await startCluster(t, ['a'], { replicas: 1, limits })
   const cache = await cluster.client('w')
-  let makeRoom = (): void => {}
-  const room = new Promise<void>(resolve => makeRoom = resolve)
-  t.teardown(patch(Turns.prototype, 'run', () => piece => room.then(piece)))
+  let freeCapacity = (): void => {}
+  const capacity = new Promise<void>(resolve => freeCapacity = resolve)
+  t.teardown(patch(TimeSlicer.prototype, 'run', () => chunk => capacity.then(chunk)))
   let taken = 0
   const calls = Array.from(
     { length: 24 },
@@ -19,7 +19,7 @@ test('batches wait for a turn with room, and those beyond the bound come again (
   )
   await cluster.time.advance(100)
   t.is(taken, 0)
-  makeRoom()
+  freeCapacity()
   await cluster.time.advance(100)
   t.is(taken, 8)
   await cluster.time.wait(Promise.all(calls))

@@ -88,7 +88,8 @@ for (const what of ['process', 'link'] as const) {
   })
 }
 
-// One heartbeat had ended the wait for a holder, and its silence after that counted as an exchange.
+// One heartbeat had ended the wait for a replica, and its silence after that counted as an
+// exchange.
 test('a node waits for holders that it heard again, and that died at once (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { ...OPTIONS, replicas: 3 })
   const { time, network, transports } = cluster

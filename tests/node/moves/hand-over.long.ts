@@ -67,7 +67,7 @@ function keepReading (
 function watchForLoss (cluster: Cluster): () => void {
   return () => {
     for (let group = 0; group < 8; group++) {
-      if (cluster.holders(group).length === 0) {
+      if (cluster.replicas(group).length === 0) {
         throw new Error(`nobody holds group ${group} at ${cluster.time.nowMs}`)
       }
     }
@@ -160,16 +160,16 @@ test('a node gives up a group only after all its owners hold all of it (SPEC R7)
       seen.add(entry)
       const { group } = entry.event
       checked++
-      const holders = [...cluster.nodes].filter(([name, node]) =>
+      const replicas = [...cluster.nodes].filter(([name, node]) =>
         name !== entry.node &&
         node.status().caches[CACHE]?.held.some(held =>
           held.group === group && held.phase === 'ready'
         ) === true
       )
-      if (holders.length < 2) {
+      if (replicas.length < 2) {
         drops.push(
           `${entry.node} dropped group ${group}, held ready by ${
-            holders.map(([name]) => name).join()
+            replicas.map(([name]) => name).join()
           }`
         )
       }

@@ -49,9 +49,9 @@ test('a holder that gives a group up during a fetch proves nothing (SPEC R18)', 
     const transport = connect(...args)
     if (args[0] !== 'n') return transport
     const publish = transport.publish.bind(transport)
-    let questions = 0
+    let requests = 0
     transport.publish = (subject, ...rest) => {
-      if (!subject.includes('.ae.') || ++questions === 1) return publish(subject, ...rest)
+      if (!subject.includes('.ae.') || ++requests === 1) return publish(subject, ...rest)
       time.ports('late').timers.after(1000, () => publish(subject, ...rest))
       return true
     }
@@ -140,7 +140,7 @@ test('a holder whose disk has not taken the group replaces no other store (SPEC 
   t.deepEqual([...await notFound(cluster, 'b'), ...await notFound(cluster, 'a')], [])
 })
 
-// The fetch was some hundred milliseconds old, and its holder had not been heard since.
+// The fetch was some hundred milliseconds old, and its replica had not been heard since.
 test('a holder that is silent after a fetch may have taken more (SPEC R20)', async t => {
   const cluster = await startCluster(t, ['a'], {
     ...SHAPE,
@@ -155,9 +155,9 @@ test('a holder that is silent after a fetch may have taken more (SPEC R20)', asy
     const transport = connect(...args)
     if (args[0] !== 'b') return transport
     const publish = transport.publish.bind(transport)
-    let questions = 0
+    let requests = 0
     transport.publish = (subject, ...rest) => {
-      if (subject.includes('.ae.') && ++questions === 4) network.partition('a', 'b')
+      if (subject.includes('.ae.') && ++requests === 4) network.partition('a', 'b')
       return publish(subject, ...rest)
     }
     return transport
@@ -221,7 +221,7 @@ test('a node that leaves confirms nothing after its last proof (SPEC R23)', asyn
   const { time, network } = cluster
   const both = new Set([...readyAt(cluster, 'a')].filter(group => readyAt(cluster, 'c').has(group)))
   const late = keys.filter(key => both.has(topology.groupOfKey(key)))
-  // The questions of c are lost, so groups that it takes over keep a from leaving.
+  // The requests of c are lost, so groups that it takes over keep a from leaving.
   const transport = cluster.transports.get('c')
   if (transport === undefined) throw new Error('c has no transport')
   const publish = transport.publish.bind(transport)

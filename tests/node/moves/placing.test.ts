@@ -75,7 +75,7 @@ test('a drained node holds nothing, though it is alone in its zone (SPEC R45)', 
 test('no drain lowers the number of copies (SPEC R45)', async t => {
   const { place, cluster } = await running(t, ['a1', 'b1', 'c1'])
   for (const node of ['a1', 'b1', 'c1']) await place(node, { isDrained: true })
-  for (let group = 0; group < GROUPS; group++) t.is(cluster.holders(group).length, 2)
+  for (let group = 0; group < GROUPS; group++) t.is(cluster.replicas(group).length, 2)
   t.throws(() => groupsLeftAt(cluster.node('a1').status()), {
     message: /nodes that are not drained/
   })

@@ -1,4 +1,4 @@
-/** A node joins beside a holder that is heard and takes writes, and answers it nothing. */
+/** A node joins beside a replica that is heard and takes writes, and answers it nothing. */
 import test from 'ava'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
@@ -13,7 +13,7 @@ function dropSubjects (cluster: Cluster, name: string, part: string): void {
   transport.publish = (subject, ...rest) => subject.includes(part) || publish(subject, ...rest)
 }
 
-// It lacked all that was written while it had waited for that holder in vain.
+// It lacked all that was written while it had waited for that replica in vain.
 test('a node that waits no longer for a holder fetches once more (SPEC R20, R27)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 3, shards: 1, groups: 1 })
   const { time } = cluster

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
-const TRIP_MS = 200
+const ROUND_TRIP_MS = 200
 const OTHERS = ['b', 'c', 'd']
 
 async function busyCluster (t: ExecutionContext): Promise<Cluster> {
@@ -10,8 +10,8 @@ async function busyCluster (t: ExecutionContext): Promise<Cluster> {
     replicas: 3,
     shards: 64,
     groups: 64,
-    faults: { delayMs: [TRIP_MS / 2, TRIP_MS / 2] },
-    timing: { drainTimeoutMs: 28 * TRIP_MS }
+    faults: { delayMs: [ROUND_TRIP_MS / 2, ROUND_TRIP_MS / 2] },
+    timing: { drainTimeoutMs: 28 * ROUND_TRIP_MS }
   })
   const cache = cluster.cache('b')
   const puts = Array.from({ length: 300 }, (_, i) => cache.put(`k${i}`, { i }, { ack: 'all' }))
@@ -25,7 +25,7 @@ test('a node that was cut off is ready after 45 round trips (SPEC R19)', async t
   for (const other of OTHERS) network.partition('a', other)
   await time.advance(10_000)
   network.heal()
-  await time.advance(45 * TRIP_MS)
+  await time.advance(45 * ROUND_TRIP_MS)
   t.is(cluster.node('a').waitsFor, undefined)
 })
 
@@ -44,15 +44,15 @@ test('nodes that come back one by one under load need 18 round trips (SPEC R19)'
   cluster.events.length = 0
   const puts: Array<Promise<unknown>> = []
   const lacks = (): boolean => names.some(name => cluster.node(name).waitsFor !== undefined)
-  let trips = 0
-  for (; trips < 100 && lacks(); trips++) {
-    const back = names[trips / 2]
+  let roundTrips = 0
+  for (; roundTrips < 100 && lacks(); roundTrips++) {
+    const back = names[roundTrips / 2]
     if (back !== undefined) network.reconnect(back)
-    for (let i = 0; i < 20; i++) puts.push(cluster.cache('c').put(`k${puts.length}`, { trips }))
-    await time.advance(TRIP_MS)
+    for (let i = 0; i < 20; i++) puts.push(cluster.cache('c').put(`k${puts.length}`, { roundTrips }))
+    await time.advance(ROUND_TRIP_MS)
   }
   await time.wait(Promise.all(puts))
-  t.true(trips <= 18, `${trips} round trips`)
+  t.true(roundTrips <= 18, `${roundTrips} round trips`)
 })
 
 test('after a short cut no node fetches groups that it has given back (SPEC R19)', async t => {
@@ -79,7 +79,7 @@ test('after a short cut no node fetches groups that it has given back (SPEC R19)
 
 test('a node joins writing holders in 14 round trips on average (SPEC R20)', async t => {
   const names = ['e', 'f', 'g', 'h']
-  let trips = 0
+  let roundTrips = 0
   for (const name of names) {
     const cluster = await busyCluster(t)
     const puts: Array<Promise<unknown>> = []
@@ -87,14 +87,14 @@ test('a node joins writing holders in 14 round trips on average (SPEC R20)', asy
       for (const writer of ['a', ...OTHERS]) {
         const cache = cluster.cache(writer)
         for (let i = 0; i < 12; i++) puts.push(cache.put(`k${puts.length}`, { i }, { ack: 2 }))
-        await cluster.time.advance(TRIP_MS / 4)
+        await cluster.time.advance(ROUND_TRIP_MS / 4)
       }
     }
     for (let before = 0; before < 5; before++) await writeForATrip()
     const node = await cluster.startNode(name)
-    for (; trips < 200 && node.waitsFor !== undefined; trips++) await writeForATrip()
+    for (; roundTrips < 200 && node.waitsFor !== undefined; roundTrips++) await writeForATrip()
     await cluster.time.wait(Promise.all(puts))
   }
-  t.log(`${trips / names.length} round trips`)
-  t.true(trips / names.length <= 14)
+  t.log(`${roundTrips / names.length} round trips`)
+  t.true(roundTrips / names.length <= 14)
 })

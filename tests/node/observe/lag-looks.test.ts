@@ -1,19 +1,19 @@
-/** The bounds of what a scrape sets going: looks at the lag, and questions to the disk. */
+/** The bounds of what a scrape sets going: looks at the lag, and requests to the disk. */
 import { setImmediate as turn } from 'node:timers/promises'
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { LagLooks } from '../../../node/observe/lag-looks.js'
+import { LagSampler } from '../../../node/observe/lag-looks.js'
 import { storeSizes } from '../../../node/observe/store-sizes.js'
 import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 function looking () {
   const state = { nowMs: 0, begun: 0, end: (_: number[] | Error): void => {} }
-  const looks = new LagLooks({
+  const looks = new LagSampler({
     clock: { monotonicMs: () => state.nowMs, wallMs: () => state.nowMs },
     limits: { ...limits, maxStatusItems: 2 },
     everyMs: 1000,
-    inCharge: () => ['c'],
+    assignedCaches: () => ['c'],
     async *monitor () {
       for (;;) {
         state.begun++

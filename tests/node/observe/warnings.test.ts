@@ -2,11 +2,11 @@ import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
 import { connect, createNetwork, openNode } from '../../../index.js'
 import { waitFor } from '../../../testing/wait-for.js'
-import { warningOfLosses } from '../../../node/observe/warnings.js'
+import { warningListener } from '../../../node/observe/warnings.js'
 
 test('the first failed write of a code is a warning, and warnings are bounded (SPEC B5)', t => {
   const told: string[] = []
-  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
+  const listen = warningListener({ maxFailureCodes: 3 }, message => told.push(message))
   const fail = (key: string, error: unknown, cache = 'c') =>
     listen({ type: 'write-failed', cache, key, error })
   listen({ type: 'connection', connected: false })
@@ -57,7 +57,7 @@ test.serial('without onEvent a failed write warns, and with it does not (SPEC B5
 
 test('data that is lost, or was not handed over, is a warning (SPEC B5)', t => {
   const told: string[] = []
-  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
+  const listen = warningListener({ maxFailureCodes: 3 }, message => told.push(message))
   for (let times = 0; times < 2; times++) {
     listen({ type: 'drain-ended', cache: 'c', groups: [1, 2] })
     listen({ type: 'data-lost', cache: 'c', groups: [1], nodes: ['a'] })
@@ -69,7 +69,7 @@ test('data that is lost, or was not handed over, is a warning (SPEC B5)', t => {
 
 test('a handler that keeps failing is one warning (SPEC C29)', t => {
   const told: string[] = []
-  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
+  const listen = warningListener({ maxFailureCodes: 3 }, message => told.push(message))
   const of = { cache: 'c', consumerGroup: 'g', key: 'k', error: new Error('down') }
   for (let attempt = 1; attempt <= 9; attempt++) {
     listen({ type: 'handler-threw', ...of, attempt, outcome: 'retry' })

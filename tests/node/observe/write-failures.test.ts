@@ -1,11 +1,11 @@
 /** Failed writes in a turn that is over: a program may exit right after its close. */
 import test from 'ava'
-import { Turns } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/turns.js'
 import { WriteFailures } from '../../../node/observe/write-failures.js'
 import { systemPorts } from '../../../node/system-ports.js'
 
 test('failures wait for the next turn, and never beyond a close (SPEC B5)', async t => {
-  const turns = Object.assign(new Turns(systemPorts), { isOver: () => true })
+  const turns = Object.assign(new TimeSlicer(systemPorts), { isOver: () => true })
   let told = ''
   const failures = new WriteFailures(turns, event => {
     if (event.type === 'write-failed') told += event.key

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { openNode } from '../../../node/open-node.js'
 import { openFile } from '../../../node/replica/open-file.js'
 import { systemPorts } from '../../../node/system-ports.js'
@@ -50,7 +50,7 @@ test('on the event loop a checkpoint goes ahead of waiting requests (SPEC B6, S7
   const path = join(temporaryFolder(t), 'c.sqlite')
   let nowMs = 0
   const ports = { ...systemPorts, clock: { wallMs: () => nowMs, monotonicMs: () => nowMs } }
-  const turns = turnsOf(ports)
+  const turns = timeSlicerOf(ports)
   const store = await openFile({ path, limits: { ...limits, maxWalPages: 1 } }, ports)
   t.teardown(() => store.close())
   let served = 0

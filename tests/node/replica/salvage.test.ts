@@ -47,7 +47,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
   // Damage to a block of an unfinished compaction would lose nothing.
   await waitFor(
-    () => insides.every(({ replicas }) => replicas.get('c')?.replicator.shards.isFolding === false),
+    () => insides.every(({ replicas }) => replicas.get('c')?.replicator.shards.isCompacting === false),
     'the compaction'
   )
   await Promise.all(nodes.map(node => node.close()))

@@ -79,7 +79,7 @@ test('a merge is not taken for done by a node that has missed the split (SPEC R6
   cluster.network.partition(['a'], ['b'])
   splitsAt(cluster, 'a').split(2 * FIRST)
   await cluster.time.advance(100)
-  cluster.insides.get('b')?.membership.beatNow() // so it is heard last
+  cluster.insides.get('b')?.membership.heartbeatNow() // so it is heard last
   await cluster.time.advance(10)
   await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), { message: /b is down/ })
 })

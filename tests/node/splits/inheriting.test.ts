@@ -1,4 +1,4 @@
-/** The notes about a shard hold for its heirs, also beside notes of their own. */
+/** The notes about a shard hold for its child shards, also beside notes of their own. */
 import test from 'ava'
 import { Mark, Source } from '../../../connectors/index.js'
 import { Watermark } from '../../../connectors/streams/watermark.js'

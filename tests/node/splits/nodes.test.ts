@@ -1,7 +1,7 @@
 /** Nodes and their stores in a split. */
 import test from 'ava'
 import { StoreError } from '../../../engine/errors.js'
-import { conflictBetween, sameShape } from '../../../replication/membership/cache-shape.js'
+import { conflictBetween, isCompatibleConfig } from '../../../replication/membership/cache-shape.js'
 import { CACHE, type Cluster } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'
@@ -105,8 +105,8 @@ test('a node does not answer a peer about shards of other splits (SPEC R65)', as
   const { cluster, split } = await splitCluster(t)
   const ask = (history: string) => {
     const to = cluster.insides.get('b')?.membership.members.get('a')?.incarnation
-    const question = { op: 'vectors', cache: CACHE, to, shards: [FIRST], history }
-    return replicaAt(cluster, 'a').replicator.peerServer.answer(question)
+    const request = { op: 'vectors', cache: CACHE, to, shards: [FIRST], history }
+    return replicaAt(cluster, 'a').replicator.peerServer.answer(request)
   }
   await t.throwsAsync(ask('s'), { code: 'UNAVAILABLE' })
   await split(2 * FIRST)
@@ -140,7 +140,7 @@ test('a split ends beside a writer that logs several blocks in each step (SPEC R
   const calls = write()
   splits.split(2 * FIRST)
   let steps = 0
-  for (; steps < 50 && !shards.births.step(parent); steps++) calls.push(...write())
+  for (; steps < 50 && !shards.materializer.step(parent); steps++) calls.push(...write())
   t.true(steps > 0 && steps < 50, `${steps} steps`)
   await cluster.time.wait(Promise.all(calls))
 })
@@ -184,8 +184,8 @@ test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)
   )
   const { splits, replicator: { shards, topology } } = replicaAt(cluster, 'a')
   splits.split(2 * FIRST)
-  const heir = topology.shardOf(SPLIT_KEYS[0] as string)
-  const visited = shards.visit(heir, { kind: 'whole' }, () => true)
+  const child = topology.shardOf(SPLIT_KEYS[0] as string)
+  const visited = shards.withShard(child, { kind: 'whole' }, () => true)
   t.not(visited, true)
   t.true(await cluster.time.wait(Promise.resolve(visited)))
   t.is((await cluster.scan(cache)).size, SPLIT_KEYS.length)
@@ -194,7 +194,7 @@ test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)
 test('refusals after a split say what differs, and that the setting stays (SPEC R65)', t => {
   const first = { shards: 4, groups: 4, replicas: 2 }
   const split = { ...first, shards: 8, history: 's' }
-  t.false(sameShape(split, { ...first, shards: 8 }))
+  t.false(isCompatibleConfig(split, { ...first, shards: 8 }))
   t.regex(conflictBetween({ ...first, shards: 8 }, split), /8 here, 4 there \(this setting keeps/)
-  t.true(sameShape(split, first))
+  t.true(isCompatibleConfig(split, first))
 })

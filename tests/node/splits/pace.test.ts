@@ -4,7 +4,7 @@ import { pause } from '../../../engine/base/pause.js'
 import { limits } from '../../../engine/limits.js'
 import type { MergeResult } from '../../../engine/merge/merging.js'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { SpillingShardSet } from '../../../storage/spilling-shard-set.js'
 import { ParentSweep } from '../../../storage/splitting/parent-sweep.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
@@ -47,7 +47,7 @@ for (
   })
 }
 
-/** Node a has its heirs and b has none. `write` makes three deltas of one key at a. */
+/** Node a has its child shards and b has none. `write` makes three deltas of one key at a. */
 async function behindAPeer (t: ExecutionContext, how: 'split' | 'merge') {
   const shape = { shards: 1, groups: 1, limits: { ...limits, maxBlockBytes: 4096 } }
   const cluster = new Cluster(t, shape)
@@ -89,10 +89,10 @@ async function behindAPeer (t: ExecutionContext, how: 'split' | 'merge') {
 for (const how of ['split', 'merge'] as const) {
   test(`in a ${how}, a large heir is made in steps for a live delta too (SPEC R61)`, async t => {
     const { behind, write } = await behindAPeer(t, how)
-    const step = behind.births.step.bind(behind.births)
+    const step = behind.materializer.step.bind(behind.materializer)
     const stepsBefore: number[] = []
     let steps = 0
-    behind.births.step = parent => (steps++, step(parent))
+    behind.materializer.step = parent => (steps++, step(parent))
     await write(() => stepsBefore.push(steps))
     t.true(steps > 3)
     t.true(stepsBefore.every(some => some <= 1), `steps before each: ${stepsBefore.join()}`)
@@ -101,14 +101,14 @@ for (const how of ['split', 'merge'] as const) {
 
 test('no delta overtakes those that wait for an heir, once it is made (SPEC R61)', async t => {
   const { behind, write } = await behindAPeer(t, 'split')
-  await write(delta => delta === 1 ? behind.births.now(0) : undefined)
+  await write(delta => delta === 1 ? behind.materializer.now(0) : undefined)
 })
 
 test('a delta does not wait for long for an heir whose steps have no turn (SPEC R27)', async t => {
   const { behind, write } = await behindAPeer(t, 'split')
   const { ports, ports: { clock, timers } } = behind.cold.context
-  Object.assign(turnsOf(ports), {
-    isOver: () => behind.births.waits.size > 0,
+  Object.assign(timeSlicerOf(ports), {
+    isOver: () => behind.materializer.waits.size > 0,
     next: () => pause(timers, 10)
   })
   const fromMs = clock.monotonicMs()

@@ -1,6 +1,6 @@
-/** Splits and merges beside a node whose budget has no room for the heirs. */
+/** Splits and merges beside a node whose budget has no room for the child shards. */
 import test, { type ExecutionContext } from 'ava'
-import { obstaclesToHeirs } from '../../../cli/commands/placing/obstacles.js'
+import { reshardingObstacles } from '../../../cli/commands/placing/obstacles.js'
 import { limits, type Limits } from '../../../engine/limits.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
@@ -172,7 +172,7 @@ test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', asy
   )
   t.regex(failed.join(), /Raise memoryBudgetBytes/)
   const told = (await cluster.time.wait(client.statusOf('a'))).caches[CACHE]
-  t.deepEqual(told && obstaclesToHeirs('a', told), [
+  t.deepEqual(told && reshardingObstacles('a', told), [
     'a cannot replace an old shard: shard 0 and the new shards need more memory, but ' +
     'the budget is 600000. Raise memoryBudgetBytes and the heap size'
   ])
@@ -196,7 +196,9 @@ test('a merge on top of one that is under way tells of no failure (SPEC R61)', a
   t.is((await cluster.scan(cache)).size, 2000)
 })
 
-/** Only b has the room for its heirs. It has taken a write since, and a has tried to follow. */
+/**
+ * Only b has the room for its child shards. It has taken a write since, and a has tried to follow.
+ */
 async function behindHeavyParent (t: ExecutionContext): Promise<Cluster> {
   const cluster = new Cluster(t, {
     shards: 1,
@@ -217,7 +219,7 @@ async function behindHeavyParent (t: ExecutionContext): Promise<Cluster> {
   await cluster.time.wait(client.split(CACHE, 2))
   await cluster.time.until(() => status('b')?.parentsLeft === 0, 'the heirs of b')
   await cluster.time.until(() => status('a')?.residency?.cold === 1, 'a cold parent')
-  // The delta has the parent read back, and its heirs made in the same turn.
+  // The delta has the parent read back, and its child shards made in the same turn.
   await cluster.time.wait(cache.put('late', { v: 1 }))
   await cluster.time.advance(6000)
   return cluster

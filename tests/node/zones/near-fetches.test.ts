@@ -16,7 +16,7 @@ function sentTo (cluster: ZonedCluster, node: string, keys = KEYS) {
 
 async function joining (t: ExecutionContext, names: string[], replicas: number, node: string) {
   const cluster = await startZones(t, names, { ...SHAPE, replicas })
-  // Each holder has published something, which the new node has to catch up with.
+  // Each replica has published something, which the new node has to catch up with.
   for (const name of names) await cluster.write(cluster.cache(name), KEYS)
   await cluster.untilSettled()
   cluster.fetches.length = 0

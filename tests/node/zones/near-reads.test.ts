@@ -1,6 +1,6 @@
-/** Which holders the reads and consumers of clients and nodes ask. */
+/** Which replicas the reads and consumers of clients and nodes ask. */
 import test, { type ExecutionContext } from 'ava'
-import { intervals, lateBeatMs } from '../../../engine/timing.js'
+import { intervals, lateHeartbeatMs } from '../../../engine/timing.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { CACHE } from '../../support/cluster.js'
 import { keysOf, placeOf, SIX, startZones, type ZonedCluster } from './zoned-cluster.js'
@@ -53,7 +53,7 @@ test('a near holder is not asked while its heartbeat is late (SPEC R41)', async 
   const client = await cluster.connect('client', { zone: 'c' })
   await cluster.time.advance(1000)
   cluster.network.partition('c1', 'client')
-  await cluster.time.advance(lateBeatMs(client.timing))
+  await cluster.time.advance(lateHeartbeatMs(client.timing))
   t.deepEqual(await readers(cluster, 'client', client.cache(CACHE)), ['a1', 'b1'])
   t.true(client.nodes.includes('c1'), 'it is still in view')
   cluster.network.heal()

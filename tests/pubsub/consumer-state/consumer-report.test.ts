@@ -18,7 +18,7 @@ test('each event names as many shards as its bound allows, and counts the others
   } as ConsumerContext, 'g')
   const shards = [3, 1, 4, 0, 2]
   const error = new UnavailableError('nobody holds them')
-  report.goesOnAfter(error, shards)
+  report.retrying(error, shards)
   report.commitFailed(shards, error)
   report.behind(shards, 7)
   report.reset(shards, 'patience')

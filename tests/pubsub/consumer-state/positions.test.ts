@@ -14,8 +14,8 @@ const cursorAt = (shard: number, clock: number): Uint8Array => {
     shard,
     generation: 0,
     seen,
-    witness: seen,
-    floor: new Map(),
+    readDependency: seen,
+    horizon: new Map(),
     retired: new Map()
   })
 }
@@ -56,8 +56,8 @@ test('starting over forgets what was read, in a new generation', t => {
       shard: 1,
       generation: 1,
       seen: new Map(),
-      witness: new Map(),
-      floor: new Map(),
+      readDependency: new Map(),
+      horizon: new Map(),
       retired: new Map()
     })
   )

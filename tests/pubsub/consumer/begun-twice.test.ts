@@ -1,6 +1,6 @@
 /** A consumer group that begins on both sides of a cut. In seed 371 it never heard of a delete. */
 import test, { type ExecutionContext } from 'ava'
-import { commitKept } from '../../../pubsub/consumer/commit-batch.js'
+import { attemptCommit } from '../../../pubsub/consumer/commit-batch.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 import { acceptResets } from '../cursors/reading.js'
@@ -24,7 +24,7 @@ class Copy {
     this.resets += batch.resets.length
     if (batch.resets.length > 0) this.keys.clear()
     for (const { key, deleted } of batch.changes) this.keys[deleted ? 'delete' : 'add'](key)
-    await commitKept(batch)
+    await attemptCommit(batch)
   }
 
   async keep (node: string, stopWhenIdleMs?: number): Promise<void> {
@@ -154,7 +154,7 @@ test('a late commit covers nothing that another program has forgotten (SPEC C16)
   await deleteAndDrop(cluster)
   const last = await copy.late(({ changes }) => changes.some(({ key }) => key === 'too'))
   await copy.slowly(async () => {})
-  await time.wait(commitKept(last))
+  await time.wait(attemptCommit(last))
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })
@@ -172,7 +172,7 @@ test('a late commit that a slow store has made time out can be repeated (SPEC C1
   cluster.commitMs = 300
   await t.throwsAsync(time.wait(batch.commit({ timeoutMs: 200 })), { code: 'TIMEOUT' })
   await time.advance(1000)
-  await time.wait(commitKept(batch))
+  await time.wait(attemptCommit(batch))
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })

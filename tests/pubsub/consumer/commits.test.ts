@@ -1,4 +1,6 @@
-/** Committing from one consumer: to whom, in how many messages, and what a missing holder means. */
+/**
+ * Committing from one consumer: to whom, in how many messages, and what a missing replica means.
+ */
 import test from 'ava'
 import type { Call } from '../../../engine/calls/call.js'
 import { encodeCursor, startOf } from '../../../engine/cursor.js'
@@ -9,7 +11,7 @@ import { Commits } from '../../../pubsub/consumer/commits.js'
 import type { ShardCursor } from '../../../pubsub/cursors/cursor-text.js'
 import { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
-import type { Asked } from '../../../pubsub/requests/request-protocol.js'
+import type { RequestBody } from '../../../pubsub/requests/request-protocol.js'
 
 const SHAPE = { shards: 8, groups: 2 }
 const CURSORS = Array.from(
@@ -19,29 +21,29 @@ const CURSORS = Array.from(
 
 const CALL: Call = { timeoutMs: 1000, deadlineMs: 1000, signal: undefined }
 
-/** Commits to holders as named per placement group; `anywhere` is what is asked of any holder. */
+/** Commits to replicas as named per placement group; `anywhere` is what is asked of any replica. */
 function committing (
-  holders: readonly string[][],
+  replicas: readonly string[][],
   refusing: ReadonlySet<string> = new Set()
 ) {
   const asked: Array<[holder: string, shards: number[]]> = []
   const anywhere: Array<[group: number, shards: number[]]> = []
-  const shardsIn = ({ cursors }: Asked<'commit'>): number[] => cursors.map(([shard]) => shard)
+  const shardsIn = ({ cursors }: RequestBody<'commit'>): number[] => cursors.map(([shard]) => shard)
   const context = {
     router: {
       cache: 'prices',
       topology: new Topology(SHAPE),
-      holders: (group: number) => holders[group]
+      replicas: (group: number) => replicas[group]
     },
     requests: {
-      ask: async (holder: string, _op: string, request: Asked<'commit'>) => {
-        asked.push([holder, shardsIn(request)])
-        if (refusing.has(holder)) throw new UnavailableError('not here')
+      ask: async (replica: string, _op: string, request: RequestBody<'commit'>) => {
+        asked.push([replica, shardsIn(request)])
+        if (refusing.has(replica)) throw new UnavailableError('not here')
         return []
       },
-      askHolder: async (_: unknown, group: number, _op: string, request: Asked<'commit'>) => {
+      askReplica: async (_: unknown, group: number, _op: string, request: RequestBody<'commit'>) => {
         anywhere.push([group, shardsIn(request)])
-        if (holders[group]?.length === 0) throw new UnavailableError('no holder')
+        if (replicas[group]?.length === 0) throw new UnavailableError('no holder')
         return []
       }
     },

@@ -325,7 +325,7 @@ test('a lost hint is noticed though the rest of its group keeps changing (SPEC C
   await watcher.stop()
 })
 
-// The holder had shown entries to the consumer that it never got to replicate. No replica can
+// The replica had shown entries to the consumer that it never got to replicate. No replica can
 // continue such a cursor. With two of them left, the consumer went from one to the other and back
 // without a pause.
 for (const names of [['a', 'b'], ['a', 'b', 'c']] as const) {

@@ -15,7 +15,7 @@ test('an untold reset of one sibling has the merged shard read anew (SPEC R64)',
   const positions = new Positions(new Topology({ shards: 4, groups: 1, history: 's' }), limits)
   const seen = new Map([[7, 5]])
   for (const shard of positions.topology.allShards()) {
-    positions.moveTo(shard, encodeCursor({ ...startOf(shard, 1), seen, witness: seen }))
+    positions.moveTo(shard, encodeCursor({ ...startOf(shard, 1), seen, readDependency: seen }))
   }
   const topology = new Topology({ shards: 2, groups: 1, history: 'sm' })
   const parts = { context: { router: { topology } }, positions, behindShards: new Set() }
@@ -30,6 +30,6 @@ test('an untold reset of one sibling has the merged shard read anew (SPEC R64)',
     new CaughtUp(scope),
     untold
   )
-  t.deepEqual([...topology.allShards()].map(shard => positions.isAnew(shard)), [true, false])
+  t.deepEqual([...topology.allShards()].map(shard => positions.isRestarted(shard)), [true, false])
   t.deepEqual([...untold], [], 'it is named once its start is committed')
 })

@@ -43,13 +43,13 @@ test('each shard is read although a reply has room for one of those named (SPEC 
   t.is(shards.size, 9)
 })
 
-// Shards that a reply leaves out keep their places, before those of all other holders.
+// Shards that a reply leaves out keep their places, before those of all other replicas.
 test('a backlog at two holders does not hold up a change at a third (SPEC C5)', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 1, shards: 64, groups: 64 })
   const [{ time }, cache] = [cluster, await cluster.client('r')]
   const consumer = cache.consume({ group: 'g', batchSize: 1 })
   const keys = Array.from({ length: 300 }, (_, i) => `k${i}`)
-  const isAtC = (key: string) => cluster.holders(cache.shardOf(key))[0] === 'c'
+  const isAtC = (key: string) => cluster.replicas(cache.shardOf(key))[0] === 'c'
   await time.wait(Promise.all(keys.filter(key => !isAtC(key)).map(key => cache.put(key, { n: 1 }))))
   const nextKey = async () => (await time.wait(consumer.next())).value?.changes[0]?.key
   for (let i = 0; i < 5; i++) await nextKey()

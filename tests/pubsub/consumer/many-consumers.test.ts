@@ -4,7 +4,7 @@ import { pause } from '../../../engine/base/pause.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 import { intervals } from '../../../engine/timing.js'
-import { AskingSlots } from '../../../pubsub/consumer-state/asking-slots.js'
+import { RequestSlots } from '../../../pubsub/consumer-state/asking-slots.js'
 import { AwaitedNodes } from '../../../pubsub/requests/ask/awaited-nodes.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -57,10 +57,10 @@ test('consumers that had settled find a change whose hint was lost (SPEC C6, C20
 test('neither a silent holder nor a consumer that ends keeps a slot (SPEC C20)', async t => {
   const time = new VirtualTime(1)
   const one = limitsWith({ maxAskingConsumers: 1 })
-  const slots = new AskingSlots({
+  const slots = new RequestSlots({
     ports: time.ports('r'),
     limits: one,
-    requests: { farthestTripMs: 0, awaited: new AwaitedNodes(time.ports('r').clock) },
+    requests: { farthestRoundTripMs: 0, awaited: new AwaitedNodes(time.ports('r').clock) },
     consumers: { size: 3 }
   })
   const [staying, ending] = [new AbortController(), new AbortController()]
@@ -97,16 +97,16 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
   t.deepEqual(await time.wait(ended), Array(MANY).fill(false))
 })
 
-// Each lease ran out, and so ever more questions went to a node that was slow already.
+// Each lease ran out, and so ever more requests went to a node that was slow already.
 test('no further consumer asks a slow holder, unless another is silent (SPEC C20)', async t => {
   for (const hasSilent of [false, true]) {
     const time = new VirtualTime(1)
     const ports = time.ports('r')
     const awaited = new AwaitedNodes(ports.clock)
-    const slots = new AskingSlots({
+    const slots = new RequestSlots({
       ports,
       limits: limitsWith({ maxAskingConsumers: 4 }),
-      requests: { farthestTripMs: 0, awaited },
+      requests: { farthestRoundTripMs: 0, awaited },
       consumers: { size: 40 }
     })
     if (hasSilent) awaited.asked('silent')

@@ -1,5 +1,5 @@
 /**
- * Reading dirty shards from a holder that answers as told; whole clusters of holders are in
+ * Reading dirty shards from a replica that answers as told; whole clusters of replicas are in
  * consumer.test.ts.
  */
 import test from 'ava'
@@ -11,7 +11,7 @@ import type { RequestClient } from '../../../pubsub/requests/ask/request-client.
 import { encodeChanges } from '../../../pubsub/requests/change-bytes.js'
 import type { PollPage } from '../../../pubsub/requests/request-protocol.js'
 import { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
-import type { Standing } from '../../../pubsub/consumer/commits.js'
+import type { RejectedCommit } from '../../../pubsub/consumer/commits.js'
 import { cursorsAt } from '../../../pubsub/consumer-state/positions.js'
 import { ShardReader } from '../../../pubsub/consumer/shard-reader.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
@@ -21,7 +21,7 @@ import type { Router } from '../../../replication/membership/router.js'
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
 
 /**
- * A reader of shards that are all dirty, and two holders that answer each poll with the next of
+ * A reader of shards that are all dirty, and two replicas that answer each poll with the next of
  * `answers`.
  */
 function reading (
@@ -35,13 +35,13 @@ function reading (
   const router = {
     cache: 'prices',
     topology,
-    holders: () => ['a', 'b'],
+    replicas: () => ['a', 'b'],
     isNearer: () => false
   } as unknown as Router
   const requests = {
     begin: () => undefined,
-    ask: (holder: string, _: string, poll: { shards: ReadonlyArray<readonly [number]> }) => {
-      asked.push(holder)
+    ask: (replica: string, _: string, poll: { shards: ReadonlyArray<readonly [number]> }) => {
+      asked.push(replica)
       const answer = typeof answers === 'function'
         ? answers(poll.shards.map(([shard]) => shard))
         : left.shift() ?? []
@@ -69,7 +69,7 @@ function reading (
   for (const shard of router.topology.allShards()) positions.markDirty(shard)
   const saved: number[][] = []
   /** The answer to the next commit. */
-  const standing: Standing[] = []
+  const standing: RejectedCommit[] = []
   const failures: Error[] = []
   const reader = new ShardReader(scope, {
     write: cursors => {
@@ -108,7 +108,7 @@ const whole = (parts: Partial<PollPage> = {}): PollPage[] =>
 
 const ends = (...proven: number[]) => ({ proven, unproven: [] })
 
-const STALLED = { changes: [], resets: [], ends: ends(), hasPassed: false, isStalled: true }
+const STALLED = { changes: [], resets: [], ends: ends(), hasSkipped: false, isStalled: true }
 
 test('a shard with dropped tombstones is read anew in a new generation (SPEC C11)', async t => {
   const { reader, positions } = reading([[page(0), page(1, { reset: true }), page(2), page(3)], [
@@ -123,7 +123,7 @@ test('a shard with dropped tombstones is read anew in a new generation (SPEC C11
     changes: [],
     resets: [1],
     ends: ends(1),
-    hasPassed: false,
+    hasSkipped: false,
     isStalled: false
   })
   t.true(positions.isClean)
@@ -220,7 +220,7 @@ test('two holders that are behind in one shard mean a pause every time (SPEC C12
       changes: [],
       resets: [],
       ends: ends(1, 2, 3),
-      hasPassed: false,
+      hasSkipped: false,
       isStalled: true
     })
   }
@@ -316,9 +316,9 @@ test('a start counts before it is told, whoever else started over (SPEC C11)', a
 
 test('a commit that does not count is told, and the next one does (SPEC C3, C11)', async t => {
   const seen = new Map([[7, 5]])
-  const cursor = encodeCursor({ ...startOf(1), seen, witness: seen })
+  const cursor = encodeCursor({ ...startOf(1), seen, readDependency: seen })
   const { reader, positions, events } = reading([[page(0), page(1, { cursor }), page(2), page(3)], [
-    page(1, { cursor: encodeCursor({ ...startOf(1, 3), seen, witness: seen }) })
+    page(1, { cursor: encodeCursor({ ...startOf(1, 3), seen, readDependency: seen }) })
   ]])
   await reader.read(10)
   // Another consumer of the group has started shard 1 over, and has read a part of it since.

@@ -1,4 +1,4 @@
-/** A consumer starts while the holder that it reaches may lack the cursors of its group. */
+/** A consumer starts while the replica that it reaches may lack the cursors of its group. */
 import test, { type ExecutionContext } from 'ava'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Transport } from '../../../replication/transport/transport.js'

@@ -143,7 +143,7 @@ test('a writer with a slow clock is missed for the delay of its link only (SPEC 
   cluster.slowLinks.set('w', link)
   const [caller, writer] = [await cluster.client('caller'), await cluster.client('w')]
   const batches = caller.consume({ group: 'g', from: 'latest', stopWhenIdleMs: 1000 })
-  await cluster.time.advance(link.longestBeatMs + 1)
+  await cluster.time.advance(link.longestHeartbeatMs + 1)
   await cluster.time.wait(writer.put('new', { n: 1 }))
   t.like((await cluster.time.wait(batches.next())).value, { changes: [{ key: 'new' }] })
   await cluster.time.wait(batches.return())

@@ -1,4 +1,4 @@
-/** The option knownKeys: deletes for the keys that a shard which is read anew does not show. */
+/** The option knownKeys: deletes for the keys that a shard which is read again does not show. */
 import test, { type ExecutionContext } from 'ava'
 import { startCluster } from '../../support/cluster.js'
 import { fill, read } from './reading.js'

@@ -2,19 +2,19 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import type { MemberBeat } from '../../../pubsub/groups/member-protocol.js'
-import { ServedGroups } from '../../../pubsub/groups/served-groups.js'
+import type { MemberHeartbeat } from '../../../pubsub/groups/member-protocol.js'
+import { CoordinatedGroups } from '../../../pubsub/groups/served-groups.js'
 
 function served (firstSinceMs = 0) {
   const time = { nowMs: 0, sequence: 0 }
   const clock = { wallMs: () => time.nowMs, monotonicMs: () => time.nowMs }
-  const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
+  const groups = new CoordinatedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
     incarnation: 7,
     firstSinceMs: () => firstSinceMs
   })
   const beat = (
     life: string,
-    given: Partial<MemberBeat> & { isShort?: true } = {},
+    given: Partial<MemberHeartbeat> & { isShort?: true } = {},
     sentMs = time.nowMs
   ) => {
     const { holds = [], fenced = [], isShort, ...more } = given
@@ -84,7 +84,7 @@ test('nothing is kept under a name that no group can have', t => {
 
 test('a term that leaves no number for the next one stops no group', t => {
   const { time, beat } = served()
-  const terms: MemberBeat['holds'] = [[0, Number.MAX_SAFE_INTEGER]]
+  const terms: MemberHeartbeat['holds'] = [[0, Number.MAX_SAFE_INTEGER]]
   beat('m', { holds: terms, fenced: terms })
   time.nowMs = 600
   const { slices } = beat('m')
@@ -102,7 +102,7 @@ test('a node that stands in for a silent one waits for the members of that one (
   for (time.nowMs = 10_000; time.nowMs < 11_700; time.nowMs += 100) {
     t.deepEqual(beat('new').slices, [])
   }
-  const holds: MemberBeat['holds'] = [[0, 7], [1, 7]]
+  const holds: MemberHeartbeat['holds'] = [[0, 7], [1, 7]]
   beat('old', { holds, members: 1 })
   t.deepEqual(beat('new').slices, [], 'the old member has yet to give one up')
 })

@@ -4,7 +4,7 @@ import { pause } from '../../../engine/base/pause.js'
 import type { Value } from '../../../engine/base/values.js'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { Turns } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/turns.js'
 import { patch } from '../../../sim/patch.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { fill, keysOf, read } from '../cursors/reading.js'
@@ -116,7 +116,7 @@ test.serial('a call that waits for its turn does not begin in a pause (SPEC C29)
   let calls = 0
   const handling = cache.handle({ group: 'g', concurrency: 50 }, () => {
     if (++calls > 1) return
-    const undo = patch(Turns.prototype, 'isOver', () => () => true)
+    const undo = patch(TimeSlicer.prototype, 'isOver', () => () => true)
     void Promise.resolve().then(undo).then(() => handling.pause())
   })
   await time.wait(sleep(1000))

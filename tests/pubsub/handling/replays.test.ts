@@ -107,11 +107,11 @@ test('a record with a write above the cursor is left to an ordinary poll (SPEC W
   const { topology, topology: { shape } } = router
   const [group, shards] = [topology.groupOfKey('k'), [topology.shardOf('k')]]
   await time.wait(cache.put('k', { n: 1 }))
-  const ends = requests.askHolder(router, group, 'ends', { cache: CACHE, shape, shards })
+  const ends = requests.askReplica(router, group, 'ends', { cache: CACHE, shape, shards })
   const cursor = (await time.wait(ends))[0]?.[1] as Uint8Array
   const asked = { key: 'k', isDelete: false, cursor, filter: {} }
   const request = { cache: CACHE, shape, consumerGroup: 'g', ...asked }
-  const redeliver = () => time.wait(requests.askHolder(router, group, 'redeliver', request))
+  const redeliver = () => time.wait(requests.askReplica(router, group, 'redeliver', request))
   t.not(await redeliver(), null)
   await time.wait(cache.put('k', { n: 2 }))
   t.is(await redeliver(), null)

@@ -1,17 +1,17 @@
-/** Lost hints: a placement group stays suspect until its holder has told its digests. */
+/** Lost hints: a placement group stays suspect until its replica has told its digests. */
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { systemPorts } from '../../../node/system-ports.js'
-import { HolderChoice } from '../../../pubsub/consumer-state/holder-choice.js'
+import { ReplicaChoice } from '../../../pubsub/consumer-state/holder-choice.js'
 import type { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import { Positions } from '../../../pubsub/consumer-state/positions.js'
 import { LostHints } from '../../../pubsub/hints/lost-hints.js'
 import type { Router } from '../../../replication/membership/router.js'
 
 /** Two placement groups, held by a and b, of which each look finds that something is new there. */
-function looking (answer: (holder: string, groups: readonly number[]) => Promise<unknown>) {
+function looking (answer: (replica: string, groups: readonly number[]) => Promise<unknown>) {
   const topology = new Topology({ shards: 2, groups: 2 })
   const positions = new Positions(topology, limits)
   const asked: string[] = []
@@ -22,14 +22,14 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
       router: { cache: 'prices', topology, rootAt: () => 'another' },
       requests: {
         begin: () => ({}),
-        ask: (holder: string, _: string, { groups }: { readonly groups: number[] }) => {
-          asked.push(holder)
-          return answer(holder, groups)
+        ask: (replica: string, _: string, { groups }: { readonly groups: number[] }) => {
+          asked.push(replica)
+          return answer(replica, groups)
         }
       }
     },
-    holders: new HolderChoice(
-      { holders: (group: number) => [['a'], ['b']][group] } as unknown as Router,
+    replicas: new ReplicaChoice(
+      { replicas: (group: number) => [['a'], ['b']][group] } as unknown as Router,
       systemPorts.clock
     ),
     positions
@@ -40,8 +40,8 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
 const news = (groups: readonly number[]) => groups.map(group => [group, 'another'])
 
 test('the shards of a holder that cannot be asked are read, at another one (SPEC C6)', async t => {
-  const { lost, positions, asked } = looking(async (holder, groups) => {
-    if (holder === 'a') throw new UnavailableError('a is away')
+  const { lost, positions, asked } = looking(async (replica, groups) => {
+    if (replica === 'a') throw new UnavailableError('a is away')
     return news(groups)
   })
   await lost.look()
@@ -51,8 +51,8 @@ test('the shards of a holder that cannot be asked are read, at another one (SPEC
 })
 
 test('a holder that does not answer holds up no look at the others (SPEC C6)', async t => {
-  const { lost, positions, asked } = looking((holder, groups) =>
-    holder === 'a' ? new Promise(() => {}) : Promise.resolve(news(groups))
+  const { lost, positions, asked } = looking((replica, groups) =>
+    replica === 'a' ? new Promise(() => {}) : Promise.resolve(news(groups))
   )
   for (let i = 0; i < 4; i++) {
     void lost.look()

@@ -268,7 +268,7 @@ test('a member is given the shards that lie on its host (SPEC C24)', async t => 
   await group.rest()
   const shardsOf = (some: readonly string[]) =>
     new Set(some.map(it => group.cache('a').shardOf(it)))
-  const isOnA = (shard: number): boolean => group.holders(shard).includes('a')
+  const isOnA = (shard: number): boolean => group.replicas(shard).includes('a')
   const [held, near] = [keys, onA?.keys ?? []].map(some => [...shardsOf(some)].filter(isOnA).length)
   t.is(near, Math.min(32, held ?? 0))
 })
@@ -289,11 +289,11 @@ test('members that begin side by side begin at the earlier time (SPEC C23)', asy
   t.deepEqual([...new Set(group.delivered)], keys)
 })
 
-for (const tripMs of [600, 2000]) {
-  test(`members at ${tripMs} ms from the nodes begin together, and stay (SPEC C24)`, async t => {
+for (const roundTripMs of [600, 2000]) {
+  test(`members at ${roundTripMs} ms from the nodes begin together, and stay (SPEC C24)`, async t => {
     const group = await Members.start(t)
     for (const name of ['m1', 'm2']) await group.client(name)
-    group.network.setFaults({ delayMs: [tripMs / 2, tripMs / 2] })
+    group.network.setFaults({ delayMs: [roundTripMs / 2, roundTripMs / 2] })
     await group.join('m1', { from: 'latest' })
     const writing = group.cache('a').putMany([['k', { n: 1 }]], { ack: 'buffered' })
     await group.rest(300)
@@ -303,7 +303,7 @@ for (const tripMs of [600, 2000]) {
     group.network.partition('m1', group.coordinator)
     await group.rest(2000)
     group.network.heal()
-    group.network.setFaults({ delayMs: [tripMs / 2, tripMs / 2] })
+    group.network.setFaults({ delayMs: [roundTripMs / 2, roundTripMs / 2] })
     await group.rest(20_000)
     const { length } = group.events
     await group.rest(20_000)
@@ -322,7 +322,7 @@ test('a member of a quiet shard finds a start that another has committed (SPEC C
   const cursors: Array<[number, Uint8Array]> = [[shard, encodeCursor(startOf(shard, 1))]]
   const shape = { shards: 16, groups: 8 }
   const request = { cache: CACHE, shape, consumerGroup: 'g', cursors }
-  await group.time.wait(caches.requests.ask(group.holders(shard)[0] as string, 'commit', request))
+  await group.time.wait(caches.requests.ask(group.replicas(shard)[0] as string, 'commit', request))
   await group.rest(6000)
   const again = keys.filter(key => group.cache('a').shardOf(key) === shard)
   t.deepEqual(group.delivered, [...keys, ...again].sort())

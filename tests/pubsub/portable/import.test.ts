@@ -201,7 +201,7 @@ test('an import outlives lost messages and a holder, and is in the stores (SPEC 
   t.deepEqual(await to.entries(), await from.entries())
 })
 
-/** An import in which `a` dies, and the questions of the importer are lost for a time after it. */
+/** An import in which `a` dies, and the requests of the importer are lost for a time after it. */
 async function importCutOff (t: ExecutionContext, fromMs: number, toMs: number) {
   const { from, to: { cluster, cache, time } } = await twoSides(t)
   const { clock } = time.ports('test')

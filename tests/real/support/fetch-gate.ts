@@ -1,5 +1,5 @@
 /**
- * Is loaded into a node that joins, and holds its fetch after the first piece. It says `held` on
+ * Is loaded into a node that joins, and holds its fetch after the first chunk. It says `held` on
  * standard output, and goes on when standard input gives it a line. So a fault meets the fetch in
  * its middle, however fast or slow the machine is.
  */

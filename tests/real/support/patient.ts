@@ -4,7 +4,7 @@
  */
 import { CHAOS_CACHE, type Cluster } from '../../../chaos/machines/cluster.js'
 import { CHAOS } from '../../../chaos/network/logins.js'
-import { Outlook, type OutlookParts } from '../../../chaos/machines/outlook.js'
+import { ClusterHealth, type ClusterHealthParts } from '../../../chaos/machines/outlook.js'
 import type { Scope } from '../../../chaos/scope.js'
 import { connect, type ClientConfig, type MillpondClient, type NodeStatus,
   type OnMillpondEvent } from '../../../index.js'
@@ -59,6 +59,6 @@ export async function patientStatus (client: MillpondClient, node: string): Prom
 }
 
 /** Of these nodes, whoever started them. */
-export function outlookOf (nodes: readonly string[], statusOf: OutlookParts['statusOf']): Outlook {
-  return new Outlook({ cache: CHAOS_CACHE, nodes: () => nodes, starting: new Set(), statusOf })
+export function outlookOf (nodes: readonly string[], statusOf: ClusterHealthParts['statusOf']): ClusterHealth {
+  return new ClusterHealth({ cache: CHAOS_CACHE, nodes: () => nodes, starting: new Set(), statusOf })
 }

@@ -2,15 +2,15 @@
 import test from 'ava'
 import { summaryOf } from '../../../chaos/report/summary.js'
 import { reportText } from '../../../chaos/report/text.js'
-import { judge, type Scenario } from '../../../chaos/scenario.js'
+import { runScenario, type Scenario } from '../../../chaos/scenario.js'
 import { pickSeed } from '../../support/ports.js'
 
-export function keepTheirPromises (stories: readonly Scenario[]): void {
-  for (const scenario of stories) {
+export function keepTheirPromises (scenarios: readonly Scenario[]): void {
+  for (const scenario of scenarios) {
     test.serial(`${scenario.name}: ${scenario.shows}`, async t => {
       const seed = pickSeed()
       t.log(`repeat with npm run chaos -- --scenario ${scenario.name} --seed ${seed}`)
-      const verdict = await judge(t, scenario, seed)
+      const verdict = await runScenario(t, scenario, seed)
       t.deepEqual(
         [...verdict.problems.slice(0, 10), ...verdict.doubts],
         [],

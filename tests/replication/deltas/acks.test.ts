@@ -101,11 +101,11 @@ test('waiters are bounded, and whoever left makes room', async t => {
     { length: limits.maxAckWaiters },
     () => acks.stored(0, 0, 2, 10).catch(() => {})
   )
-  t.throws(() => acks.assertRoom(), { code: 'TOO_BUSY' })
+  t.throws(() => acks.assertCapacity(), { code: 'TOO_BUSY' })
   publish(1)
   acks.confirm('b', 0, 1)
   await time.wait(Promise.all(waiting))
-  t.notThrows(() => acks.assertRoom())
+  t.notThrows(() => acks.assertCapacity())
 })
 
 test('a confirmation that got lost is asked for again (SPEC K1)', async t => {

@@ -36,7 +36,7 @@ test('deltas go to the replicas of their group only, also after nodes come and g
     batches.clear()
     await writeEverywhere(cluster, n)
     const held = [0, 1, 2, 3, 4, 5, 6, 7].flatMap(group =>
-      cluster.holders(group).map(name => `${name} ${group}`)
+      cluster.replicas(group).map(name => `${name} ${group}`)
     )
     t.deepEqual([...batches].sort(), held.sort())
   }

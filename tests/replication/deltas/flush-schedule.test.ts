@@ -1,7 +1,7 @@
 /** When a cache is flushed: once for all that waits, later under load, and not after the end. */
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
-import { turnsOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/turns.js'
 import { FlushSchedule } from '../../../replication/deltas/flush-schedule.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -106,7 +106,7 @@ test('a flush goes on beside reads that use every turn up (SPEC B6)', async t =>
   let workedMs = 0
   const clock = { ...inner.clock, monotonicMs: () => time.nowMs + workedMs }
   const ports = { ...inner, clock }
-  const turns = turnsOf(ports)
+  const turns = timeSlicerOf(ports)
   const reader = async (): Promise<void> => {
     for (let turn = 0; turn < 6; turn++) {
       while (!turns.isOver()) workedMs++

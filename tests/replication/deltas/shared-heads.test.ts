@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
 import { limits } from '../../../engine/limits.js'
-import { shareHeads, wholeDeltas } from '../../../replication/deltas/shared-heads.js'
-import { deltaAt, encodeCommit, placesIn } from '../../../storage/stores/commits/commit-row.js'
+import { shareHeads, restoreHeads } from '../../../replication/deltas/shared-heads.js'
+import { deltaAt, encodeCommit, descriptorsIn } from '../../../storage/stores/commits/commit-row.js'
 import { openShard, put } from '../../engine/shards.js'
 import { assertProperty } from '../../support/properties.js'
 
@@ -20,9 +20,9 @@ function deltaOf (field: string): Uint8Array {
 function throughBoth (given: readonly Uint8Array[]): Buffer[] {
   const batch = shareHeads(given.map((delta, shard) => [shard, delta]))
   const row = encodeCommit(given.map((data, shard) => ({ shard, seq: 2 ** 40, checksum: 0, data })))
-  const places = placesIn(row.places)
+  const places = descriptorsIn(row.places)
   const plain = given.map(delta => new Uint8Array(delta))
-  assert.deepEqual(wholeDeltas(batch, limits)?.map(([, delta]) => new Uint8Array(delta)), plain)
+  assert.deepEqual(restoreHeads(batch, limits)?.map(([, delta]) => new Uint8Array(delta)), plain)
   assert.deepEqual(places.map(place => deltaAt(row.data, place)), plain)
   assert.ok(places.every(({ seq }) => seq === 2 ** 40))
   const sent = [...batch.heads?.all ?? [], ...batch.deltas.map(([, rest]) => rest)]
@@ -51,6 +51,6 @@ test('a batch that names no head, or would grow beyond a part, is refused (SPEC 
   const deltas = [0, 1].map((shard): [number, Uint8Array] => [shard, Uint8Array.of(1)])
   const all = [new Uint8Array(), new Uint8Array(limits.maxPartBytes)]
   for (const numbers of [[0], [0, 2], [1, 1]]) {
-    t.is(wholeDeltas({ deltas, heads: { all, numbers } }, limits), null)
+    t.is(restoreHeads({ deltas, heads: { all, numbers } }, limits), null)
   }
 })

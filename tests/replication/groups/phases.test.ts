@@ -1,14 +1,14 @@
 /** The table of phases: the ways a group can go, and that no other leads out of a phase. */
 import test from 'ava'
-import { isLeavingOrStray, isProven, PHASES } from '../../../replication/membership/phase-names.js'
-import { after, type GroupEvent, type GroupState } from '../../../replication/groups/phases.js'
+import { isLeavingOrStray, isInSync, PHASES } from '../../../replication/membership/phase-names.js'
+import { nextState, type GroupEvent, type GroupState } from '../../../replication/groups/phases.js'
 
 const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'proven', 'cut-off',
   'left-behind', 'handed-over']
 
 const follow = (...events: GroupEvent[]): string[] => {
   let state: GroupState = { phase: 'dropped' }
-  return events.map(event => (state = after(state, event)).phase)
+  return events.map(event => (state = nextState(state, event)).phase)
 }
 
 test('a group goes from dropped over syncing, ready and leaving back to dropped', t => {
@@ -61,17 +61,17 @@ test('a group that leaves keeps its proof, and one without gets none by leaving'
 
 test('a group is never dropped unproved', t => {
   for (const phase of ['ready', 'dropped'] as const) {
-    t.is(after({ phase }, 'handed-over').phase, phase)
+    t.is(nextState({ phase }, 'handed-over').phase, phase)
   }
   t.is(follow('owned', 'handed-over').at(-1), 'syncing')
-  // It is handed over only where other nodes own it (HeldGroups.isGoing).
+  // It is handed over only where other nodes own it (HeldGroups.isRunning).
   t.is(follow('owned', 'proven', 'cut-off', 'handed-over').at(-1), 'dropped')
 })
 
 test('only ready and leaving replicas are proven (SPEC R18)', t => {
-  t.deepEqual(PHASES.filter(isProven), ['ready', 'leaving'])
+  t.deepEqual(PHASES.filter(isInSync), ['ready', 'leaving'])
   t.deepEqual(PHASES.filter(isLeavingOrStray), ['leaving', 'stray'])
-  t.false(isProven(undefined))
+  t.false(isInSync(undefined))
 })
 
 test('an event that changes nothing returns the very state, with what it remembers', t => {
@@ -79,15 +79,15 @@ test('an event that changes nothing returns the very state, with what it remembe
     phase: 'syncing',
     heard: new Set(['b']),
     told: new Set(),
-    allHeard: true
+    allDiscovered: true
   }
   for (const event of EVENTS) {
-    const now = after(state, event)
+    const now = nextState(state, event)
     if (now.phase === 'syncing') t.is(now, state)
   }
 })
 
 test('a group that begins to sync again has heard nobody', t => {
-  const syncing = after({ phase: 'stray' }, 'owned')
-  t.deepEqual(syncing, { phase: 'syncing', heard: new Set(), told: new Set(), allHeard: false })
+  const syncing = nextState({ phase: 'stray' }, 'owned')
+  t.deepEqual(syncing, { phase: 'syncing', heard: new Set(), told: new Set(), allDiscovered: false })
 })

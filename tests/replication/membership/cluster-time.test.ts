@@ -99,14 +99,14 @@ test('a node that has left counts for a while, and not for ever (SPEC T3)', t =>
 
 // Four starts of a machine that was a day ahead ended all records with an hour to live.
 test('a machine that comes back under ever new names has one vote (SPEC T3)', t => {
-  const wrongs = [() => 86_400_000, () => -120_000, (life: number) => -1e12 - life * 60_000]
+  const wrongs = [() => 86_400_000, () => -120_000, (incarnation: number) => -1e12 - incarnation * 60_000]
   for (const wrongMs of wrongs) {
     const { own, time, hear, off } = world()
-    for (let life = 0; life < 8; life++) {
+    for (let incarnation = 0; incarnation < 8; incarnation++) {
       own.nowMs += 700
       hear('b')
       hear('c')
-      hear(`life${life}`, wrongMs(life))
+      hear(`life${incarnation}`, wrongMs(incarnation))
       t.is(off(), 0)
     }
     t.is(time.name, 'the median clock of a, b, c, life7')

@@ -1,7 +1,7 @@
 /** Silence is judged behind everything that has arrived. */
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
-import { Hearing } from '../../../replication/membership/hearing.js'
+import { HeartbeatQueue } from '../../../replication/membership/hearing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('heartbeats that wait for their turn are read before silence is judged (R15)', async t => {
@@ -9,7 +9,7 @@ test('heartbeats that wait for their turn are read before silence is judged (R15
   const { clock, timers } = time.ports('a')
   let spentMs = 0
   const order: string[] = []
-  const hearing = new Hearing({
+  const hearing = new HeartbeatQueue({
     onWake: () => {},
     transport: { flush: async () => {} },
     ports: { timers, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs } },
@@ -36,7 +36,7 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
   const { clock, timers } = time.ports('a')
   let spentMs = 0
   let answer = (): void => {}
-  const hearing = new Hearing({
+  const hearing = new HeartbeatQueue({
     onWake: () => {},
     transport: {
       flush: () =>
@@ -78,7 +78,7 @@ test('a process that stands still while it waits for the network asks anew (R15)
     const { clock, timers } = time.ports('a')
     let flushes = 0
     const stoodMs = (): number => Math.min(flushes, stops) * 4000
-    const hearing = new Hearing({
+    const hearing = new HeartbeatQueue({
       onWake: () => {},
       transport: { flush: () => ++flushes > stops ? Promise.resolve() : new Promise(() => {}) },
       ports: { timers, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + stoodMs() } },
@@ -97,7 +97,7 @@ test('a node with fewer turns than heartbeats does not fall ever further behind 
   const time = new VirtualTime(1)
   const { clock, timers } = time.ports('a')
   let spentMs = 0
-  const hearing = new Hearing({
+  const hearing = new HeartbeatQueue({
     onWake: () => {},
     transport: { flush: async () => {} },
     ports: {
@@ -110,10 +110,10 @@ test('a node with fewer turns than heartbeats does not fall ever further behind 
   })
   const heard: number[] = []
   let isJudged = false
-  for (let beat = 0; beat < 200; beat++) {
-    if (beat === 180) hearing.caughtUp(1000, () => isJudged = true)
+  for (let heartbeat = 0; heartbeat < 200; heartbeat++) {
+    if (heartbeat === 180) hearing.caughtUp(1000, () => isJudged = true)
     hearing.take(() => {
-      heard.push(beat)
+      heard.push(heartbeat)
       spentMs += intervals.turnBudgetMs
     })
     await time.advance(100)

@@ -1,10 +1,10 @@
 /** The nodes that a process lost with its network: each has its time to be heard afterwards. */
 import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
-import { LostTouch } from '../../../replication/membership/lost-touch.js'
+import { OutageTracker } from '../../../replication/membership/lost-touch.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
-const PATIENCE_MS = 1500
+const TIMEOUT_MS = 1500
 
 const member = (id: string): Member => ({ id }) as unknown as Member
 
@@ -17,7 +17,7 @@ function losing () {
   const unread = new Set<string>()
   let tell = (_: boolean): void => {}
   const names = (members: readonly Member[]): string => members.map(({ id }) => id).join()
-  const lostTouch = new LostTouch({
+  const lostTouch = new OutageTracker({
     transport: {
       onConnection (listener) {
         tell = listener
@@ -25,7 +25,7 @@ function losing () {
       }
     },
     ports: time.ports('a'),
-    patienceMs: () => PATIENCE_MS,
+    timeoutMs: () => TIMEOUT_MS,
     disregardLate: () => {},
     silent: () => [],
     isUnread: ({ id }) => unread.has(id),
@@ -49,7 +49,7 @@ test('a node that is heard in time is not gone, and the others are (SPEC R19)', 
   t.true(lostTouch.isAwaited('b'))
   lostTouch.heard('c')
   t.false(lostTouch.isAwaited('c'))
-  await time.advance(PATIENCE_MS + 10)
+  await time.advance(TIMEOUT_MS + 10)
   t.deepEqual(told, ['back b,c', 'gone b'])
   t.false(lostTouch.isAwaited('b'))
 })
@@ -60,7 +60,7 @@ test('a heartbeat that has arrived counts, though this process is still busy (R1
   lostTouch.add(member('b'))
   lostTouch.add(member('c'))
   connection(true)
-  await time.advance(2 * PATIENCE_MS)
+  await time.advance(2 * TIMEOUT_MS)
   t.deepEqual(told, ['back b,c'])
   lostTouch.heard('b')
   for (const go of waiting) go()
@@ -72,10 +72,10 @@ test('a node is not gone while its heartbeats arrive without their base (SPEC R3
   for (const id of ['b', 'c']) lostTouch.add(member(id))
   unread.add('b')
   connection(true)
-  await time.advance(3 * PATIENCE_MS + 10)
+  await time.advance(3 * TIMEOUT_MS + 10)
   t.deepEqual(told, ['back b,c', 'gone c'])
   unread.clear()
-  await time.advance(PATIENCE_MS)
+  await time.advance(TIMEOUT_MS)
   t.deepEqual(told, ['back b,c', 'gone c', 'gone b'])
 })
 

@@ -1,7 +1,7 @@
 /** Membership: who joins, who leaves and why, and what one node hears of its own name. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { answerRestMs, beatSoonMs, intervals } from '../../../engine/timing.js'
+import { helloLingerMs, heartbeatSoonMs, intervals } from '../../../engine/timing.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
 import { NO_FAULTS } from '../../../replication/transport/in-process/faults.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
@@ -46,7 +46,7 @@ function world (seed = 1) {
     const context = { limits, timing, messenger, subjects, ports, onEvent }
     const membership = new Membership(
       context,
-      id === undefined ? { paceFloor: { heartbeatMs: 0, failureTimeoutMs: 0 } } : {
+      id === undefined ? { minimumPace: { heartbeatMs: 0, failureTimeoutMs: 0 } } : {
         id,
         incarnation,
         describe: () => ({
@@ -105,21 +105,21 @@ test('a node sends heartbeats while incoming messages delay its timers (SPEC R15
   const watcher = open('watcher', undefined)
   a.membership.start()
   let busyMs = 0
-  let beats = 0
+  let heartbeats = 0
   a.messenger.on('work', 'deltas', costMs => {
     spend('a', costMs as number)
     busyMs += costMs as number
   })
-  watcher.membership.onBeat(() => beats++)
+  watcher.membership.onHeartbeat(() => heartbeats++)
   await time.advance(1030)
-  const beatsDuring = async (messages: number, costMs: number): Promise<number> => {
-    const before = beats
+  const heartbeatsDuring = async (messages: number, costMs: number): Promise<number> => {
+    const before = heartbeats
     for (let i = 0; i < messages; i++) watcher.messenger.send('work', 'deltas', costMs)
     await time.advance(10)
-    return beats - before
+    return heartbeats - before
   }
-  t.is(await beatsDuring(100, 0), 0)
-  const sent = await beatsDuring(100, 30)
+  t.is(await heartbeatsDuring(100, 0), 0)
+  const sent = await heartbeatsDuring(100, 30)
   t.is(busyMs, 3000)
   t.true(sent > busyMs / timing.failureTimeoutMs, `${sent} heartbeats`)
   t.true(sent <= busyMs / timing.heartbeatMs, `${sent} heartbeats`)
@@ -134,11 +134,11 @@ test('a node hears its peers while incoming messages delay its timers (SPEC R15)
   await time.advance(1030)
   const wasAway = new Set<boolean>()
   const isDeaf = new Set<unknown>()
-  a.membership.onBeat((_, how) => wasAway.add(how.wasAway))
-  b.membership.onBeat(member => isDeaf.add(member.isDeaf))
+  a.membership.onHeartbeat((_, how) => wasAway.add(how.wasAway))
+  b.membership.onHeartbeat(member => isDeaf.add(member.isDeaf))
   for (let i = 0; i < 100; i++) {
     b.messenger.send('work', 'deltas', i)
-    if (i % 3 === 0) b.membership.beatNow()
+    if (i % 3 === 0) b.membership.heartbeatNow()
   }
   await time.advance(300)
   t.deepEqual({ wasAway, isDeaf }, { wasAway: new Set([false]), isDeaf: new Set([false]) })
@@ -149,24 +149,24 @@ test('a thousand clients that connect at once are answered together (SPEC R5)', 
   const a = open('a', 'a')
   a.membership.start()
   const watcher = open('watcher', undefined)
-  let beats = 0
-  watcher.membership.onBeat(() => beats++)
+  let heartbeats = 0
+  watcher.membership.onHeartbeat(() => heartbeats++)
   await time.advance(1000)
-  const before = beats
+  const before = heartbeats
   const saidMs = time.nowMs
   for (let i = 0; i < 1000; i++) {
     watcher.membership.hello()
     await time.advance(1)
   }
   const regular = (time.nowMs - saidMs) / timing.heartbeatMs
-  t.true(beats - before <= 2 * regular + 1, `${beats - before} heartbeats`)
+  t.true(heartbeats - before <= 2 * regular + 1, `${heartbeats - before} heartbeats`)
   const last = open('last', undefined)
   last.membership.hello()
-  await time.advance(answerRestMs(timing) + beatSoonMs(timing))
+  await time.advance(helloLingerMs(timing) + heartbeatSoonMs(timing))
   t.is(last.membership.members.size, 1)
-  const after = beats
+  const after = heartbeats
   await time.advance(1000)
-  t.is(beats - after, 1000 / timing.heartbeatMs, 'nothing is left to answer')
+  t.is(heartbeats - after, 1000 / timing.heartbeatMs, 'nothing is left to answer')
 })
 
 for (const apartMs of [0, 30]) {
@@ -244,7 +244,7 @@ test('a heartbeat that arrives after the goodbye of its life does not revive it'
   await time.advance(200)
   take()
   network.setFaults({ delayMs: [50, 50] })
-  b.membership.beatSoon()
+  b.membership.heartbeatSoon()
   await time.advance(15)
   network.setFaults(NO_FAULTS)
   b.membership.close()
@@ -308,8 +308,8 @@ test('the slowest timing in view counts, until its node has left (SPEC R13)', as
   await time.advance(20)
   t.deepEqual(a.membership.pace, { heartbeatMs: 100, failureTimeoutMs: 400 })
   take()
-  const beat = beatWith({ timing: { heartbeatMs: 300, failureTimeoutMs: 1000 } })
-  b.messenger.send(subjects.heartbeat('x'), 'heartbeat', beat)
+  const heartbeat = beatWith({ timing: { heartbeatMs: 300, failureTimeoutMs: 1000 } })
+  b.messenger.send(subjects.heartbeat('x'), 'heartbeat', heartbeat)
   await time.advance(900)
   t.deepEqual(a.membership.pace, { heartbeatMs: 300, failureTimeoutMs: 1000 })
   t.deepEqual(take(), ['a: x 9 joined', 'b: x 9 joined', 'timing-differs', 'timing-differs'])
@@ -323,8 +323,8 @@ test('a faster timing than the own changes nothing, and is said to differ (SPEC 
   const { time, open, take } = world()
   const a = open('a', 'a')
   a.membership.start()
-  const beat = beatWith({ timing: { heartbeatMs: 20, failureTimeoutMs: 60 } })
-  a.messenger.send(subjects.heartbeat('x'), 'heartbeat', beat)
+  const heartbeat = beatWith({ timing: { heartbeatMs: 20, failureTimeoutMs: 60 } })
+  a.messenger.send(subjects.heartbeat('x'), 'heartbeat', heartbeat)
   await time.advance(300)
   t.deepEqual(take(), ['a: x 9 joined', 'timing-differs'])
   t.deepEqual(a.membership.pace, { heartbeatMs: 100, failureTimeoutMs: 400 })
@@ -360,7 +360,7 @@ test('no heartbeat can set a timing that no configuration could (SPEC R13)', asy
 })
 
 for (
-  const [what, lives, timings] of [
+  const [what, incarnations, timings] of [
     ['a node whose timing changes with every heartbeat', 1, [[110, 400], [111, 400]]],
     ['a node that starts again and again with another timing', 100, [[150, 450]]]
   ] as const
@@ -369,21 +369,21 @@ for (
     const { time, open, take } = world()
     const [a, client] = [open('a', 'a'), open('client', undefined)]
     a.membership.start()
-    const beat = (id: string, count: number): void => {
+    const heartbeat = (id: string, count: number): void => {
       const [heartbeatMs, failureTimeoutMs] = timings[count % timings.length] ?? [0, 0]
       a.messenger.send(
         subjects.heartbeat(id),
         'heartbeat',
         beatWith({
           count: count + 1,
-          incarnation: 9 + count % lives,
+          incarnation: 9 + count % incarnations,
           timing: { heartbeatMs, failureTimeoutMs }
         })
       )
     }
     a.messenger.send(subjects.heartbeat('ghost'), 'heartbeat', beatWith())
     for (let count = 0; count < 50; count++) {
-      beat('x', count)
+      heartbeat('x', count)
       await time.advance(60)
     }
     t.false(a.membership.members.has('ghost'))
@@ -417,7 +417,7 @@ test('closing leaves no timer', async t => {
   const a = open('a', 'a')
   a.membership.start()
   await time.advance(250)
-  a.membership.beatSoon()
+  a.membership.heartbeatSoon()
   a.membership.close()
   t.is(time.pending('a'), 0)
 })
@@ -436,7 +436,7 @@ test('members that come or fall silent at once are spread over turns (SPEC B6)',
     turns.push(turn)
     spend('a', 4)
   }
-  a.membership.onBeat(work)
+  a.membership.onHeartbeat(work)
   a.membership.onLeft(work)
   count()
   for (const id of ids) a.messenger.send(subjects.heartbeat(id), 'heartbeat', beatWith())
@@ -455,7 +455,7 @@ test('a machine that was suspended has not heard the others meanwhile (SPEC R19)
   b.membership.start()
   await time.advance(200)
   const away: boolean[] = []
-  a.membership.onBeat((_, { wasAway }) => away.push(wasAway))
+  a.membership.onHeartbeat((_, { wasAway }) => away.push(wasAway))
   await time.advance(100)
   time.suspend('a', 20 * 60_000)
   await time.advance(100)

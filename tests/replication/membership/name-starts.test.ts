@@ -3,15 +3,15 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { memberOf } from '../../../replication/membership/heartbeat.js'
 import { heartbeatWith } from '../../support/heartbeats.js'
-import { beginsMs, NameStarts } from '../../../replication/membership/name-starts.js'
-import { OwnName } from '../../../replication/membership/own-name.js'
+import { startTimeOf, StartTimes } from '../../../replication/membership/name-starts.js'
+import { NameGuard } from '../../../replication/membership/own-name.js'
 
 const member = (id: string, beganMs: number, incarnation = 1) =>
   memberOf(id, heartbeatWith({ incarnation, beganMs }), 0)
 
 function startsOf (bounds: Partial<Record<'maxSilentNames' | 'maxNamesTold', number>> = {}) {
   const clock = { nowMs: 0 }
-  const starts = new NameStarts({
+  const starts = new StartTimes({
     clock: { monotonicMs: () => clock.nowMs, wallMs: () => 0 },
     limits: { ...limits, ...bounds }
   })
@@ -23,7 +23,7 @@ const nobody = new Map()
 function givesWay (a: readonly [number, number], b: readonly [number, number]): string[] {
   const gone: string[] = []
   for (const [name, mine, other] of [['a', a, b], ['b', b, a]] as const) {
-    const own = new OwnName(
+    const own = new NameGuard(
       { id: 'x', incarnation: mine[1], beganMs: 0 },
       () => {},
       () => gone.push(name)
@@ -44,10 +44,10 @@ test('the earlier one gives way at the second heartbeat, and of equal ones one (
 })
 
 test('a node begins by its own clock, or after the last process of its name (SPEC R17)', t => {
-  t.is(beginsMs(500, undefined), 500)
-  t.is(beginsMs(500, 100), 500)
-  t.is(beginsMs(500, 500), 501)
-  t.is(beginsMs(500, 60_500), 60_501)
+  t.is(startTimeOf(500, undefined), 500)
+  t.is(startTimeOf(500, 100), 500)
+  t.is(startTimeOf(500, 500), 501)
+  t.is(startTimeOf(500, 60_500), 60_501)
 })
 
 test('a newcomer is told when the last process of its name began (SPEC R17)', t => {

@@ -1,9 +1,9 @@
-/** Which holder of a placement group is asked first. */
+/** Which replica of a placement group is asked first. */
 import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import type { Membership } from '../../../replication/membership/membership.js'
 import { PHASES, type Phase } from '../../../replication/membership/phase-names.js'
-import { noHolder, Router, type Self } from '../../../replication/membership/router.js'
+import { noReplica, Router, type Self } from '../../../replication/membership/router.js'
 
 const shape = { shards: 1, groups: 1, replicas: 1 }
 
@@ -26,11 +26,11 @@ function routerAmong (phases: readonly Phase[], own?: Phase): Router {
 test('holders are asked in the order of what they are sure to have (SPEC R18)', t => {
   const order: readonly Phase[] = ['ready', 'leaving', 'stale', 'syncing', 'stray']
   t.deepEqual([...order].sort(), [...PHASES].sort())
-  t.deepEqual(routerAmong(PHASES).holders(0), order)
+  t.deepEqual(routerAmong(PHASES).replicas(0), order)
   for (const [place, own] of order.entries()) {
     const withSelf: string[] = [...order]
     withSelf.splice(place, 0, 'self')
-    t.deepEqual(routerAmong(PHASES, own).holders(0), withSelf, 'among equals this node comes first')
+    t.deepEqual(routerAmong(PHASES, own).replicas(0), withSelf, 'among equals this node comes first')
   }
 })
 
@@ -46,11 +46,11 @@ test('a cluster that began anew with other shards holds nothing for an old reade
   const members = new Map([['n1', holding(1)]])
   const membership = { members, viewVersion: 0 }
   const router = new Router({ cache: 'prices', membership: membership as unknown as Membership })
-  t.deepEqual(router.holders(0), ['n1'])
+  t.deepEqual(router.replicas(0), ['n1'])
   members.delete('n1')
   members.set('n4', holding(4))
   membership.viewVersion++
-  t.deepEqual(router.holders(0), [])
+  t.deepEqual(router.replicas(0), [])
 })
 
 test('a changed view costs a reader what is held, not members times groups (SPEC B6)', t => {
@@ -71,7 +71,7 @@ test('a changed view costs a reader what is held, not members times groups (SPEC
   const membership = { members, viewVersion: 0 } as unknown as Membership
   const router = new Router({ cache: 'prices', membership })
   t.deepEqual(router.groupsWithoutHolder(), [])
-  for (let group = 0; group < groups; group++) t.deepEqual(router.holders(group), [`n${group}`])
+  for (let group = 0; group < groups; group++) t.deepEqual(router.replicas(group), [`n${group}`])
   t.true(looked <= groups, `${looked} looks`)
 })
 
@@ -79,7 +79,7 @@ test('a process without a connection does not blame the nodes alone', t => {
   const membership = { members: new Map() } as unknown as Membership
   for (const connected of [true, false]) {
     const router = new Router({ cache: 'prices', membership, transport: { connected } })
-    for (const { message } of [router.unheard(), noHolder(router, [0])]) {
+    for (const { message } of [router.unheard(), noReplica(router, [0])]) {
       t.is(message.includes('lost its connection'), !connected)
     }
   }

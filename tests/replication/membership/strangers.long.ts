@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { Ports } from '../../../engine/ports.js'
 import { systemPorts } from '../../../node/system-ports.js'
-import { patternTokens, Strangers } from '../../../replication/membership/strangers.js'
+import { patternTokens, UndiscoveredPeers } from '../../../replication/membership/strangers.js'
 import { Messenger } from '../../../replication/messages/messenger.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
@@ -19,7 +19,7 @@ function strangersOn (transport: Transport, ports: Ports, incarnation: number, s
   const onEvent = () => {}
   const messenger = new Messenger({ transport, ports, limits, onEvent })
   const timing = timingWith({ settleMs, requestTimeoutMs: 200 })
-  return new Strangers(
+  return new UndiscoveredPeers(
     { cache: 'prices', limits, timing, messenger, subjects, ports, onEvent },
     incarnation
   )
@@ -28,14 +28,14 @@ function strangersOn (transport: Transport, ports: Ports, incarnation: number, s
 function inProcess () {
   const time = new VirtualTime(1)
   const network = new InProcessNetwork({ limits, ...time.ports('network') })
-  const join = (name: string, incarnation: number, isWhole = true): Strangers => {
+  const join = (name: string, incarnation: number, isWhole = true): UndiscoveredPeers => {
     const transport = Object.assign(network.connect(name), { isWhole })
     return strangersOn(transport, time.ports(name), incarnation)
   }
   return { time, network, join }
 }
 
-async function isAlone (strangers: Strangers, known: readonly number[]): Promise<boolean> {
+async function isAlone (strangers: UndiscoveredPeers, known: readonly number[]): Promise<boolean> {
   return await strangers.find(known) === 'nobody'
 }
 

@@ -73,7 +73,7 @@ test('a question that was not taken fails at once, though it has reminders', asy
   b.serve('ask', () => {
     throw new BusyError('full')
   })
-  const reminded = kind('ask', { messageAgain: () => 2 })
+  const reminded = kind('ask', { retryMessage: () => 2 })
   await t.throwsAsync(time.wait(a.request('ask', 1, 60_000, reminded)), { code: 'TOO_BUSY' })
   t.true(time.ports('a').clock.monotonicMs() < 1000)
 })
@@ -88,7 +88,7 @@ test('a patient question waits for as long as parts of its answer come', async t
       timers.after(300 * (i + 1), () => slow.publish(replyTo, part))
     )
   })
-  const patient = kind('ask', { isPatient: true })
+  const patient = kind('ask', { extendsTimeout: true })
   t.is((await time.wait(a.request('ask', 1, 400, patient)) as Uint8Array).length, 3000)
   await t.throwsAsync(time.wait(a.request('ask', 1, 400, kind('ask'))), { code: 'TIMEOUT' })
 })
@@ -149,7 +149,7 @@ test('a question with a reminder may have changed something, though nobody liste
   })
   const begunMs = time.nowMs
   const failed = t.throwsAsync(
-    a.request('once', 1, 60_000, kind('once', { messageAgain: () => 2 })),
+    a.request('once', 1, 60_000, kind('once', { retryMessage: () => 2 })),
     {
       code: 'UNAVAILABLE'
     }
@@ -175,8 +175,8 @@ function serveLossily (b: Messenger): { readonly heard: unknown[] } {
 test('a question that did not arrive is sent again as soon as a reminder finds that', async t => {
   const { a, b, time } = pair(t)
   const { heard } = serveLossily(b)
-  const messageAgain = (isMissing: boolean): string => isMissing ? 'whole' : 'reminder'
-  const asked = a.request('lossy', 'whole', 60_000, kind('lossy', { messageAgain }))
+  const retryMessage = (isMissing: boolean): string => isMissing ? 'whole' : 'reminder'
+  const asked = a.request('lossy', 'whole', 60_000, kind('lossy', { retryMessage }))
   t.is(await time.wait(asked), 'took whole')
   t.deepEqual(heard, ['whole', 'reminder', 'whole'])
 })
@@ -188,7 +188,7 @@ test('a node that never has the question is sent it once for each reminder', asy
     messages++
     return MISSING
   })
-  const asked = a.request('broken', 1, 4000, kind('broken', { messageAgain: () => 1 }))
+  const asked = a.request('broken', 1, 4000, kind('broken', { retryMessage: () => 1 }))
   await t.throwsAsync(time.wait(asked), { code: 'TIMEOUT' })
   t.true(messages > 3 && messages < 10, `${messages}`)
 })
@@ -196,8 +196,8 @@ test('a node that never has the question is sent it once for each reminder', asy
 test('a question that nobody needs any more is not sent again, though it is missing', async t => {
   const { a, b, time } = pair(t)
   const { heard } = serveLossily(b)
-  const messageAgain = (isMissing: boolean): unknown => isMissing ? undefined : 'reminder'
-  const asked = a.request('lossy', 'whole', 60_000, kind('lossy', { messageAgain }))
+  const retryMessage = (isMissing: boolean): unknown => isMissing ? undefined : 'reminder'
+  const asked = a.request('lossy', 'whole', 60_000, kind('lossy', { retryMessage }))
   await t.throwsAsync(time.wait(asked), { code: 'UNAVAILABLE', message: /stopped retrying/ })
   t.deepEqual(heard, ['whole', 'reminder'])
 })
@@ -214,7 +214,7 @@ test('the answer to a question that was only late counts, though it was sent aga
       answer = resolve
     })
   })
-  const asked = a.request('late', 1, 60_000, kind('late', { messageAgain: () => 1 }))
+  const asked = a.request('late', 1, 60_000, kind('late', { retryMessage: () => 1 }))
   await time.advance(600)
   t.is(messages, 3)
   answer('taken')

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { ReplyLane } from '../../../replication/messages/reply-lane.js'
+import { ReplyQueue } from '../../../replication/messages/reply-lane.js'
 
 const LIMITS = {
   maxSmallReplyBytes: 2,
@@ -12,11 +12,11 @@ const LIMITS = {
 }
 
 /** A connection that takes `room` bytes until it is flushed. */
-function connection (room: number) {
+function connection (capacity: number) {
   const sent: string[] = []
   const givenUp: string[] = []
   let [used, flushes, nowMs, connected] = [0, 0, 0, true]
-  const lane = new ReplyLane({
+  const lane = new ReplyQueue({
     limits: LIMITS,
     clock: { monotonicMs: () => nowMs },
     onGivenUp: (subject, error) => {
@@ -27,7 +27,7 @@ function connection (room: number) {
         return connected
       },
       publish: (subject, bytes) => {
-        if (!connected || used + bytes.length > room) return false
+        if (!connected || used + bytes.length > capacity) return false
         used += bytes.length
         sent.push(subject + bytes.length)
         return true
@@ -82,7 +82,7 @@ test('an answer that nobody waits for any more holds up no others', async t => {
   const { lane, sent, givenUp, pass } = connection(12)
   lane.send('a', parts(10, 5))
   lane.send('b', parts(5))
-  lane.send('b', parts(5)) // the question was asked again
+  lane.send('b', parts(5)) // the request was asked again
   pass(intervals.replyWaitMs + 1)
   lane.send('c', parts(5))
   await turn()

@@ -1,14 +1,14 @@
 /** Lists on their way: bounded in number and in bytes, and nothing of them is left out. */
 import test from 'ava'
-import { asManyAsFit, mayGoOn, questionsOf } from '../../../replication/messages/shard-lists.js'
+import { asManyAsFit, mayHaveMore, splitIntoRequests } from '../../../replication/messages/shard-lists.js'
 
-const ROOM = { maxItemsPerRequest: 4, maxDiffReplyBytes: 100 }
+const CAPACITY = { maxItemsPerRequest: 4, maxDiffReplyBytes: 100 }
 const listOf = (...sizes: number[]): Array<[shard: number, cursor: Uint8Array]> =>
   sizes.map((size, shard) => [shard, new Uint8Array(size)])
 
 test('cursors of many process lives go in more questions than small ones (SPEC R1)', t => {
   const sizes = (...list: number[]) =>
-    questionsOf(listOf(...list), ROOM).map(some => some.map(([, { length }]) => length))
+    splitIntoRequests(listOf(...list), CAPACITY).map(some => some.map(([, { length }]) => length))
   t.deepEqual(sizes(1, 1, 1, 1, 1), [[1, 1, 1, 1], [1]])
   t.deepEqual(sizes(60, 60, 500, 40, 40), [[60], [60], [500], [40, 40]])
   t.deepEqual(sizes(), [])
@@ -20,9 +20,9 @@ test('a list that is asked for answer by answer comes whole', t => {
     const got: typeof list = []
     let asked = 0
     for (let isWhole = false; !isWhole; asked++) {
-      const answer = asManyAsFit(list.slice(got.length), ROOM)
+      const answer = asManyAsFit(list.slice(got.length), CAPACITY)
       got.push(...answer)
-      isWhole = !mayGoOn(answer, ROOM)
+      isWhole = !mayHaveMore(answer, CAPACITY)
     }
     t.deepEqual(got, list)
     t.true(asked <= 5)

@@ -1,20 +1,20 @@
-/** The holder that a node fetches from is to have all that the node brings from its last life. */
+/** The replica that a node fetches from is to have all that the node brings from its last life. */
 import test from 'ava'
 import { TimeoutError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { covers, type StateVector } from '../../../engine/base/state-vector.js'
-import { broughtPatienceMs } from '../../../engine/timing.js'
+import { recoveryTimeoutMs } from '../../../engine/timing.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
-import { Brought } from '../../../replication/moves/brought.js'
+import { RecoveredState } from '../../../replication/moves/brought.js'
 import type { PeerClient } from '../../../replication/peers/peer-client.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const PACE = { heartbeatMs: 500, failureTimeoutMs: 3000 }
 
-/** Four shards in two placement groups: the even ones are in group 0. Holder b has `theirs`. */
+/** Four shards in two placement groups: the even ones are in group 0. Replica b has `theirs`. */
 function bringing () {
   const time = new VirtualTime(1)
   const theirs = new Map<number, StateVector>()
@@ -30,42 +30,42 @@ function bringing () {
     membership: { pace: PACE, members },
     onEvent: (event: ReplicationEvent) => events.push(event)
   } as unknown as CacheContext
-  const holder = { isFetching: false }
+  const replica = { isFetching: false }
   const server = new PeerServer(context, {
     shards: {
       hasSeen: (shard: number, all: StateVector) => covers(theirs.get(shard) ?? new Map(), all)
     },
     held: { has: () => true },
     named: { add: () => {} },
-    isFetching: () => holder.isFetching,
+    isFetching: () => replica.isFetching,
     fetch: (peer: string, group: number) => fetched.push(`${group} of ${peer}`)
   } as unknown as PeerServerParts)
   let isAway = false
   const client = {
     life: (id: string) => ({ id, incarnation: members.get(id) }),
-    ask: (_: unknown, op: string, question: object) =>
+    ask: (_: unknown, op: string, request: object) =>
       isAway
         ? Promise.reject(new TimeoutError('takes at b', 3000))
-        : server.answer({ op, cache: 'prices', to: 1, ...question })
+        : server.answer({ op, cache: 'prices', to: 1, ...request })
   } as unknown as PeerClient
   const untold = { facts: new Map(), shards: [], unlike: [], left: [] }
-  const brought = new Brought(context, client, { compare: () => Promise.resolve(untold) })
+  const recovered = new RecoveredState(context, client, { compare: () => Promise.resolve(untold) })
   /** Asks b with every heartbeat. @returns the groups that do not wait at the end */
   const askFor = async (ms: number): Promise<number[]> => {
     for (let left = ms; left > PACE.heartbeatMs; left -= PACE.heartbeatMs) {
       await time.advance(PACE.heartbeatMs)
-      if ((await brought.takenBy('b', [0])).length > 0) return [0]
+      if ((await recovered.takenBy('b', [0])).length > 0) return [0]
     }
     return []
   }
   return {
     time,
     theirs,
-    holder,
+    replica,
     events,
     fetched,
     members,
-    brought,
+    recovered,
     askFor,
     setAway: (away: boolean) => {
       isAway = away
@@ -74,80 +74,80 @@ function bringing () {
 }
 
 test('a group waits until its holder has every shard that was brought (SPEC R25)', async t => {
-  const { theirs, fetched, brought } = bringing()
-  t.deepEqual(await brought.takenBy('b', [0, 1]), [0, 1], 'nothing was brought')
-  brought.add(0, () => new Map([[7, 5]]))
-  brought.add(2, () => new Map([[7, 1], [8, 2]]))
-  t.deepEqual(await brought.takenBy('b', [0, 1]), [1])
+  const { theirs, fetched, recovered } = bringing()
+  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1], 'nothing was brought')
+  recovered.add(0, () => new Map([[7, 5]]))
+  recovered.add(2, () => new Map([[7, 1], [8, 2]]))
+  t.deepEqual(await recovered.takenBy('b', [0, 1]), [1])
   t.deepEqual(fetched, ['0 of a', '0 of a'], 'one question for each shard')
   t.regex(
-    brought.lack(0) ?? '',
+    recovered.lack(0) ?? '',
     /a is waiting until b has fetched the data of placement group 0 .* that a recovered/
   )
-  t.is(brought.lack(1), undefined)
+  t.is(recovered.lack(1), undefined)
   theirs.set(0, new Map([[7, 5]])).set(2, new Map([[7, 1], [8, 1]]))
-  t.deepEqual(await brought.takenBy('b', [0, 1]), [1], 'one entry of shard 2 is missing')
+  t.deepEqual(await recovered.takenBy('b', [0, 1]), [1], 'one entry of shard 2 is missing')
   theirs.set(2, new Map([[7, 1], [8, 2], [9, 9]]))
-  t.deepEqual(await brought.takenBy('b', [0, 1]), [0, 1])
+  t.deepEqual(await recovered.takenBy('b', [0, 1]), [0, 1])
 })
 
 test('a holder that takes nothing more holds nothing up for ever (SPEC R25)', async t => {
-  const { time, theirs, events, brought, askFor } = bringing()
-  const patienceMs = broughtPatienceMs(PACE)
-  brought.add(0, () => new Map([[7, 5]]))
-  brought.add(2, () => new Map([[7, 5]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [])
-  t.deepEqual(await askFor(patienceMs), [])
+  const { time, theirs, events, recovered, askFor } = bringing()
+  const timeoutMs = recoveryTimeoutMs(PACE)
+  recovered.add(0, () => new Map([[7, 5]]))
+  recovered.add(2, () => new Map([[7, 5]]))
+  t.deepEqual(await recovered.takenBy('b', [0]), [])
+  t.deepEqual(await askFor(timeoutMs), [])
   theirs.set(0, new Map([[7, 5]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [], 'it took one of two shards')
-  t.deepEqual([await askFor(patienceMs), events], [[], []])
+  t.deepEqual(await recovered.takenBy('b', [0]), [], 'it took one of two shards')
+  t.deepEqual([await askFor(timeoutMs), events], [[], []])
   await time.advance(PACE.heartbeatMs)
-  t.deepEqual(await brought.takenBy('b', [0]), [0])
+  t.deepEqual(await recovered.takenBy('b', [0]), [0])
   t.like(events, [{ type: 'repair-failed', node: 'b' }])
-  t.is(brought.lack(0), undefined)
+  t.is(recovered.lack(0), undefined)
 })
 
 test('the time in which a holder was out of reach does not count (SPEC R25)', async t => {
-  const { time, events, brought, setAway } = bringing()
-  brought.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [])
+  const { time, events, recovered, setAway } = bringing()
+  recovered.add(0, () => new Map([[7, 5]]))
+  t.deepEqual(await recovered.takenBy('b', [0]), [])
   setAway(true)
-  await time.advance(broughtPatienceMs(PACE) / 2)
-  await t.throwsAsync(brought.takenBy('b', [0]), { code: 'TIMEOUT' })
-  await time.advance(broughtPatienceMs(PACE))
+  await time.advance(recoveryTimeoutMs(PACE) / 2)
+  await t.throwsAsync(recovered.takenBy('b', [0]), { code: 'TIMEOUT' })
+  await time.advance(recoveryTimeoutMs(PACE))
   setAway(false)
-  t.deepEqual([await brought.takenBy('b', [0]), events], [[], []])
+  t.deepEqual([await recovered.takenBy('b', [0]), events], [[], []])
 })
 
 test('another holder is asked for all of it again (SPEC R25)', async t => {
-  const { theirs, members, brought } = bringing()
-  brought.add(0, () => new Map([[7, 5]]))
+  const { theirs, members, recovered } = bringing()
+  recovered.add(0, () => new Map([[7, 5]]))
   theirs.set(0, new Map([[7, 5]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [0])
+  t.deepEqual(await recovered.takenBy('b', [0]), [0])
   theirs.clear()
-  t.deepEqual(await brought.takenBy('c', [0]), [])
-  t.regex(brought.lack(0) ?? '', /a is waiting until c has/)
+  t.deepEqual(await recovered.takenBy('c', [0]), [])
+  t.regex(recovered.lack(0) ?? '', /a is waiting until c has/)
   members.delete('c')
-  t.is(brought.lack(0), undefined, 'c has left, and another one is asked next')
+  t.is(recovered.lack(0), undefined, 'c has left, and another one is asked next')
 })
 
 test('a holder that fetches stops the clock, and does not set it back (SPEC R25)', async t => {
-  const { holder, events, brought, askFor } = bringing()
-  const patienceMs = broughtPatienceMs(PACE)
-  brought.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await askFor(patienceMs * 0.75), [])
-  holder.isFetching = true
-  t.deepEqual([await askFor(patienceMs * 3), events], [[], []])
-  holder.isFetching = false
-  t.deepEqual(await askFor(patienceMs / 2), [0])
+  const { replica, events, recovered, askFor } = bringing()
+  const timeoutMs = recoveryTimeoutMs(PACE)
+  recovered.add(0, () => new Map([[7, 5]]))
+  t.deepEqual(await askFor(timeoutMs * 0.75), [])
+  replica.isFetching = true
+  t.deepEqual([await askFor(timeoutMs * 3), events], [[], []])
+  replica.isFetching = false
+  t.deepEqual(await askFor(timeoutMs / 2), [0])
 })
 
 test('a group does not wait for what the store has lost since its start (SPEC R25)', async t => {
-  const { theirs, brought } = bringing()
-  brought.add(0, () => new Map([[7, 5]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [])
-  brought.lost(0, () => new Map([[7, 2]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [], 'what is left has to be taken')
+  const { theirs, recovered } = bringing()
+  recovered.add(0, () => new Map([[7, 5]]))
+  t.deepEqual(await recovered.takenBy('b', [0]), [])
+  recovered.lost(0, () => new Map([[7, 2]]))
+  t.deepEqual(await recovered.takenBy('b', [0]), [], 'what is left has to be taken')
   theirs.set(0, new Map([[7, 2]]))
-  t.deepEqual(await brought.takenBy('b', [0]), [0])
+  t.deepEqual(await recovered.takenBy('b', [0]), [0])
 })

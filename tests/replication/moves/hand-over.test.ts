@@ -18,7 +18,7 @@ function handingOver (lacks: number) {
     limits
   } as unknown as CacheContext
   const handOver = new HandOver(context, {
-    keepsBack: () => false,
+    blocksHandOver: () => false,
     held: {
       owners: () => ['b'],
       isGoing: () => true,

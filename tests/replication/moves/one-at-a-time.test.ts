@@ -1,10 +1,10 @@
 /** Work that many ask for runs once at a time, and misses nobody. */
 import test from 'ava'
-import { OneAtATime } from '../../../replication/moves/one-at-a-time.js'
+import { CoalescingRunner } from '../../../replication/moves/one-at-a-time.js'
 
 test('work that is asked for while it runs is done once more', async t => {
   const ends: Array<() => void> = []
-  const work = new OneAtATime(() =>
+  const work = new CoalescingRunner(() =>
     new Promise(resolve => {
       ends.push(resolve)
     })

@@ -1,10 +1,10 @@
-/** Placement groups are fetched piece by piece, and marked until then. */
+/** Placement groups are fetched chunk by chunk, and marked until then. */
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
-import { fetchWhole } from '../../../replication/moves/whole-fetch.js'
+import { fetchGroups } from '../../../replication/moves/whole-fetch.js'
 import { MovingGroups } from '../../../replication/repair/moving-groups.js'
 
-/** Fetches 30 groups; the exchange of the piece with group 8 fails with this. */
+/** Fetches 30 groups; the exchange of the chunk with group 8 fails with this. */
 async function fetching (failure: Error | null, answers = 1, grown = { groups: 0 }) {
   const moving = new MovingGroups()
   const seen: string[] = []
@@ -17,7 +17,7 @@ async function fetching (failure: Error | null, answers = 1, grown = { groups: 0
     if (failure !== null && some.includes(8)) throw failure
     return answers
   }
-  await fetchWhole({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error), grown)
+  await fetchGroups({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error), grown)
   return { seen, errors, left: moving.fetches.size }
 }
 
@@ -39,7 +39,7 @@ test('a piece that fails holds up no other, unless the peer is gone', async t =>
 
 test('pieces grow until they fill an answer', async t => {
   const sizes = async (answers: number): Promise<number[]> =>
-    (await fetching(null, answers)).seen.map(piece => piece.split(',').length)
+    (await fetching(null, answers)).seen.map(chunk => chunk.split(',').length)
   t.deepEqual(await sizes(0), [8, 22])
   t.deepEqual(await sizes(0.5), [8, 16, 6])
   t.deepEqual(await sizes(9), [8, 8, 8, 6])
@@ -54,14 +54,14 @@ test('the next peer is asked in one piece only where the last one had little', a
   const marks: string[] = []
   const exchange = async (_: string, some: readonly number[]): Promise<number> =>
     marks.push([...new Set(some.map(group => moving.get(group)))].join())
-  await fetchWhole({ exchange, moving }, 'c', [...Array(30).keys()], () => {}, () => {}, little)
+  await fetchGroups({ exchange, moving }, 'c', [...Array(30).keys()], () => {}, () => {}, little)
   t.deepEqual(marks, ['waits'], 'a write that waits still has its group repaired')
 })
 
 test('a group stays marked until the last of its fetches has ended', async t => {
   const moving = new MovingGroups()
   const fetch = (exchange: () => Promise<number>): Promise<void> =>
-    fetchWhole({ exchange, moving }, 'b', [1], () => {}, () => {})
+    fetchGroups({ exchange, moving }, 'b', [1], () => {}, () => {})
   await fetch(async () => {
     await fetch(() => Promise.resolve(0))
     t.is(moving.get(1), 'is fetched')

@@ -1,4 +1,4 @@
-/** The questions to a peer before a placement group is given up to it. */
+/** The requests to a peer before a placement group is given up to it. */
 import test from 'ava'
 import { startOf } from '../../../engine/cursor.js'
 import * as v from '../../../engine/checks/schema.js'
@@ -8,7 +8,7 @@ import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import { Coverage } from '../../../replication/peers/coverage.js'
 import type { PeerClient } from '../../../replication/peers/peer-client.js'
-import { peerQuestionWithin, type PeerQuestion } from '../../../replication/peers/peer-protocol.js'
+import { peerRequestWithin, type PeerRequest } from '../../../replication/peers/peer-protocol.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 
@@ -21,7 +21,7 @@ const limits = limitsWith({
 const SHARDS = 4
 const CONSUMER_GROUPS = 7
 
-type Covers = Extract<PeerQuestion, { op: 'covers' }>
+type Covers = Extract<PeerRequest, { op: 'covers' }>
 
 test('however many cursors a group has, each question names a few (SPEC R7)', async t => {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
@@ -38,18 +38,18 @@ test('however many cursors a group has, each question names a few (SPEC R7)', as
     } as unknown as CacheContext,
     {
       life: (id: string) => ({ id, incarnation: 7 }),
-      ask: async (_: unknown, op: string, question: Omit<Covers, 'op' | 'cache' | 'to'>) => {
-        const whole = { op, cache: 'prices', to: 7, ...question }
-        asked.push(v.parse(peerQuestionWithin(limits), whole) as Covers)
-        return { lacking: question.cursors.map(([shard]) => shard) }
+      ask: async (_: unknown, op: string, request: Omit<Covers, 'op' | 'cache' | 'to'>) => {
+        const whole = { op, cache: 'prices', to: 7, ...request }
+        asked.push(v.parse(peerRequestWithin(limits), whole) as Covers)
+        return { lacking: request.cursors.map(([shard]) => shard) }
       }
     } as unknown as PeerClient,
     { at: () => ({ state: 'resident' }), known: () => new Map(), cursors } as unknown as ShardSet
   )
   t.deepEqual(await coverage.lacking('b', await coverage.contentOf(0)), [0, 1, 2, 3])
   t.deepEqual(asked.flatMap(({ shards }) => shards.map(([shard]) => shard)), [0, 1, 2, 3])
-  t.deepEqual(asked.flatMap(question => question.cursors), cursors.of([0, 1, 2, 3]))
-  for (const question of asked) {
-    t.true(question.shards.length + question.cursors.length <= limits.maxItemsPerRequest)
+  t.deepEqual(asked.flatMap(request => request.cursors), cursors.of([0, 1, 2, 3]))
+  for (const request of asked) {
+    t.true(request.shards.length + request.cursors.length <= limits.maxItemsPerRequest)
   }
 })

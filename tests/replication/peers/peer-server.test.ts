@@ -1,5 +1,5 @@
 /** Answers of a size that travels, whatever is asked for (SPEC R4). */
-import { rowsPerPiece } from '../../../replication/peers/tombstone-transfer.js'
+import { rowsPerChunk } from '../../../replication/peers/tombstone-transfer.js'
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
 import { limitsWith } from '../../../engine/limits.js'
@@ -58,7 +58,7 @@ test('an answer has several shards within its bound, and names a larger one', as
 
 test('floors count for the bound of an answer, where shards have little else', async t => {
   const shard = openShard(1)
-  for (let i = 1; i < rowsPerPiece(limits); i++) shard.write(del(`k${i}`, i))
+  for (let i = 1; i < rowsPerChunk(limits); i++) shard.write(del(`k${i}`, i))
   shard.collect({ stable: shard.stateVector, before: 100, forcedBefore: 0 })
   const peer = server({
     shards: { ...NEVER_SPILLED, at: () => ({ state: 'resident', shard }) },

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { CachePeers } from '../../../replication/groups/cache-peers.js'
-import { Remembered } from '../../../replication/peers/remembered.js'
+import { StoreRegistration } from '../../../replication/peers/remembered.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const peer = { id: 'b', incarnation: 2 }
@@ -17,7 +17,7 @@ function joined (isKnown: boolean) {
     membership: { members: new Map([[peer.id, peer]]), pace: { failureTimeoutMs: 3000 } }
   } as unknown as CacheContext
   let asked = 0
-  const remembered = new Remembered(
+  const remembered = new StoreRegistration(
     context,
     { all: () => [peer] } as unknown as CachePeers,
     { ask: () => Promise.resolve({ isKnown: ++asked > 2 && isKnown }) as never }

@@ -91,15 +91,15 @@ const POISONS: Readonly<Record<string, (answer: object) => unknown>> = {
 for (const [how, poison] of Object.entries(POISONS)) {
   test.serial(`a region that ${how} stops no other (SPEC R55)`, async t => {
     const world = await World.of(t, THREE, { expect: ['update-refused'] }, 1)
-    let questions = 0
+    let requests = 0
     const undo = patch(
       RegionServer.prototype,
       'answer',
       answer =>
-        async function (this: RegionServer, question) {
-          const given = await answer.call(this, question) as object
+        async function (this: RegionServer, request) {
+          const given = await answer.call(this, request) as object
           if (!this.context.self.id.startsWith('ap')) return given
-          questions++
+          requests++
           return await poison(given)
         }
     )
@@ -110,7 +110,7 @@ for (const [how, poison] of Object.entries(POISONS)) {
     await world.time.advance(500)
     t.is((await world.recordsAt('eu1')).size, 20)
     await world.time.advance(20_000)
-    t.true(questions < 60, `${questions} questions: a failure is followed by a rest`)
+    t.true(requests < 60, `${requests} questions: a failure is followed by a rest`)
     undo()
     await world.untilSame()
     t.is((await world.recordsAt('eu1')).size, 40)

@@ -111,9 +111,9 @@ for (const isForced of [false, true]) {
 test('one region takes ended lives over, and its eras reset no other (SPEC R54)', async t => {
   const limits = limitsWith({ maxEndedIncarnations: 1, membersPerEra: 2 })
   const world = await World.of(t, TWO, { timing: COLLECTING, limits, shards: 1, groups: 1 }, 1)
-  for (let life = 0; life < 8; life++) {
-    const node = life % 2 === 0 ? 'eu1' : 'us1'
-    await world.fill(node, `life${life}-`, 2)
+  for (let incarnation = 0; incarnation < 8; incarnation++) {
+    const node = incarnation % 2 === 0 ? 'eu1' : 'us1'
+    await world.fill(node, `life${incarnation}-`, 2)
     await world.time.wait(world.cache(node).increment('k', 'sum'))
     await world.close(node)
     await world.run(node)

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { SparedShards } from '../../../replication/upkeep/spared-shards.js'
+import { TombstonePins } from '../../../replication/upkeep/spared-shards.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const ROUND_MS = 60_000
@@ -10,7 +10,7 @@ const ROUND_MS = 60_000
 test('a shard is spared while its blocks are asked for, within a bound (SPEC R53)', async t => {
   const time = new VirtualTime(1)
   const timing = { requestTimeoutMs: 3000 } as CacheContext['timing']
-  const spared = new SparedShards({ ports: time.ports('eu1'), timing })
+  const spared = new TombstonePins({ ports: time.ports('eu1'), timing })
   const rounds = intervals.maxSparedMs / ROUND_MS
   const [endless, ended]: [boolean[], boolean[]] = [[], []]
   spared.askedFor(1)

@@ -87,7 +87,7 @@ test.serial('a reset takes no increment into the sibling of its shard (SPEC E18,
   await world.fill('eu1', 'k', keys.length)
   for (const key of keys) await world.time.wait(world.cache('eu1').delete(key))
   await world.time.until(() => world.statuses()[0]?.liveEntries === 0, 'graves')
-  await change(world, 'eu1', 'split', 2) // each heir has all the graves
+  await change(world, 'eu1', 'split', 2) // each child shard has all the compacted tombstones
   await world.close('eu1')
   await Promise.all([world.run('eu1'), world.run('us1')])
   for (const key of keys) await world.time.wait(world.cache('us1').increment(key, 'sum', 1))
@@ -165,10 +165,10 @@ test.serial('an answer that a split overtakes is void, and nothing lacks (SPEC R
       RegionServer.prototype,
       'answer',
       answer =>
-        async function (this: RegionServer, question) {
-          const given = await answer.call(this, question)
-          if (question.op === 'diffs' && !isSplit) splitsOf(world, first).split(8)
-          isSplit ||= question.op === 'diffs'
+        async function (this: RegionServer, request) {
+          const given = await answer.call(this, request)
+          if (request.op === 'diffs' && !isSplit) splitsOf(world, first).split(8)
+          isSplit ||= request.op === 'diffs'
           return given
         }
     )
@@ -190,22 +190,22 @@ test.serial('a cache is merged only while it is not shared, in each region (SPEC
   }
   for (const node of ['eu1', 'us1']) await change(world, node, 'split', 2)
   t.throws(() => splitsOf(world, 'eu1').merge(1), { message: /shared with region us, and a/ })
-  for (const [life, node] of ['eu1', 'us1', 'eu1', 'us1'].entries()) {
-    await world.fill(node, `life${life}-`, 8)
+  for (const [incarnation, node] of ['eu1', 'us1', 'eu1', 'us1'].entries()) {
+    await world.fill(node, `life${incarnation}-`, 8)
     await world.time.wait(world.cache(node).increment('k', 'sum'))
     await restart(node, true)
     await world.untilSame()
     await world.time.advance(2500)
   }
   t.true(world.countOf('era-closed', 'us') > 0)
-  for (const [life, node] of ['eu1', 'us1'].entries()) {
+  for (const [incarnation, node] of ['eu1', 'us1'].entries()) {
     await restart(node, false)
-    for (let n = 0; n < 8; n++) await world.time.wait(world.cache(node).delete(`life${life}-${n}`))
+    for (let n = 0; n < 8; n++) await world.time.wait(world.cache(node).delete(`life${incarnation}-${n}`))
     await world.time.wait(world.cache(node).increment('k', 'sum'))
     await world.time.advance(4000)
     await change(world, node, 'merge', 1)
     await restart(node, true)
-    if (life > 0) continue
+    if (incarnation > 0) continue
     await world.untilLinks('', 'refused')
     t.regex(world.links('us')[0]?.detail ?? '', /and merges \(m\) sm there and s here/)
   }

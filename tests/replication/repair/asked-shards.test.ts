@@ -1,26 +1,26 @@
-/** A node that fetches a placement group is not sent all of it by each of its holders at once. */
+/** A node that fetches a placement group is not sent all of it by each of its replicas at once. */
 import test from 'ava'
 import { decodeStateVector, encodeStateVector } from '../../../engine/base/state-vector.js'
-import { encodeFloor, NO_FLOOR, type Floor } from '../../../engine/garbage/floor.js'
+import { encodeHorizon, NO_HORIZON, type Horizon } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { NamedShards } from '../../../replication/peers/named-shards.js'
-import { AskedShards } from '../../../replication/repair/asked-shards.js'
+import { OfferedShards } from '../../../replication/peers/named-shards.js'
+import { ShardFetchLocks } from '../../../replication/repair/asked-shards.js'
 import type { ExchangeParts } from '../../../replication/repair/exchange.js'
 import { roundOf, scriptedExchange } from './scripted-exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
-const TRIP_MS = 100
+const ROUND_TRIP_MS = 100
 const TIMEOUT_MS = 3000
 const ALL = new Map([[1, 1000]])
 
 /**
  * Group 0 has shard 0, and group 1 shard 1, which has a write of this node. The peer `silent`
- * answers no question for diffs.
+ * answers no request for diffs.
  */
-function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
+function fetcher (phase: string | undefined, horizonOfPeers?: Horizon) {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
   const topology = new Topology({ shards: 2, groups: 2 })
@@ -32,13 +32,13 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
     applied.push(how)
     return { outcome: 'merged' }
   }
-  const floor = floorOfPeers === undefined ? null : encodeFloor(floorOfPeers)
+  const horizon = horizonOfPeers === undefined ? null : encodeHorizon(horizonOfPeers)
   const diffs = async (peer: string, shards: ReadonlyArray<[number, Uint8Array]>) => {
     if (peer === 'silent') await new Promise(() => {})
-    await new Promise<void>(resolve => ports.timers.after(TRIP_MS, resolve))
+    await new Promise<void>(resolve => ports.timers.after(ROUND_TRIP_MS, resolve))
     const empty = shards.filter(([, known]) => decodeStateVector(known, limits).size === 0)
     sentWhole.push(...empty.map(([shard]) => `${shard} by ${peer}`))
-    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), floor }
+    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), horizon }
     return empty.map(([shard]) => ({ ...diff, shard, retired: [] }))
   }
   const context = {
@@ -52,9 +52,9 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
     persister: { unstoredBytes: 0 },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes
+      replyBytesFor: () => limits.maxDiffReplyBytes
     },
-    trips: {
+    roundTrips: {
       compare: async (_: unknown, groups: number[]) => roundOf(groups, groups),
       diffs: async ({ id }: { id: string }, shards: Array<[number, Uint8Array]>) => ({
         diffs: await diffs(id, shards),
@@ -68,16 +68,16 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
       ...NEVER_SPILLED,
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),
       stateVector: (shard: number) => new Map(shard === 1 ? [[7, 1]] : []),
-      floor: () => NO_FLOOR,
+      horizon: () => NO_HORIZON,
       at: () => ({ state: 'absent' }),
       longMerges: { settle: () => [] },
       merge: apply('merge'),
       reset: apply('reset')
     },
     held: { has: () => true, phase: () => phase },
-    rest: { groupRests: () => false, shardRests: () => false, fetched () {} },
+    rest: { isGroupInBackoff: () => false, isShardInBackoff: () => false, fetched () {} },
     inbox: { caughtUp () {} },
-    named: new NamedShards(topology)
+    named: new OfferedShards(topology)
   } as unknown as ExchangeParts)
   return { time, exchange, sentWhole, applied }
 }
@@ -102,14 +102,14 @@ test('a silent holder keeps others from a shard for the time of a request (SPEC 
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0, 1]))
   t.deepEqual(sentWhole, ['1 by c', '0 by c'])
-  t.is(time.nowMs, TIMEOUT_MS + TRIP_MS)
+  t.is(time.nowMs, TIMEOUT_MS + ROUND_TRIP_MS)
 })
 
 test('a shard whose answer is here stays taken until it is merged (SPEC R3)', async t => {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
   const context = { ports, timing: { requestTimeoutMs: TIMEOUT_MS } }
-  const asked = new AskedShards(context as CacheContext)
+  const asked = new ShardFetchLocks(context as CacheContext)
   const merged = new Promise<void>(resolve => ports.timers.after(3 * TIMEOUT_MS, resolve))
   asked.take([0], merged, () => true)
   asked.take([1], merged.then(() => Promise.reject(new Error('refused'))), () => true)
@@ -123,14 +123,14 @@ test('the repair of a group that is ready waits for no other holder (SPEC R3)', 
   const { time, exchange } = fetcher('ready')
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0]))
-  t.is(time.nowMs, TRIP_MS)
+  t.is(time.nowMs, ROUND_TRIP_MS)
 })
 
 test('a stray waits for no silent holder: owners may lack its writes (SPEC R3)', async t => {
   const { time, exchange } = fetcher('stray')
   void exchange.exchange('silent', [1])
   await time.wait(exchange.exchange('c', [1]))
-  t.is(time.nowMs, TRIP_MS)
+  t.is(time.nowMs, ROUND_TRIP_MS)
 })
 
 test('no holder is asked for the shards of a group that was given up (SPEC R19)', async t => {
@@ -146,7 +146,7 @@ test('a stray is fetched only where it has something that its owners need (SPEC 
 })
 
 test('a stray that three owners answer at once is reset by the first alone (SPEC R3)', async t => {
-  const { time, exchange, sentWhole, applied } = fetcher('stray', { ...NO_FLOOR, below: ALL })
+  const { time, exchange, sentWhole, applied } = fetcher('stray', { ...NO_HORIZON, below: ALL })
   await time.wait(Promise.all(['b', 'c', 'd'].map(peer => exchange.exchange(peer, [1]))))
   t.is(sentWhole.length, 3)
   t.deepEqual(applied, ['reset', 'merge', 'merge'])

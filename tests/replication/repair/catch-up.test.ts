@@ -1,4 +1,4 @@
-/** Fetched placement groups, and holders that went on meanwhile. */
+/** Fetched placement groups, and replicas that went on meanwhile. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { MissingBatches } from '../../../replication/deltas/inbox.js'
@@ -9,8 +9,8 @@ import { CatchUp } from '../../../replication/repair/catch-up.js'
 const NONE: MissingBatches = { state: 'none' }
 const SOME: MissingBatches = { state: 'from', sequence: 4, batches: 1 }
 
-/** Holders a and b of groups 1 and 2, and the missing batches of each: `<peer> <group>`. */
-function holders () {
+/** Replicas a and b of groups 1 and 2, and the missing batches of each: `<peer> <group>`. */
+function replicas () {
   const missing = new Map<string, MissingBatches>()
   const silent = new Set<string>()
   const resting = new Set<string>()
@@ -24,7 +24,7 @@ function holders () {
     {
       peers,
       inbox: { missing: (peer, _, group) => missing.get(`${peer} ${group}`) ?? NONE },
-      rest: { groupRests: (peer, group) => resting.has(`${peer} ${group}`) },
+      rest: { isGroupInBackoff: (peer, group) => resting.has(`${peer} ${group}`) },
       repairs: {
         now: async (peer, groups) => {
           asked.push(`${peer} ${groups.join()}`)
@@ -39,20 +39,20 @@ function holders () {
   )
   const failed: string[] = []
   const whole = async (
-    isPatient: (group: number) => boolean = () => true
-  ): Promise<number[]> => [...await catchUp.whole([1, 2], isPatient, peer => failed.push(peer))]
+    extendsTimeout: (group: number) => boolean = () => true
+  ): Promise<number[]> => [...await catchUp.whole([1, 2], extendsTimeout, peer => failed.push(peer))]
   return { missing, silent, resting, asked, failed, whole }
 }
 
 test('batches that are missing are fetched from each holder before a group is whole', async t => {
-  const { missing, asked, whole } = holders()
+  const { missing, asked, whole } = replicas()
   t.deepEqual([await whole(), asked], [[1, 2], []])
   missing.set('a 1', SOME).set('b 2', { state: 'unknown' }).set('b 1', SOME)
   t.deepEqual([await whole(), asked], [[1, 2], ['a 1', 'b 1,2']])
 })
 
 test('a group waits for a holder that does not answer while it is patient', async t => {
-  const { missing, silent, failed, asked, whole } = holders()
+  const { missing, silent, failed, asked, whole } = replicas()
   missing.set('a 1', SOME)
   silent.add('a')
   t.deepEqual(await whole(), [2])
@@ -61,14 +61,14 @@ test('a group waits for a holder that does not answer while it is patient', asyn
 })
 
 test('a holder whose batches are refused here holds nothing up', async t => {
-  const { missing, resting, asked, whole } = holders()
+  const { missing, resting, asked, whole } = replicas()
   missing.set('a 1', SOME)
   resting.add('a 1')
   t.deepEqual([await whole(), asked], [[1, 2], []])
 })
 
 test('a holder that always has more is asked a bounded number of times', async t => {
-  const { missing, asked, whole } = holders()
+  const { missing, asked, whole } = replicas()
   missing.delete = () => false
   missing.set('a 1', SOME)
   t.deepEqual(await whole(), [2])
@@ -76,7 +76,7 @@ test('a holder that always has more is asked a bounded number of times', async t
 })
 
 test('no holder is asked only when another one has answered (SPEC R20)', async t => {
-  const { missing, asked, whole } = holders()
+  const { missing, asked, whole } = replicas()
   missing.set('a 1', SOME).set('b 1', SOME)
   const caughtUp = whole()
   t.deepEqual(asked, ['a 1', 'b 1'])

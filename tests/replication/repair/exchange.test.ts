@@ -1,7 +1,7 @@
 /** One exchange: what its caller may rely on afterwards. */
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
-import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/garbage/floor.js'
 import { startOf } from '../../../engine/cursor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
@@ -10,7 +10,7 @@ import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
 import { roundOf, scriptedExchange } from './scripted-exchange.js'
-import { NamedShards } from '../../../replication/peers/named-shards.js'
+import { OfferedShards } from '../../../replication/peers/named-shards.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { CursorFetch, type CursorFetchParts } from '../../../replication/rounds/cursor-fetch.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
@@ -42,9 +42,9 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes
+      replyBytesFor: () => limits.maxDiffReplyBytes
     },
-    trips: {
+    roundTrips: {
       compare: async () => {
         exchange.close()
         return roundOf([0, 1], [0, 2])
@@ -53,13 +53,13 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
     shards: NEVER_SPILLED,
     held: { phase: () => 'ready' },
     rest: {
-      groupRests: () => false,
-      shardRests: () => false,
+      isGroupInBackoff: () => false,
+      isShardInBackoff: () => false,
       failed: () => {},
       fetched: () => {}
     },
     inbox: { caughtUp: (_: string, __: number, group: number) => caughtUp.push(group) },
-    named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
+    named: new OfferedShards(new Topology({ shards: 4, groups: 2 }))
   } as unknown as ExchangeParts)
   const fetched: number[] = []
   await exchange.exchange('b', [0, 1], group => fetched.push(group))
@@ -87,9 +87,9 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes
+      replyBytesFor: () => limits.maxDiffReplyBytes
     },
-    trips: {
+    roundTrips: {
       compare: async () => roundOf([0, 1], [0, 2, 1, 3]),
       diffs: async () => {
         setImmediate(count)
@@ -99,7 +99,7 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     shards: {
       ...NEVER_SPILLED,
       known: () => new Map(),
-      floor: () => NO_FLOOR,
+      horizon: () => NO_HORIZON,
       stateVector: () => new Map([[1, 5]]),
       longMerges: { settle: () => [] },
       collecting: () => {
@@ -115,13 +115,13 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     },
     held: { has: () => true, phase: () => 'ready' },
     rest: {
-      groupRests: () => false,
-      shardRests: () => false,
+      isGroupInBackoff: () => false,
+      isShardInBackoff: () => false,
       failed: (_: string, group: number) => failed.push(group),
       fetched: () => {}
     },
     inbox: { caughtUp: () => {} },
-    named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
+    named: new OfferedShards(new Topology({ shards: 4, groups: 2 }))
   } as unknown as ExchangeParts)
   await exchange.exchange('b', [0, 1])
   isOver.now = true
@@ -168,8 +168,8 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
   const sizes: number[] = []
   const fetch = new CursorFetch(context, {
     client: {
-      ask: async (_: unknown, op: string, question: object) => {
-        const answer = await peer.answer({ op, cache: 'prices', to: 7, ...question })
+      ask: async (_: unknown, op: string, request: object) => {
+        const answer = await peer.answer({ op, cache: 'prices', to: 7, ...request })
         sizes.push((answer as unknown[]).length)
         return answer
       }
@@ -216,23 +216,23 @@ async function fetchAll (answer: object, blocks: object | null = null) {
     },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
+      replyBytesFor: () => limits.maxDiffReplyBytes,
       ask: async () => blocks
     },
-    trips: {
+    roundTrips: {
       compare: async () => roundOf([0, 1, 2, 3], [0, 1, 2, 3]),
       diffs: async () => ({ diffs: [], rest: [], ...ALL_THERE, ...answer })
     },
     shards: { ...NEVER_SPILLED, known: () => new Map() },
     held: { phase: () => 'syncing', has: () => true },
     rest: {
-      groupRests: () => false,
-      shardRests: () => false,
+      isGroupInBackoff: () => false,
+      isShardInBackoff: () => false,
       failed: (_: string, group: number) => failed.push(group),
       fetched: () => {}
     },
     inbox: { caughtUp: () => {} },
-    named: new NamedShards(new Topology({ shards: 4, groups: 4 }))
+    named: new OfferedShards(new Topology({ shards: 4, groups: 4 }))
   } as unknown as ExchangeParts)
   const error = await exchange.exchange('b', [0, 1, 2, 3], (...group) => heard.push(group))
     .then(() => '', String)
@@ -267,14 +267,14 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
+      replyBytesFor: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string, { shards }: { readonly shards: readonly unknown[] }) => {
         t.is(op, 'takes')
         told.push(`b fetches ${shards.length}`)
         return { lacking: [0], isFetching: false }
       }
     },
-    trips: {
+    roundTrips: {
       compare: async () => roundOf([0], [0, 2]),
       diffs: async () => {
         const known = encodeStateVector(new Map())
@@ -286,18 +286,18 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
       ...NEVER_SPILLED,
       known: () => new Map(),
       longMerges: { settle: () => [] },
-      floor: () => ({ ...NO_FLOOR, below: new Map([[9, 1]]) })
+      horizon: () => ({ ...NO_HORIZON, below: new Map([[9, 1]]) })
     },
     held: { phase: () => 'syncing', has: () => true },
     rest: {
-      groupRests: () => false,
-      shardRests: () => false,
+      isGroupInBackoff: () => false,
+      isShardInBackoff: () => false,
       failed: () => told.push('rests'),
       below: () => told.push('waits'),
       fetched: () => told.push('fetched')
     },
     inbox: { caughtUp: () => told.push('caught up') },
-    named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
+    named: new OfferedShards(new Topology({ shards: 4, groups: 2 }))
   } as unknown as ExchangeParts)
   await exchange.exchange('b', [0], () => told.push('fetched'))
   t.deepEqual(told, ['b fetches 1', 'waits'])

@@ -33,7 +33,7 @@ function age ({ replicator: { shards } }: Replica): () => void {
   const merge = shards.merge.bind(shards)
   const reset = shards.reset.bind(shards)
   shards.merge = (shard, update: Uint8Array) => merge(shard, withUnknownKind(update))
-  shards.reset = (shard, update: Uint8Array, floor) => reset(shard, withUnknownKind(update), floor)
+  shards.reset = (shard, update: Uint8Array, horizon) => reset(shard, withUnknownKind(update), horizon)
   return () => {
     shards.merge = merge
     shards.reset = reset
@@ -62,7 +62,7 @@ function writer ({ replicator }: Replica, key = KEY) {
   }
 }
 
-function questionsOf ({ sent }: Replica): number {
+function requestsOf ({ sent }: Replica): number {
   return sent.filter(subject => subject.includes('.ae.')).length
 }
 
@@ -84,10 +84,10 @@ async function open (t: ExecutionContext) {
     ...writer(newer),
     price: (replica: Replica): unknown => replica.replicator.shards.record(BLOCKED, KEY)?.['price'],
     told: () => older.events.filter(event => event.type === 'newer-release'),
-    /** Questions the older one asked so far. */
-    asked: (): number => questionsOf(older),
-    /** Questions that both asked so far. */
-    askedInAll: (): number => questionsOf(newer) + questionsOf(older)
+    /** Requests the older one asked so far. */
+    asked: (): number => requestsOf(older),
+    /** Requests that both asked so far. */
+    askedInAll: (): number => requestsOf(newer) + requestsOf(older)
   }
 }
 

@@ -50,7 +50,7 @@ async function open (t: ExecutionContext) {
       shards.merge = merge
     },
     refusals: () => refusals,
-    /** Questions of the one that refuses, which each may bring the whole difference. */
+    /** Requests of the one that refuses, which each may bring the whole difference. */
     asked: () => refuser.sent.filter(subject => subject.includes('.ae.')).length,
     told: (type: string) => refuser.events.filter(event => event.type === type)
   }

@@ -6,8 +6,8 @@ import { intervals } from '../../../engine/timing.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
-import { RepairTurns } from '../../../replication/peers/repair-turns.js'
-import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.js'
+import { PeerOrder } from '../../../replication/peers/repair-turns.js'
+import { RepairScheduler, type RepairSchedulerParts } from '../../../replication/repair/repairs.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const NOBODY_NEAR = { nearerThan: () => new Map(), isOnTime: () => true, distanceTo: () => 2 }
@@ -22,7 +22,7 @@ async function repairing (
   const time = new VirtualTime(1)
   const exchanged: number[] = []
   const events: string[] = []
-  const repairs = new Repairs({
+  const repairs = new RepairScheduler({
     cache: 'prices',
     limits,
     ports: time.ports('a'),
@@ -55,10 +55,10 @@ async function repairing (
       isFragment: () => isFragment
     },
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
-    rest: { groupRests: () => false },
+    rest: { isGroupInBackoff: () => false },
     digests: { repairFailed: () => {} },
-    turns: new RepairTurns(NOBODY_NEAR, { phase: () => 'ready' })
-  } as unknown as RepairsParts)
+    turns: new PeerOrder(NOBODY_NEAR, { phase: () => 'ready' })
+  } as unknown as RepairSchedulerParts)
   repairs.missing('b', 1)
   repairs.missing('b', 2, true) // a writer waits, and its turn may be far away
   repairs.missing('b', 3, true)
@@ -95,7 +95,7 @@ test('nothing is asked of a peer that has left', async t => {
 async function mergedByTurn (bytes: number): Promise<number[]> {
   const counts: number[] = []
   let [left, nowMs, isNewTurn] = [40, 0, true]
-  const repairs = new Repairs({
+  const repairs = new RepairScheduler({
     limits,
     ports: { ...systemPorts, clock: { monotonicMs: () => nowMs += intervals.turnBudgetMs } },
     membership: { members: new Map([['b', {}]]) }
@@ -114,7 +114,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
         return --left > 0
       }
     }
-  } as unknown as RepairsParts)
+  } as unknown as RepairSchedulerParts)
   await repairs.now('b', [0])
   return counts
 }

@@ -1,7 +1,7 @@
 /** An exchange on made-up parts, whose rounds and diffs the test provides. */
 import type { CacheContext } from '../../../replication/contexts.js'
 import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
-import type { Comparison } from '../../../replication/rounds/sketch-trips.js'
+import type { RoundComparison } from '../../../replication/rounds/sketch-trips.js'
 
 export function scriptedExchange (context: CacheContext, parts: ExchangeParts): Exchange {
   return new Exchange(context, {
@@ -12,7 +12,7 @@ export function scriptedExchange (context: CacheContext, parts: ExchangeParts): 
 }
 
 /** A round in which the peer is proven in these placement groups, and these shards differ. */
-export function roundOf (groups: readonly number[], shards: readonly number[]): Comparison {
+export function roundOf (groups: readonly number[], shards: readonly number[]): RoundComparison {
   const facts = new Map(groups.map(group => [group, { sequence: 5, isProven: true }]))
   return { facts, shards, unlike: shards, left: [] }
 }

@@ -9,10 +9,10 @@ const RECORD_BYTES = 10_000
 
 async function joining (
   t: ExecutionContext,
-  holders: readonly string[],
+  replicas: readonly string[],
   { bytes, bytesPerSecond, ...options }: ClusterOptions & Record<'bytes' | 'bytesPerSecond', number>
 ) {
-  const cluster = await startCluster(t, holders, { replicas: holders.length + 1, ...options })
+  const cluster = await startCluster(t, replicas, { replicas: replicas.length + 1, ...options })
   const { time } = cluster
   const text = 'x'.repeat(RECORD_BYTES)
   const records = bytes / RECORD_BYTES
@@ -22,18 +22,18 @@ async function joining (
   const link = slowLink(bytesPerSecond)
   cluster.slowLinks.set('new', link)
   const node = await cluster.startNode('new')
-  /** @returns the seconds until the node is ready. The holders take writes meanwhile */
+  /** @returns the seconds until the node is ready. The replicas take writes meanwhile */
   const untilReady = async (look = (): void => {}): Promise<number> => {
     let steps = 0
     for (; node.waitsFor !== undefined && steps < 1200; steps++) {
-      for (const name of holders) void cluster.cache(name).put(`k${steps % records}`, { steps })
+      for (const name of replicas) void cluster.cache(name).put(`k${steps % records}`, { steps })
       await time.advance(100)
       look()
     }
     await cluster.flush()
     t.is(node.status().caches[CACHE]?.records, records)
     t.deepEqual([...cluster.eventsOf('member-left'), ...cluster.eventsOf('repair-failed')], [])
-    t.log(`${steps / 10} s, ${link.bytes} bytes, a heartbeat waited ${link.longestBeatMs} ms`)
+    t.log(`${steps / 10} s, ${link.bytes} bytes, a heartbeat waited ${link.longestHeartbeatMs} ms`)
     return steps / 10
   }
   return { cluster, node, link, untilReady }
@@ -50,7 +50,7 @@ for (const [bytesPerSecond, shards] of [[1e6, 64], [1e6, 1], [2e5, 64]] as const
     })
     t.true(await untilReady() <= 10 * 1.5)
     t.true(link.bytes <= bytes * 1.3)
-    t.true(link.longestBeatMs <= 1500)
+    t.true(link.longestHeartbeatMs <= 1500)
   })
 }
 
@@ -91,15 +91,15 @@ test('a large shard comes beside its writers, and a burst of them (SPEC R30)', a
     const every = ++step > 120 && step < 270 ? 2 : 5
     if (step % every === 0) void cluster.cache('a').put(`k${step % 149}`, { text })
   })
-  t.true(link.longestBeatMs < 3000)
+  t.true(link.longestHeartbeatMs < 3000)
 })
 
 const DEATHS = [['its receiver was closed', ['a'], 'new'], ['its receiver restarts', ['a'], 'new'],
   ['its sender restarts', ['a'], 'a'], ['its sender is gone', ['a', 'b'], 'sender']] as const
-for (const [title, holders, victim] of DEATHS) {
+for (const [title, replicas, victim] of DEATHS) {
   test(`a transfer goes on after ${title} (SPEC R31)`, async t => {
     const one = { shards: 1, groups: 1, bytes: 3e6, bytesPerSecond: 2e5 }
-    const { cluster, link } = await joining(t, holders, one)
+    const { cluster, link } = await joining(t, replicas, one)
     const status = () => cluster.node('new').status().caches[CACHE]
     await cluster.time.until(() => link.bytes > one.bytes * 0.7, 'most of the shard')
     if (title === 'its receiver was closed') await cluster.close(victim)

@@ -4,7 +4,7 @@ import { TimeoutError } from '../../../engine/errors.js'
 import { limits as usual } from '../../../engine/limits.js'
 import { intervals, type Timing } from '../../../engine/timing.js'
 import { blocksOfDiff, decodePosition } from '../../../replication/peers/shard-diffs.js'
-import { tombstonePiece } from '../../../replication/peers/tombstone-transfer.js'
+import { tombstoneChunk } from '../../../replication/peers/tombstone-transfer.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import { Transfers, type TransfersParts } from '../../../replication/repair/transfers.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -14,27 +14,27 @@ import { del, dump, openShard, put } from '../../engine/shards.js'
 const limits = { ...usual, maxBlockBytes: 1, maxDiffReplyBytes: 1, maxUpdateBytes: 1000 }
 const RECORDS = 5
 
-/** @param onAsked is told the number of each question, from 1 */
-function pair (onAsked: (question: number) => unknown = () => {}) {
+/** @param onAsked is told the number of each request, from 1 */
+function pair (onAsked: (request: number) => unknown = () => {}) {
   const time = new VirtualTime(1)
-  const ends = { from: openShard(1), to: openShard(2), questions: 0 }
+  const ends = { from: openShard(1), to: openShard(2), requests: 0 }
   for (let i = 0; i < RECORDS; i++) ends.from.write(put(`k${i}`, 1, { i }))
   const sender = {
     stateVector: () => ends.from.stateVector,
-    visit: (_: number, __: unknown, work: () => unknown) => work(),
+    withShard: (_: number, __: unknown, work: () => unknown) => work(),
     withRecords: () => ends.from,
     incarnationOf: () => 1
   } as unknown as ShardSet
   const ask = async (_: unknown, op: string, asked: never) => {
-    if (op === 'tombstones') return tombstonePiece(sender, asked, limits)
-    await onAsked(++ends.questions)
+    if (op === 'tombstones') return tombstoneChunk(sender, asked, limits)
+    await onAsked(++ends.requests)
     return blocksOfDiff(ends.from, decodePosition(asked, limits), limits)
   }
   const parts = {
-    client: { ask, roomAt: () => Infinity },
+    client: { ask, replyBytesFor: () => Infinity },
     shards: {
       known: () => ends.to.known,
-      floor: () => ends.to.floor,
+      horizon: () => ends.to.horizon,
       isSpilled: () => false,
       during: (_: number, work: () => unknown) => work()
     }
@@ -56,8 +56,8 @@ function pair (onAsked: (question: number) => unknown = () => {}) {
   return { time, ends, fetch }
 }
 
-function loseThird (question: number): void {
-  if (question === 3) throw new TimeoutError('blocks', 1, { changed: 'no' })
+function loseThird (request: number): void {
+  if (request === 3) throw new TimeoutError('blocks', 1, { changed: 'no' })
 }
 
 const RETURNS = [
@@ -65,14 +65,14 @@ const RETURNS = [
   ['goes on at another life of its peer', 0, 3, RECORDS - 2],
   ['is forgotten after a while', intervals.brokenTransferMs + 1, 1, RECORDS]
 ] as const
-for (const [title, afterMs, incarnation, questions] of RETURNS) {
+for (const [title, afterMs, incarnation, requests] of RETURNS) {
   test(`a transfer that broke off ${title} (SPEC R28)`, async t => {
     const { time, ends, fetch } = pair(loseThird)
     await t.throwsAsync(time.wait(fetch()), { code: 'TIMEOUT' })
     t.deepEqual(dump(ends.to), {})
     await time.advance(afterMs)
     t.is(await time.wait(fetch(incarnation)), 'fetched')
-    t.is(ends.questions - 3, questions)
+    t.is(ends.requests - 3, requests)
     t.deepEqual(dump(ends.to), dump(ends.from))
   })
 }
@@ -80,29 +80,29 @@ for (const [title, afterMs, incarnation, questions] of RETURNS) {
 test('of two holders that are asked at once, one sends the shard (SPEC R28)', async t => {
   const { time, ends, fetch } = pair()
   t.deepEqual(await time.wait(Promise.all([fetch(1), fetch(3)])), ['fetched', 'waited'])
-  t.is(ends.questions, RECORDS)
+  t.is(ends.requests, RECORDS)
 })
 
 test('a holder that stalls does not keep the shard from another (SPEC R28)', async t => {
-  const { time, fetch } = pair(question => question === 1 && new Promise(() => {}))
+  const { time, fetch } = pair(request => request === 1 && new Promise(() => {}))
   t.is(await time.wait(Promise.race([fetch(1), fetch(3)])), 'fetched')
 })
 
 test('kept blocks outlast an attempt at another holder (SPEC R28)', async t => {
-  const { time, ends, fetch } = pair(question => loseThird(question === 4 ? 3 : question))
-  for (const life of [1, 3]) await t.throwsAsync(time.wait(fetch(life)))
+  const { time, ends, fetch } = pair(request => loseThird(request === 4 ? 3 : request))
+  for (const incarnation of [1, 3]) await t.throwsAsync(time.wait(fetch(incarnation)))
   await time.wait(fetch(1))
-  t.is(ends.questions, RECORDS + 2)
+  t.is(ends.requests, RECORDS + 2)
 })
 
 test('a transfer ends whose shard has come from elsewhere', async t => {
   const { time, ends, fetch } = pair((): unknown => ends.to.merge(ends.from.encode()))
-  t.deepEqual([await time.wait(fetch()), ends.questions], ['waited', 1])
+  t.deepEqual([await time.wait(fetch()), ends.requests], ['waited', 1])
 })
 
 test('a kept record is not merged whose delete was dropped here (SPEC R28)', async t => {
-  const { time, ends, fetch } = pair(question => {
-    if (question !== 2) return
+  const { time, ends, fetch } = pair(request => {
+    if (request !== 2) return
     const third = openShard(9)
     third.write(del('k0', 2))
     for (const shard of [ends.from, ends.to]) shard.merge(third.encode())
@@ -113,8 +113,8 @@ test('a kept record is not merged whose delete was dropped here (SPEC R28)', asy
 })
 
 test('a shard that was dropped here meanwhile is fetched from its beginning', async t => {
-  const { time, ends, fetch } = pair(question => {
-    if (question === 2) ends.to = openShard(4)
+  const { time, ends, fetch } = pair(request => {
+    if (request === 2) ends.to = openShard(4)
   })
   const other = openShard(9)
   other.write(put('k0', 2, { i: -1 }))

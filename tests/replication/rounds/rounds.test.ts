@@ -6,16 +6,16 @@ import { limits, limitsWith } from '../../../engine/limits.js'
 import { apart, FIELDS, SHARDS, together } from './three-nodes.js'
 
 test('one shard is repaired in one trip, by the node that lacks it (SPEC R32)', async t => {
-  const { trips, differ } = await apart(t)
+  const { roundTrips, differ } = await apart(t)
   await differ(1)
-  t.deepEqual(trips, ['one at a'])
+  t.deepEqual(roundTrips, ['one at a'])
 })
 
 test('50 shards take one round and their diffs, near the bound (SPEC R32, R33, R34)', async t => {
-  const { trips, differ, figures, keys } = await apart(t)
+  const { roundTrips, differ, figures, keys } = await apart(t)
   const before = figures('b')
   await differ(50)
-  t.deepEqual(trips, ['symbols at a', 'pull at a'])
+  t.deepEqual(roundTrips, ['symbols at a', 'pull at a'])
   const { bytes, boundBytes, rounds, repairedShards, recent: [last] } = figures('b')
   t.is(rounds - before.rounds, 1)
   t.is(repairedShards['no-gap'], 50)
@@ -39,45 +39,45 @@ test('where most shards differ their values travel, in bounded rounds (SPEC R32)
     maxCursorsPerCommit: 256,
     maxShardsPerCollection: Math.min(256, limits.maxShardsPerCollection)
   })
-  const { trips, figures, cluster, keys, settle } = await apart(t, { limits: few })
+  const { roundTrips, figures, cluster, keys, settle } = await apart(t, { limits: few })
   const some = [...keys.values()].slice(0, 900)
   await cluster.time.wait(Promise.all(some.map(key => cluster.cache('c').put(key, FIELDS))), 'puts')
   await settle()
-  const rounds = trips.filter(trip => trip !== 'pull at a')
-  t.true(rounds.length >= 3 && rounds.every(trip => trip === 'values at a'), rounds.join())
+  const rounds = roundTrips.filter(roundTrip => roundTrip !== 'pull at a')
+  t.true(rounds.length >= 3 && rounds.every(roundTrip => roundTrip === 'values at a'), rounds.join())
   t.is(figures('b').repairedShards['no-gap'], 900)
 })
 
 test('symbols that are too few are followed by further ones (SPEC R32)', async t => {
-  const { trips, cluster, keys, replicator, figures, settle } = await apart(t, { groups: 4 })
+  const { roundTrips, cluster, keys, replicator, figures, settle } = await apart(t, { groups: 4 })
   const { topology } = replicator('a')
   const ofOneGroup = [...keys].filter(([shard]) => topology.groupOf(shard) === 3).slice(0, 15)
   const puts = ofOneGroup.map(([, key]) => [key, FIELDS] as const)
   await cluster.time.wait(cluster.cache('c').putMany(puts), 'the puts')
   await settle()
-  t.deepEqual(trips, ['symbols at a', 'symbols at a', 'pull at a'])
+  t.deepEqual(roundTrips, ['symbols at a', 'symbols at a', 'pull at a'])
   t.is(figures('b').repairedShards['no-gap'], 15)
 })
 
 test('a round ends with values where no symbols keep up with the writes (SPEC R32)', async t => {
-  const { trips, hooks, differ, cluster, keys, replicator } = await apart(t, {
+  const { roundTrips, hooks, differ, cluster, keys, replicator } = await apart(t, {
     limits: limitsWith({ maxSymbolTrips: 1 })
   })
   hooks.before = async () => {
-    // The probes of the question know nothing of these, and a does not get them in time.
-    const some = trips.length > 0 ? [] : [...keys.values()].slice(0, 300)
+    // The probes of the request know nothing of these, and a does not get them in time.
+    const some = roundTrips.length > 0 ? [] : [...keys.values()].slice(0, 300)
     await Promise.all(some.map(key => cluster.cache('b').put(key, FIELDS, { ack: 'buffered' })))
   }
   const { inbox } = replicator('a')
   const receive = inbox.receive.bind(inbox)
   inbox.receive = (node, ...rest) => node === 'b' ? 'whole' : receive(node, ...rest)
   await differ(5)
-  t.deepEqual(trips.filter(trip => trip.endsWith('at a')).slice(0, 2), ['symbols at a',
+  t.deepEqual(roundTrips.filter(roundTrip => roundTrip.endsWith('at a')).slice(0, 2), ['symbols at a',
     'values at a'])
 })
 
 test('a node that restarts sends no state vector of an equal shard (SPEC R32)', async t => {
-  const { cluster, trips, put, figures, settle } = await together(t)
+  const { cluster, roundTrips, put, figures, settle } = await together(t)
   cluster.kill('c')
   await put('a', 100)
   await cluster.time.advance(5000)
@@ -86,17 +86,17 @@ test('a node that restarts sends no state vector of an equal shard (SPEC R32)', 
   const { bytes, repairedShards } = figures('c')
   t.is(repairedShards.syncing, 100)
   t.true(bytes.vectors < 100 * 10 && bytes.sketches < SHARDS * 8, JSON.stringify(bytes))
-  t.false(trips.some(trip => trip.startsWith('takes')))
+  t.false(roundTrips.some(roundTrip => roundTrip.startsWith('takes')))
 })
 
 test('a node that has nothing is sent a filter, and no values (SPEC R32)', async t => {
-  const { cluster, trips, settle } = await together(t)
+  const { cluster, roundTrips, settle } = await together(t)
   cluster.kill('c')
   cluster.disks.delete('c')
   await cluster.start('c')
   await settle()
-  t.true(trips.some(trip => trip.startsWith('filter')), trips.join())
-  t.false(trips.some(trip => /^(values|symbols)/.test(trip)), trips.join())
+  t.true(roundTrips.some(roundTrip => roundTrip.startsWith('filter')), roundTrips.join())
+  t.false(roundTrips.some(roundTrip => /^(values|symbols)/.test(roundTrip)), roundTrips.join())
 })
 
 test('only the committed cursors that differ are fetched (SPEC R32, C3)', async t => {
@@ -105,7 +105,7 @@ test('only the committed cursors that differ are fetched (SPEC R32, C3)', async 
     replicator(name).shards.cursors.commit(group, startOf(shard))
   for (let shard = 0; shard < SHARDS; shard++) for (const at of 'abc') commit(at, shard, 'all')
   const asked: number[] = []
-  hooks.before = question => question.op === 'cursors' && asked.push(...question.shards)
+  hooks.before = request => request.op === 'cursors' && asked.push(...request.shards)
   for (const shard of [7, 8]) commit('a', shard, 'one')
   const has = () => replicator('b').shards.cursors.consumerGroups().get('one') === 2
   await cluster.time.until(has, 'the cursors')

@@ -1,7 +1,7 @@
 /** Three nodes whose answers to each other a test can watch and change. */
 import type { ExecutionContext } from 'ava'
 import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
-import type { PeerQuestion } from '../../../replication/peers/peer-protocol.js'
+import type { PeerRequest } from '../../../replication/peers/peer-protocol.js'
 import { decodeRoundAnswer } from '../../../replication/sketch/round-bytes.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
 
@@ -35,21 +35,21 @@ export async function together (t: ExecutionContext, options: ClusterOptions = {
   await put('a', SHARDS)
   await settle()
   /** The operations that a and b answer from now on; of a round, its finding. */
-  const trips: string[] = []
+  const roundTrips: string[] = []
   const hooks = {
-    before: (_: PeerQuestion): unknown => undefined,
-    after: (_: PeerQuestion, answer: unknown): unknown => answer
+    before: (_: PeerRequest): unknown => undefined,
+    after: (_: PeerRequest, answer: unknown): unknown => answer
   }
   for (const name of ['a', 'b']) {
     const server = replicator(name).peerServer
     const answer = server.answer.bind(server)
     server.answer = async value => {
-      const { op } = value as PeerQuestion
-      await hooks.before(value as PeerQuestion)
+      const { op } = value as PeerRequest
+      await hooks.before(value as PeerRequest)
       const given = decodeCbor(Buffer.from(encodeCbor(await answer(value))))
       const kind = op === 'round' ? decodeRoundAnswer(given as Uint8Array).finding.kind : op
-      if (op !== 'vectors') trips.push(`${kind} at ${name}`)
-      return hooks.after(value as PeerQuestion, given)
+      if (op !== 'vectors') roundTrips.push(`${kind} at ${name}`)
+      return hooks.after(value as PeerRequest, given)
     }
   }
   const lose = (name: string, subjects: RegExp): void => {
@@ -58,13 +58,13 @@ export async function together (t: ExecutionContext, options: ClusterOptions = {
     if (transport === undefined || publish === undefined) throw new Error(`${name} does not run`)
     transport.publish = (subject, ...rest) => subjects.test(subject) || publish(subject, ...rest)
   }
-  const figures = (name: string) => replicator(name).repairFigures
+  const figures = (name: string) => replicator(name).repairStats
   /** Writes at c that reach a alone, and waits until b has them. */
   const differ = async (k: number): Promise<void> => {
     await put('c', k)
     await settle()
   }
-  return { cluster, replicator, trips, hooks, figures, differ, put, keys, settle, lose }
+  return { cluster, replicator, roundTrips, hooks, figures, differ, put, keys, settle, lose }
 }
 
 /** Node b hears only the heartbeats of c, and has to find the writes of c at a. */

@@ -1,12 +1,12 @@
-/** Answers of a round that do not fit their question, or no longer fit the peer. */
+/** Answers of a round that do not fit their request, or no longer fit the peer. */
 import test from 'ava'
 import { encodeCursor, startOf } from '../../../engine/cursor.js'
 import { limits } from '../../../engine/limits.js'
-import { noSymbols } from '../../../engine/sketch/symbols.js'
+import { emptySymbols } from '../../../engine/sketch/symbols.js'
 import { packDiffs, unpackDiffs, unpackVectors } from '../../../replication/peers/packed-diffs.js'
 import type { DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import { decodeRoundAnswer, encodeRoundAnswer,
-  encodeRoundQuestion } from '../../../replication/sketch/round-bytes.js'
+  encodeRoundRequest } from '../../../replication/sketch/round-bytes.js'
 import { CACHE } from '../../support/cluster.js'
 import { apart, together } from './three-nodes.js'
 
@@ -27,10 +27,10 @@ for (const [what, lie] of Object.entries(LIES)) {
   test(`an answer with ${what} is refused whole, and told (SPEC R33)`, async t => {
     const { cluster, replicator, hooks, differ } = await apart(t, { expect: ['repair-failed'] })
     const whole = replicator('a').shards.withRecords(0)?.encode() as Uint8Array
-    hooks.after = (question, answer) => {
-      if (question.op !== 'pull') return answer
+    hooks.after = (request, answer) => {
+      if (request.op !== 'pull') return answer
       hooks.after = (_, later) => later
-      const asked = unpackVectors(question.packed, limits)
+      const asked = unpackVectors(request.packed, limits)
       const diffs = unpackDiffs(answer as Uint8Array, asked, limits)
       return packDiffs({ ...diffs, ...lie(asked[0]?.[0] ?? 0, whole) }, asked, limits)
     }
@@ -68,7 +68,7 @@ test('a round keeps no cursor of a shard that the cache does not have (SPEC R32)
 test('a peer that loses entries as it reads them does not vouch for them (SPEC R32)', async t => {
   const { cluster, replicator, keys } = await together(t)
   const { shards, held, peerServer } = replicator('a')
-  const first = noSymbols(1)
+  const first = emptySymbols(1)
   const put = (n: number) => cluster.time.wait(cluster.cache('a').put(keys.get(0) ?? '', { n }))
   shards.sketch(0).addTo(first)
   await put(1)
@@ -76,16 +76,16 @@ test('a peer that loses entries as it reads them does not vouch for them (SPEC R
     [at, shards.withRecords(at)?.encode()] as const
   )
   await put(2)
-  const visitEach = shards.visitEach.bind(shards)
+  const withEachShard = shards.withEachShard.bind(shards)
   // As a cold shard does whose last delta is damaged (SPEC S20).
-  shards.visitEach = series => {
-    shards.visitEach = visitEach
+  shards.withEachShard = series => {
+    shards.withEachShard = withEachShard
     shards.drop(0)
     for (const [shard, update] of intact) shards.merge(shard, update as Uint8Array)
     held.damaged(0)
-    return visitEach(series)
+    return withEachShard(series)
   }
-  const q = encodeRoundQuestion({ groups: [0], first, probes: null, had: null, wantsValues: false })
+  const q = encodeRoundRequest({ groups: [0], first, probes: null, had: null, wantsValues: false })
   const to = cluster.node('a').status().incarnation
   const answer = await cluster.time.wait(peerServer.answer({ op: 'round', cache: CACHE, to, q }))
   t.like(decodeRoundAnswer(answer as Uint8Array).facts, [{ isProven: false }])

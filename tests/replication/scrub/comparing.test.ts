@@ -1,4 +1,4 @@
-/** The scrub beside writers, upkeep, and peers that do not take part. */
+/** The scrub beside writers, maintenance, and peers that do not take part. */
 import test from 'ava'
 import { EnvelopeError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
@@ -66,7 +66,7 @@ test('other floors, pending writes and expiry raise no alarm (SPEC R37)', async 
 test('a peer that refuses the question has no vote, and is no failure (SPEC R37)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3 })
   await cluster.startNode('c', { timing: { scrubPeriodMs: 0 } })
-  const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.upkeep ?? t.fail()
+  const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance ?? t.fail()
   scrub.answer = () => Promise.reject(new EnvelopeError('shape', 'the request is malformed'))
   await cluster.untilSettled()
   await cluster.round()

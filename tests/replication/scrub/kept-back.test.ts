@@ -1,4 +1,4 @@
-/** A placement group that moves away stays with a holder that may have the only right records. */
+/** A placement group that moves away stays with a replica that may have the only right records. */
 import test, { type ExecutionContext } from 'ava'
 import { reasonsToWait } from '../../../cli/commands/placing/obstacles.js'
 import { CACHE } from '../../support/cluster.js'
@@ -14,7 +14,7 @@ async function drain (cluster: Scrubbed, name: string) {
 }
 
 function scrubAt (cluster: Scrubbed, name: string) {
-  const scrub = cluster.insides.get(name)?.replicas.get(CACHE)?.replicator.upkeep.scrub
+  const scrub = cluster.insides.get(name)?.replicas.get(CACHE)?.replicator.maintenance.scrub
   if (scrub === undefined) throw new Error(`${name} does not run`)
   return scrub
 }
@@ -101,8 +101,8 @@ test('a look without the holder that is kept makes no copy a witness (SPEC R38)'
   const cluster = await keptBesideACopy(t)
   const scrub = scrubAt(cluster, 'a')
   const answer = scrub.answer.bind(scrub)
-  scrub.answer = async question =>
-    question.op === 'sums' && question.from === 'c' ? null : await answer(question)
+  scrub.answer = async request =>
+    request.op === 'sums' && request.from === 'c' ? null : await answer(request)
   await cluster.round()
   scrub.answer = answer
   await cluster.round()

@@ -1,6 +1,6 @@
-/** With many shards, the turns that two holders give the same one lie far apart. */
+/** With many shards, the turns that two replicas give the same one lie far apart. */
 import test, { type ExecutionContext } from 'ava'
-import { assertIsUndisputed } from '../../../cli/commands/placing/obstacles.js'
+import { assertScrubIsClean } from '../../../cli/commands/placing/obstacles.js'
 import { CACHE } from '../../support/cluster.js'
 import { flipping, Scrubbed } from './scrubbed.js'
 
@@ -46,7 +46,7 @@ test('nobody hears of a node as the other side once that is given up (SPEC R38)'
   t.deepEqual(alarmed(), ['a'])
   t.like(await cluster.time.wait(operator.forget('b')), [{ node: 'b' }])
   // The shard has its first turn at c before a has looked at it again.
-  const scrub = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.upkeep.scrub ?? t.fail()
+  const scrub = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance.scrub ?? t.fail()
   t.true(await cluster.time.wait(scrub.mayCopy(0)))
   await cluster.time.advance(PERIOD_MS)
   t.deepEqual(alarmed(), [])
@@ -54,10 +54,10 @@ test('nobody hears of a node as the other side once that is given up (SPEC R38)'
 
 test('no drain begins at a node that may be the only right one (SPEC R45)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'])
-  assertIsUndisputed(cluster.node('a').status())
+  assertScrubIsClean(cluster.node('a').status())
   await cluster.damage('b', flipping('k7'), true)
   await cluster.round()
-  t.throws(() => assertIsUndisputed(cluster.node('a').status()), {
+  t.throws(() => assertScrubIsClean(cluster.node('a').status()), {
     message: /^a has shards of prices whose replicas differ/
   })
 })

@@ -1,7 +1,7 @@
-/** Silent damage at one of several holders: it is told, and mended where there is a majority. */
+/** Silent damage at one of several replicas: it is told, and repaired where there is a majority. */
 import test from 'ava'
-import { twinOf } from '../../../engine/record/entry.js'
-import { claimsOf } from '../../../engine/record/record.js'
+import { cloneEntry } from '../../../engine/record/entry.js'
+import { fieldStatesOf } from '../../../engine/record/record.js'
 import { rowOf } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
 import { sumsDiffer } from '../../../sim/scrub/sums.js'
@@ -9,7 +9,7 @@ import { CACHE } from '../../support/cluster.js'
 import { entryOf, flipping, replace, Scrubbed, THREE } from './scrubbed.js'
 
 const changed = (key: string, into: string) => (found: Shard): void => {
-  const entry = twinOf(entryOf(found, key))
+  const entry = cloneEntry(entryOf(found, key))
   entry.key = into
   replace(found, into, [entry])
 }
@@ -23,13 +23,13 @@ const DAMAGE: Record<string, (found: Shard) => void> = {
     entry.moveTo(entry.version + 2 ** 40, entry.stamp)
   },
   'an entry that was superseded': found => {
-    const entry = twinOf(entryOf(found, 'k0'))
+    const entry = cloneEntry(entryOf(found, 'k0'))
     entry.key = 'j7'
     entry.clock = 3 // of the first write of k3
     replace(found, 'j7', [entry])
   },
   'a changed counter': found =>
-    Object.assign(claimsOf(entryOf(found, 'sum'))[0] ?? {}, {
+    Object.assign(fieldStatesOf(entryOf(found, 'sum'))[0] ?? {}, {
       epoch: 1
     })
 }
@@ -120,12 +120,12 @@ test('a write that only the damaged node has outlasts the repair (SPEC R38)', as
   const cluster = await Scrubbed.open(t, THREE)
   await cluster.damage('c', flipping('k7'))
   const found = cluster.shards('c').open(0)
-  const mend = found.mend.bind(found)
-  found.mend = mending => {
+  const repair = found.mend.bind(found)
+  found.mend = repairing => {
     const { now } = found
     const write = { key: 'k7', version: now, stamp: now, row: rowOf({ m: 1 }) }
     cluster.shards('c').write(0, write, false)
-    return mend(mending)
+    return repair(repairing)
   }
   await cluster.round()
   t.is(cluster.eventsOf('scrub-repaired').length, 1)

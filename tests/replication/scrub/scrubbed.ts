@@ -1,7 +1,7 @@
 /** A cluster that scrubs one shard every few seconds, and the ways to damage a replica of it. */
 import type { ExecutionContext } from 'ava'
 import { entriesOf } from '../../../engine/record/record.js'
-import { twinOf, type Entry } from '../../../engine/record/entry.js'
+import { cloneEntry, type Entry } from '../../../engine/record/entry.js'
 import type { Shard } from '../../../engine/shard.js'
 import { flipValue } from '../../../sim/scrub/flip-value.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
@@ -47,7 +47,7 @@ export class Scrubbed extends Cluster {
   }
 
   scrubOf (name: string) {
-    return this.insides.get(name)?.replicas.get(CACHE)?.replicator.upkeep.scrub.status
+    return this.insides.get(name)?.replicas.get(CACHE)?.replicator.maintenance.scrub.status
   }
 
   /** Until each node that scrubs has made a whole round. */
@@ -63,7 +63,7 @@ export class Scrubbed extends Cluster {
     const shards = this.shards(name)
     await this.time.wait(shards.during(0, async () => {
       change(shards.open(0))
-      if (isStored) shards.folds.now(shards.open(0))
+      if (isStored) shards.compactions.now(shards.open(0))
       await shards.context.persister.synced()
     }))
   }
@@ -71,7 +71,7 @@ export class Scrubbed extends Cluster {
   /** As one node has it. */
   async recordAt (name: string, key: string) {
     const shards = this.shards(name)
-    const read = shards.visit(0, { kind: 'keys', keys: [key] }, () => shards.record(0, key))
+    const read = shards.withShard(0, { kind: 'keys', keys: [key] }, () => shards.record(0, key))
     return await this.time.wait(Promise.resolve(read))
   }
 
@@ -96,6 +96,6 @@ export const flipping = (key: string) => (found: Shard): void => flipValue(entry
 
 /** Gives a record other entries under dots that the shard has seen. */
 export function replace (found: Shard, key: string, entries: readonly Entry[]): void {
-  const records = new Map([[key, entries.map(twinOf)]])
+  const records = new Map([[key, entries.map(cloneEntry)]])
   found.mend({ cut: new Map(found.known), records, below: new Map() })
 }

@@ -1,7 +1,7 @@
 /** Damage, and its repair, do no harm where there was none. */
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { twinOf } from '../../../engine/record/entry.js'
+import { cloneEntry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import { CopySources } from '../../../replication/scrub/copy-sources.js'
 import { CACHE } from '../../support/cluster.js'
@@ -26,7 +26,7 @@ test('a key that has turned into one of another shard deletes nothing (SPEC R38)
     }
   }
   await cluster.damage('c', found => {
-    const entry = twinOf(entryOf(found, own))
+    const entry = cloneEntry(entryOf(found, own))
     entry.key = other
     replace(found, other, [entry])
   })
@@ -105,9 +105,9 @@ for (const names of [THREE, ['a', 'b']]) {
     await cluster.untilSettled()
     const [first = '', second = ''] =
       cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.held.owners(0) ?? []
-    for (let life = 0; life < 3; life++) {
-      await cluster.time.wait(cluster.cache(second).put(`k${life}`, { n: 14 }, { ack: 'all' }))
-      if (life === 2) await cluster.damage(first, flipping('k0'), true)
+    for (let incarnation = 0; incarnation < 3; incarnation++) {
+      await cluster.time.wait(cluster.cache(second).put(`k${incarnation}`, { n: 14 }, { ack: 'all' }))
+      if (incarnation === 2) await cluster.damage(first, flipping('k0'), true)
       await cluster.close(second)
       await cluster.start(second)
       await cluster.untilSettled()

@@ -35,7 +35,7 @@ for (const names of [['a', 'b'], THREE]) {
   const title = `a difference stands while its other side is away, of ${names.length} (SPEC R38)`
   test(title, async t => {
     const cluster = await Scrubbed.open(t, names, { replicas: 2 })
-    const [damaged = '', right = ''] = cluster.holders(0)
+    const [damaged = '', right = ''] = cluster.replicas(0)
     await cluster.damage(damaged, flipping('k7'), true)
     await cluster.round()
     cluster.kill(right)
@@ -62,7 +62,7 @@ for (const names of [['a', 'b'], THREE]) {
 
 test('a copy of damaged memory does not get the right store overwritten (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, { replicas: 2 })
-  const [damaged = '', right = ''] = cluster.holders(0)
+  const [damaged = '', right = ''] = cluster.replicas(0)
   await cluster.damage(damaged, flipping('k7'))
   await cluster.round()
   cluster.kill(right)
@@ -77,15 +77,15 @@ for (const [wrongAt, rightAt] of [[0, 1], [1, 0]] as const) {
     const limits = limitsWith({ maxEndedIncarnations: 2 })
     const timing = { collectIntervalMs: 500 }
     const cluster = await Scrubbed.open(t, THREE, { replicas: 2, records: 0, limits, timing })
-    const [holder = ''] = cluster.holders(0)
-    const owners = cluster.insides.get(holder)?.replicas.get(CACHE)?.replicator.held.owners(0)
+    const [replica = ''] = cluster.replicas(0)
+    const owners = cluster.insides.get(replica)?.replicas.get(CACHE)?.replicator.held.owners(0)
     const [damaged = '', right = ''] = [owners?.[wrongAt], owners?.[rightAt]]
-    for (let life = 0; life < 3; life++) {
-      await cluster.time.wait(cluster.cache(right).put(`k${life}`, { n: 14 }, { ack: 'all' }))
-      if (life === 2) await cluster.damage(damaged, flipping('k0'), true)
+    for (let incarnation = 0; incarnation < 3; incarnation++) {
+      await cluster.time.wait(cluster.cache(right).put(`k${incarnation}`, { n: 14 }, { ack: 'all' }))
+      if (incarnation === 2) await cluster.damage(damaged, flipping('k0'), true)
       await cluster.round()
       cluster.kill(right)
-      if (life === 2) await cluster.time.advance(20_000)
+      if (incarnation === 2) await cluster.time.advance(20_000)
       t.deepEqual(cluster.eventsOf('entries-taken-over'), [])
       await cluster.start(right)
       await cluster.untilSettled()
@@ -166,7 +166,7 @@ test('a difference outlasts the time for which a store is waited for (SPEC R38)'
     replicas: 2,
     timing: { diskLostAfterMs: 30_000 }
   })
-  const [damaged = '', right = ''] = cluster.holders(0)
+  const [damaged = '', right = ''] = cluster.replicas(0)
   await cluster.damage(damaged, flipping('k7'), true)
   await cluster.round()
   cluster.kill(right)

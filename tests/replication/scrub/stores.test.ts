@@ -23,7 +23,7 @@ test('a wrong value under a valid checksum in the store is overwritten (SPEC R39
   const cluster = await Scrubbed.open(t, ['a', 'b'])
   await cluster.damage('b', found => {
     flipping('k7')(found)
-    cluster.shards('b').folds.now(found)
+    cluster.shards('b').compactions.now(found)
     flipping('k7')(found)
   })
   await cluster.round()
@@ -49,7 +49,7 @@ test('a cold shard is compared where it lies, and mended as a guest (SPEC R39)',
 
 test('an oversize shard is compared and mended without a hydration (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, OVERSIZE)
-  const { scrub } = cluster.insides.get('c')?.replicas.get('prices')?.replicator.upkeep ?? t.fail()
+  const { scrub } = cluster.insides.get('c')?.replicas.get('prices')?.replicator.maintenance ?? t.fail()
   scrub.isPaused = true
   await cluster.damage('c', found => {
     flipping('k7')(found)
@@ -71,9 +71,9 @@ async function rotting (t: ExecutionContext, options: object) {
   let isRotten = false
   cluster.onStore = (store: Store) => {
     const { cold = t.fail(), readBlock } = { ...store, readBlock: store.readBlock.bind(store) }
-    const tail = cold.tail.bind(cold)
+    const deltaLog = cold.tail.bind(cold)
     cold.tail = async shard => {
-      const found = await tail(shard)
+      const found = await deltaLog(shard)
       return found && { ...found, onlyBlock: undefined }
     }
     store.readBlock = async (shard, index) => isRotten ? undefined : await readBlock(shard, index)

@@ -3,11 +3,11 @@ import test from 'ava'
 import { Vote } from '../../../replication/scrub/vote.js'
 
 /** Each ballot is a node, its sum, and the nodes that it has copied from. */
-function believed (holders: number, ...ballots: string[]): string | undefined {
+function believed (replicas: number, ...ballots: string[]): string | undefined {
   const given = ballots.map(([node = '', sum = '', ...sources]) => (
     { node, sum: BigInt(sum), sources }
   ))
-  return new Vote(holders).majority(given)?.map(({ node }) => node).join('')
+  return new Vote(replicas).majority(given)?.map(({ node }) => node).join('')
 }
 
 test('a majority is more than half of all holders, also of silent ones (SPEC R38)', t => {

@@ -1,4 +1,4 @@
-/** The bounds of the notes of a holder, and which of them a cursor has not passed. */
+/** The bounds of the notes of a replica, and which of them a cursor has not passed. */
 import test from 'ava'
 import { startOf } from '../../../engine/cursor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'

@@ -3,7 +3,7 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 
-const LIVES = 50
+const INCARNATIONS = 50
 const limits = limitsWith({
   maxIncarnationsPerShard: 32,
   maxKnownIncarnations: 32,
@@ -16,7 +16,7 @@ const options = { shards: 1, groups: 1, limits }
 /** No life lasts until its first look for tombstones. */
 async function crashLoop (cluster: Cluster, names: readonly string[]): Promise<void> {
   const { time } = cluster
-  for (let life = 0; life < LIVES; life++) {
+  for (let life = 0; life < INCARNATIONS; life++) {
     const name = names[life % names.length] as string
     const [cache, ack] = [cluster.cache(name), { durable: names.length }]
     await time.wait(cache.put(`k${life}`, { life }, { ack }))
@@ -34,7 +34,7 @@ test('a lone node outlasts more lives than a vector holds (SPEC E29, E30, B8)', 
   await cluster.start('new')
   await cluster.untilSettled()
   const records = await cluster.scan(cluster.cache('new'), 'new')
-  t.deepEqual([records.size, records.get('lives')], [LIVES + 1, { n: LIVES }])
+  t.deepEqual([records.size, records.get('lives')], [INCARNATIONS + 1, { n: INCARNATIONS }])
   t.deepEqual(cluster.eventsOf('upkeep-failed'), [])
 })
 
@@ -51,20 +51,20 @@ test('a consumer of two nodes that crash by turns is never reset (SPEC E29, E30)
   await crashLoop(cluster, ['a', 'b'])
   await cluster.time.advance(3000)
   await cluster.time.wait(Promise.all([consumer.return(), reading]))
-  t.deepEqual([copy.size, copy.get('lives')], [LIVES + 1, { n: LIVES }])
+  t.deepEqual([copy.size, copy.get('lives')], [INCARNATIONS + 1, { n: INCARNATIONS }])
   t.deepEqual([...cluster.eventsOf('consumer-reset'), ...cluster.eventsOf('upkeep-failed')], [])
 })
 
 test('lives of a moment each leave a short vector too (SPEC E29, B8)', async t => {
   const cluster = await startCluster(t, ['a'], options)
-  for (let life = 0; life < LIVES; life++) {
+  for (let life = 0; life < INCARNATIONS; life++) {
     await cluster.time.wait(cluster.cache('a').put(`k${life}`, { life }, { ack: 'durable' }))
     await cluster.close('a')
     await cluster.time.wait((await cluster.startNode('a')).whenReady())
   }
   await cluster.start('new')
   await cluster.untilSettled()
-  t.is((await cluster.scan(cluster.cache('new'), 'new')).size, LIVES)
+  t.is((await cluster.scan(cluster.cache('new'), 'new')).size, INCARNATIONS)
 })
 
 test('a group that was abandoned has no other one reset (SPEC E29)', async t => {

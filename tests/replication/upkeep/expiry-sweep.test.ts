@@ -36,7 +36,7 @@ test('consumers hear of what expires while the first owner still fetches', async
   const cluster = await startCluster(t, ['a', 'b'], { expect: ['repair-failed'] })
   const { time, transports } = cluster
   const client = await cluster.client('client')
-  // c is heard, and has no answer to any question.
+  // c is heard, and has no answer to any request.
   for (const name of ['a', 'b']) {
     const transport = transports.get(name) as { publish: Transport['publish'] }
     const publish = transport.publish.bind(transport)

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { changesSince } from '../../../engine/changes.js'
 import { forgottenAt, startOf, type Cursor } from '../../../engine/cursor.js'
-import { isMute } from '../../../engine/garbage/garbage.js'
+import { isTombstone } from '../../../engine/garbage/garbage.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { alike, openReplica, type Replica } from '../../support/replica.js'
@@ -44,7 +44,7 @@ async function deleteAt (time: VirtualTime, { replicator }: Replica, key: string
 }
 
 function tombstones ({ replicator }: Replica): number {
-  return [...replicator.shards.open(0).index.values()].filter(isMute).length
+  return [...replicator.shards.open(0).index.values()].filter(isTombstone).length
 }
 
 function readAll ({ replicator }: Replica): Cursor {
@@ -78,7 +78,7 @@ test('a missing replica keeps a tombstone until too old, and is then reset (SPEC
   await time.until(() => b.get('goes') === undefined && alike([a, b]), 'what a holds at b', 20_000)
   t.is(a.get('goes'), undefined, 'it does not come back')
   t.is(b.get('stays'), 1)
-  t.true(b.replicator.shards.open(0).floor.newest > 0)
+  t.true(b.replicator.shards.open(0).horizon.newest > 0)
 })
 
 test('a committed cursor that has not come to a tombstone holds it back (SPEC E21)', async t => {
@@ -120,19 +120,19 @@ test('a process life is kept for a consumer group that has not read it (SPEC C11
   let { b } = opened
   const slow = readAll(a)
   a.replicator.writes.commitCursor(0, 'slow', slow)
-  const lives = limits.maxIdleIncarnations + 2
-  for (let life = 0; life < lives; life++) {
-    await b.put('stays', life)
+  const incarnations = limits.maxIdleIncarnations + 2
+  for (let incarnation = 0; incarnation < incarnations; incarnation++) {
+    await b.put('stays', incarnation)
     await time.until(() => alike([a, b]), 'equal replicas', 20_000)
     b.close()
     await time.wait(b.messenger.transport.close())
     b = openReplica(opened.network, time, 'b', SHAPE)
     await time.until(() => alike([a, b]), 'equal replicas', 20_000)
   }
-  await b.put('stays', lives)
+  await b.put('stays', incarnations)
   await time.advance(20_000)
   const shard = a.replicator.shards.open(0)
-  t.true(shard.stateVector.size > lives)
+  t.true(shard.stateVector.size > incarnations)
   t.is(changesSince(shard, slow, 100).outcome, 'changes', 'it goes on where it was')
   a.replicator.writes.commitCursor(0, 'slow', readAll(a))
   await time.until(() => shard.stateVector.size <= 3, 'the lives that own nothing to go', 20_000)

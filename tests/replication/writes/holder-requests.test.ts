@@ -1,8 +1,8 @@
-/** The numbers under which batches go to a holder, and what each tells of the others. */
+/** The numbers under which batches go to a replica, and what each tells of the others. */
 import test from 'ava'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { CacheAccess } from '../../../replication/contexts.js'
-import { HolderRequests, parcelOf } from '../../../replication/writes/holder-requests.js'
+import { ReplicaRequests, encodedBatchOf } from '../../../replication/writes/holder-requests.js'
 import type { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import type { WriteBatch } from '../../../replication/writes/write-protocol.js'
 
@@ -21,7 +21,7 @@ function requests () {
     subjects: { writes: (id: string) => id },
     ports: { clock: { monotonicMs: () => 0 } }
   }
-  const holder = new HolderRequests(context as unknown as CacheAccess, 1)
+  const replica = new ReplicaRequests(context as unknown as CacheAccess, 1)
   const write = {
     write: { key: 'k', version: 1, stamp: 1, row: NO_ROW },
     concern: 'buffered',
@@ -31,7 +31,7 @@ function requests () {
   return {
     sent,
     send: async (incarnation: number) => {
-      const done = holder.send({ id: 'a', incarnation }, parcelOf([write], 1), 1000)
+      const done = replica.send({ id: 'a', incarnation }, encodedBatchOf([write], 1), 1000)
       const answer = answers[answers.length - 1] as () => void
       return { done, answer }
     }
@@ -40,13 +40,13 @@ function requests () {
 
 test('no life of a holder is sent a number twice, though another was asked meanwhile', async t => {
   const { sent, send } = requests()
-  for (const life of [1, 1, 2, 1, 2]) {
-    const { done, answer } = await send(life)
+  for (const incarnation of [1, 1, 2, 1, 2]) {
+    const { done, answer } = await send(incarnation)
     answer()
     await done
   }
-  for (const life of [1, 2]) {
-    const numbers = sent.filter(({ to }) => to === life).map(({ number }) => number)
+  for (const incarnation of [1, 2]) {
+    const numbers = sent.filter(({ to }) => to === incarnation).map(({ number }) => number)
     t.deepEqual(numbers, [...new Set(numbers)].sort((a, b) => a - b))
   }
 })

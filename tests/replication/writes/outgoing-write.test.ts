@@ -89,7 +89,7 @@ const STORE_FAILED = {
 
 test('a failed store is followed by the other holders, each once (SPEC K4)', async t => {
   const write = outgoing()
-  const others = { isLast: false, holders: 3 }
+  const others = { isLast: false, replicas: 3 }
   t.not(write.answered(STORE_FAILED, 10, others), null)
   t.not(write.answered(STORE_FAILED, 20, others), null)
   t.is(write.answered(STORE_FAILED, 30, others), null)
@@ -98,7 +98,7 @@ test('a failed store is followed by the other holders, each once (SPEC K4)', asy
 
 test('a store that has failed for good is followed by the others too (SPEC K4)', async t => {
   const write = outgoing()
-  const others = { isLast: false, holders: 2 }
+  const others = { isLast: false, replicas: 2 }
   const ended = { ...STORE_FAILED, retryable: false }
   t.not(write.answered(ended, 10, others), null)
   t.is(write.answered(ended, 20, others), null)
@@ -113,12 +113,12 @@ test('an operation is not tried elsewhere when the store of a holder failed (SPE
     row: NO_ROW,
     operations: [{ kind: 'add', field: 'tags', element: 'x' }]
   })
-  t.is(write.answered(STORE_FAILED, 10, { isLast: false, holders: 3 }), null)
+  t.is(write.answered(STORE_FAILED, 10, { isLast: false, replicas: 3 }), null)
   t.like(await t.throwsAsync(endOf(write)), { code: 'STORE' })
 })
 
 test('a write that failed may stand exactly where its writer is told so (SPEC R12)', async t => {
-  const others = { isLast: false, holders: 1 }
+  const others = { isLast: false, replicas: 1 }
   const refused = { code: 'LIMIT_EXCEEDED', message: 'too long', retryable: false } as const
   const ends: ReadonlyArray<readonly [(write: OutgoingWrite) => void, mayStand: boolean]> = [
     [write => write.answered({ ...refused, changed: 'no' }, 10, others), false],

@@ -1,8 +1,8 @@
-/** The memory of a holder for batches of writes: it tells every copy, and keeps no more. */
+/** The memory of a replica for batches of writes: it tells every copy, and keeps no more. */
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
-import { TakenBatches } from '../../../replication/writes/taken-batches.js'
+import { BatchDeduplicator } from '../../../replication/writes/taken-batches.js'
 import { MISSING } from '../../../replication/messages/request-reply.js'
 import type { WriteBatch, WriteOutcomes } from '../../../replication/writes/write-protocol.js'
 import { SimRandom } from '../../../sim/random.js'
@@ -10,9 +10,9 @@ import { describeSeed, pickSeed } from '../../support/ports.js'
 
 const refused: WriteOutcomes = [{ code: 'BUSY', message: '', changed: 'no', retryable: true }]
 
-function holder (maxRememberedWriters = 10) {
+function replica (maxRememberedWriters = 10) {
   let nowMs = 0
-  const taken = new TakenBatches(limitsWith({ maxRememberedWriters }), {
+  const taken = new BatchDeduplicator(limitsWith({ maxRememberedWriters }), {
     monotonicMs: () => nowMs
   })
   const log: string[] = []
@@ -39,7 +39,7 @@ function holder (maxRememberedWriters = 10) {
 }
 
 test('each copy of a batch has the outcome of the first, also where it was refused', async t => {
-  const { send, remind, log } = holder()
+  const { send, remind, log } = replica()
   const first = [send(1), send(2, { first: 1 })]
   t.deepEqual([send(1), send(2), remind(1)], [undefined, undefined, undefined], 'it is under way')
   t.deepEqual([await first[0], await first[1]], [[null], refused])
@@ -49,7 +49,7 @@ test('each copy of a batch has the outcome of the first, also where it was refus
 })
 
 test('a reminder of a batch that has not come asks for it, and takes nothing', async t => {
-  const { send, remind, log } = holder()
+  const { send, remind, log } = replica()
   t.is(remind(1), MISSING)
   t.deepEqual(await send(1), [null])
   t.deepEqual(await remind(1), [null])
@@ -57,7 +57,7 @@ test('a reminder of a batch that has not come asks for it, and takes nothing', a
 })
 
 test('a copy is not taken after its writer has said that the batch ended (SPEC R12)', async t => {
-  const { send, remind, log } = holder()
+  const { send, remind, log } = replica()
   void send(1)
   void send(3, { first: 2 })
   t.is(send(1), undefined)
@@ -72,7 +72,7 @@ test('a copy is not taken after its writer has said that the batch ended (SPEC R
 })
 
 test('batches of other processes and caches have numbers of their own', t => {
-  const { send, log } = holder()
+  const { send, log } = replica()
   void send(1)
   void send(1, { writer: 2 })
   void send(1, { cache: 'stock' })
@@ -80,7 +80,7 @@ test('batches of other processes and caches have numbers of their own', t => {
 })
 
 test('a writer that may wait is never forgotten for another one (SPEC R11)', t => {
-  const { send, log, wait } = holder(2)
+  const { send, log, wait } = replica(2)
   void send(1)
   void send(1, { writer: 2 })
   t.is(send(1, { writer: 3 }), undefined, 'it has to wait for room')
@@ -92,7 +92,7 @@ test('a writer that may wait is never forgotten for another one (SPEC R11)', t =
 })
 
 test('a batch that ended long ago is not taken for one that has not come', t => {
-  const { send, remind, log, wait } = holder()
+  const { send, remind, log, wait } = replica()
   void send(1)
   void send(3, { first: 1 })
   wait(intervals.lateReminderMs + 1000)
@@ -111,7 +111,7 @@ test('a batch is taken once, whatever order copies of all messages come in (SPEC
   t.log(describeSeed(seed))
   const random = new SimRandom(seed)
   for (let history = 0; history < 300; history++) {
-    const { send, log } = holder()
+    const { send, log } = replica()
     const messages: Array<[number: number, more: Partial<WriteBatch>]> = []
     const waiting = new Set<number>()
     const answered = new Set<number>()

@@ -1,5 +1,5 @@
 /**
- * Writes that are queued at once share a batch only where a holder may treat them alike: a batch
+ * Writes that are queued at once share a batch only where a replica may treat them alike: a batch
  * says once for whom it is, how much must have its writes, how long that may take, and whether they
  * are taken as they are.
  */
@@ -23,7 +23,7 @@ import { decodeWrites } from '../../../engine/write/write-bytes.js'
 const TIMEOUT_MS = 800
 const subjects = subjectsOf('test')
 
-/** A forwarder whose holders answer as `outcomeOf` says, one for each placement group. */
+/** A forwarder whose replicas answer as `outcomeOf` says, one for each placement group. */
 function forwarding (
   outcomeOf: (key: string, version: number, batch: WriteBatch) => WriteOutcome | null = () => null
 ) {
@@ -46,7 +46,7 @@ function forwarding (
   }
   const router = {
     topology: new Topology({ shards: 4, groups: 2 }),
-    holders: (group: number) => [`holder-${group}`],
+    replicas: (group: number) => [`holder-${group}`],
     incarnationOf: () => 1
   }
   const clock = new HybridClock(ports.clock, limits)

@@ -1,5 +1,5 @@
 /**
- * Writes on their way to a holder that refuses, hears twice or died meanwhile; whole clusters of
+ * Writes on their way to a replica that refuses, hears twice or died meanwhile; whole clusters of
  * them are in tests/node.
  */
 import { limits, limitsWith } from '../../../engine/limits.js'
@@ -7,7 +7,7 @@ import test from 'ava'
 import { BusyError, ClosedError, type MillpondError, StoreError, TimeoutError, UnavailableError,
   WriteConcernError } from '../../../engine/errors.js'
 import { HybridClock } from '../../../engine/base/hlc.js'
-import { enteredAs, type Write } from '../../../engine/write/write.js'
+import { writeIdentityOf, type Write } from '../../../engine/write/write.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { Messenger } from '../../../replication/messages/messenger.js'
@@ -22,17 +22,17 @@ import { NO_ROW, rowOf, fieldsIn } from '../../../engine/row/row.js'
 const topology = new Topology({ shards: 4, groups: 2 })
 
 /**
- * A forwarder that believes that life 1 of the holder runs, and a holder that takes a write as
+ * A forwarder that believes that life 1 of the replica runs, and a replica that takes a write as
  * `take` says.
  */
 function forwarding (
   take: (write: Write, timeoutMs: number) => Promise<void>,
-  { duplicate = 0, loss = 0, life = 1, clock = {}, holders = ['holder'], above = () => 0 }: {
+  { duplicate = 0, loss = 0, life = 1, clock = {}, replicas = ['holder'], above = () => 0 }: {
     duplicate?: number,
     loss?: number,
     life?: number,
     clock?: { skewMs?: number },
-    holders?: readonly string[],
+    replicas?: readonly string[],
     above?: (write: Write) => number
   } = {}
 ) {
@@ -54,7 +54,7 @@ function forwarding (
       shards: {
         homeOf: key => topology.shardOf(key),
         takesAtOnce: () => true,
-        visit: (_, __, work) => work(),
+        withShard: (_, __, work) => work(),
         standingAbove: (_, write) => above(write)
       }
     }),
@@ -70,7 +70,7 @@ function forwarding (
   })
   const router = {
     topology,
-    holders: () => holders,
+    replicas: () => replicas,
     incarnationOf: () => 1
   } as unknown as Router
   const forwarder = new WriteForwarder(
@@ -170,7 +170,7 @@ test('writes that were given up take room until their batch is forgotten (SPEC B
   ending.abort()
   await Promise.allSettled(given)
   await t.throwsAsync(Promise.all(given), { code: 'ABORTED' })
-  t.is(forwarder.onTheirWay, 0)
+  t.is(forwarder.pendingCalls, 0)
   t.true(full())
   await time.advance(1000)
   t.false(full())
@@ -233,15 +233,15 @@ test('an increment with an id is tried elsewhere when no answer comes (SPEC R11,
   const { time, forwarder, silent } = forwarding(write => {
     taken.push(write)
     return Promise.resolve()
-  }, { holders: ['silent', 'holder'] })
+  }, { replicas: ['silent', 'holder'] })
   const once: Write = {
     ...increment,
-    entered: enteredAs('order 17'),
+    entered: writeIdentityOf('order 17'),
     operations: [{ kind: 'increment', field: 'n', by: 1, once: true }]
   }
   await time.wait(forwarder.submit(0, once, 'buffered', 600))
   t.is(silent(), 1)
-  t.deepEqual(taken.map(({ entered }) => entered), [enteredAs('order 17')])
+  t.deepEqual(taken.map(({ entered }) => entered), [writeIdentityOf('order 17')])
 })
 
 test('a write ends when its time is up, though its holder is silent (SPEC K1)', async t => {
@@ -257,7 +257,7 @@ test('a write ends when its time is up, though its holder is silent (SPEC K1)', 
 test('a silent holder leaves the next one its part of the time (SPEC K1)', async t => {
   for (const concern of ['buffered', 'durable'] as const) {
     const { time, forwarder, silent } = forwarding(() => Promise.resolve(), {
-      holders: ['silent', 'holder']
+      replicas: ['silent', 'holder']
     })
     const begunMs = time.nowMs
     await time.wait(forwarder.submit(0, put, concern, 600), concern)
@@ -277,7 +277,7 @@ test('a store that takes too long leaves the next one its part of the time (SPEC
   let asked = 0
   const { time, forwarder } = forwarding(
     (_, timeoutMs) => ++asked === 1 ? late(timeoutMs) : Promise.resolve(),
-    { holders: ['holder', 'holder'] }
+    { replicas: ['holder', 'holder'] }
   )
   await time.wait(forwarder.submit(0, put, 'durable', 600))
   t.is(asked, 2)
@@ -294,7 +294,7 @@ test('the only holder that can make a write durable has all the time (SPEC K1)',
 })
 
 test('an increment that nobody is there to take has changed nothing (SPEC K3)', async t => {
-  const { time, forwarder } = forwarding(() => Promise.resolve(), { holders: [] })
+  const { time, forwarder } = forwarding(() => Promise.resolve(), { replicas: [] })
   const begunMs = time.nowMs
   const error = await time.wait(
     t.throwsAsync(forwarder.submit(0, increment, 'buffered', 300), {
@@ -347,7 +347,7 @@ test('a writer that never pauses does not put the sending of its writes off', as
       subjects: subjectsOf('test'),
       onEvent: () => {}
     },
-    { topology, holders: () => [] } as unknown as Router,
+    { topology, replicas: () => [] } as unknown as Router,
     new HybridClock(
       ports.clock,
       limits
@@ -363,8 +363,8 @@ test('a writer that never pauses does not put the sending of its writes off', as
 test('a write that failed here says so when it cannot be sent elsewhere either (SPEC K4)', t => {
   const { forwarder } = forwarding(async () => {})
   const triedHere = new StoreError('the disk is full')
-  while (forwarder.onTheirWay < limits.maxWritesInFlight) {
-    void forwarder.submit(0, { ...put, key: `k${forwarder.onTheirWay}` }, 'durable', 1000).catch(
+  while (forwarder.pendingCalls < limits.maxWritesInFlight) {
+    void forwarder.submit(0, { ...put, key: `k${forwarder.pendingCalls}` }, 'durable', 1000).catch(
       () => {}
     )
   }
@@ -458,6 +458,6 @@ test('a signal that throws as it is listened to ends the call before anything is
   const submit = (): unknown => forwarder.submit(0, put, 'buffered', 1000, { signal })
   t.throws(submit, { message: 'no listeners here' })
   t.throws(submit, { message: 'no listeners here' }, 'nor is it taken for listened to')
-  t.is(forwarder.onTheirWay, 0)
+  t.is(forwarder.pendingCalls, 0)
   t.is(time.pending('writer'), 0)
 })

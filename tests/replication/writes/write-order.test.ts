@@ -1,4 +1,4 @@
-/** The order of the writes to a key, and their coalescing. The test plays the holders. */
+/** The order of the writes to a key, and their coalescing. The test plays the replicas. */
 import test from 'ava'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { TimeoutError, MillpondError, UnavailableError } from '../../../engine/errors.js'
@@ -40,9 +40,9 @@ function writer (bounds: Partial<Limits> = {}) {
     })
   const messenger = { request, transport: { flush: async () => {} } }
   const context = { limits, ports, messenger, timing: timingWith({}), subjects: { writes: String } }
-  const holders = ['a', 'b']
+  const replicas = ['a', 'b']
   const topology = new Topology({ shards: 1, groups: 1 })
-  const router = { topology, holders: () => holders, incarnationOf: () => 1 } as unknown as Router
+  const router = { topology, replicas: () => replicas, incarnationOf: () => 1 } as unknown as Router
   const forwarder = new WriteForwarder(context as unknown as CacheAccess, router, clock, 1)
   const put = (key: string, fields: EntryFields, at?: number): Promise<string> => {
     const stamp = clock.next()
@@ -56,7 +56,7 @@ function writer (bounds: Partial<Limits> = {}) {
     await time.advance(20)
     return sent.shift() as Sent
   }
-  return { time, forwarder, holders, put, next }
+  return { time, forwarder, replicas, put, next }
 }
 
 test('puts of the same fields coalesce, and share their outcome (SPEC K12)', async t => {
@@ -64,10 +64,10 @@ test('puts of the same fields coalesce, and share their outcome (SPEC K12)', asy
   const calls = [put('k', { n: 1 }), put('l', { n: 1 }), put('k', { n: 2 }), put('l', { n: 2 })]
   const batch = await next()
   t.deepEqual(batch.shown, [['k', { n: 2 }], ['l', { n: 2 }]])
-  t.is(forwarder.onTheirWay, 4)
+  t.is(forwarder.pendingCalls, 4)
   batch.answer([null, REFUSED])
   t.deepEqual(await Promise.all(calls), ['taken', 'FIELD_KIND no', 'taken', 'FIELD_KIND no'])
-  t.is(forwarder.onTheirWay, 0)
+  t.is(forwarder.pendingCalls, 0)
 })
 
 test('feeds that take turns on a record coalesce, each by itself (SPEC K12)', async t => {
@@ -125,14 +125,14 @@ test('an answer names ranges, of exactly the writes of its batch', t => {
 })
 
 test('a read follows the last holder of a record, also of a large batch', async t => {
-  const { put, next, holders, forwarder } = writer()
+  const { put, next, replicas, forwarder } = writer()
   for (const count of [1000, 1, 1000, 1000]) {
     const calls = Array.from({ length: count }, (_, i) => put(`k${i}`, { i }))
     const batch = await next()
     batch.answer([null, count - 1])
     await Promise.all(calls)
-    t.is(forwarder.holderToRead('k0'), holders[0])
-    holders.reverse()
+    t.is(forwarder.replicaToRead('k0'), replicas[0])
+    replicas.reverse()
   }
 })
 
@@ -211,21 +211,21 @@ test('a delete without an answer fails if another process has written since', as
 })
 
 test('writes and reads follow a write to a replica that is no longer the first', async t => {
-  const { put, next, holders, forwarder, time } = writer()
+  const { put, next, replicas, forwarder, time } = writer()
   void put('k', { n: 0 })
   const sentTo: string[] = []
   for (let n = 1; n <= 20; n++) {
     const batch = await next()
-    t.is(forwarder.holderToRead('k'), batch.to)
-    if (sentTo.push(batch.to) === 1) holders.reverse()
+    t.is(forwarder.replicaToRead('k'), batch.to)
+    if (sentTo.push(batch.to) === 1) replicas.reverse()
     if (n < 20) void put('k', { n })
     batch.answer([null])
   }
   t.regex(sentTo.join(''), /^a{8,}b{5,}$/, 'writes that never pause change over after a while')
   await time.advance(1)
-  t.is(forwarder.holderToRead('k'), 'b')
+  t.is(forwarder.replicaToRead('k'), 'b')
   await time.advance(1000)
-  t.is(forwarder.holderToRead('k'), undefined)
+  t.is(forwarder.replicaToRead('k'), undefined)
 })
 
 test('the window shrinks when batches queue at a replica, and grows again (SPEC K15)', async t => {

@@ -9,7 +9,7 @@ import { openShard, put } from '../../engine/shards.js'
 const PLACE = 'alpha/offers'
 
 /** The deltas of the puts to `first` and `second`, and a disk with some of them. */
-function story () {
+function scenario () {
   const shard = openShard(1)
   for (const key of ['first', 'second']) {
     shard.write(put(key, 1, { a: 1 }))
@@ -23,7 +23,7 @@ function story () {
 }
 
 test('a disk has the only copy of what no other disk has seen', t => {
-  const diskOf = story()
+  const diskOf = scenario()
   t.deepEqual(soleKeys(diskOf(0, 2), [], limits), new Set(['first', 'second']))
   t.deepEqual(soleKeys(diskOf(0, 2), [diskOf(0, 0), diskOf(0, 1)], limits), new Set(['second']))
   t.deepEqual(soleKeys(diskOf(0, 2), [diskOf(0, 2)], limits), new Set())

@@ -10,7 +10,7 @@ import { ShardLineage } from '../../../storage/residency/lineage.js'
 import { openShard, put, type TestShard } from '../../engine/shards.js'
 
 /** Two replicas, of which `other` has the event. */
-function story (t: ExecutionContext, concern: WriteConcern) {
+function scenario (t: ExecutionContext, concern: WriteConcern) {
   const model = new Model()
   t.teardown(watchLogging(model))
   const submit = (order: number) =>
@@ -23,19 +23,19 @@ function story (t: ExecutionContext, concern: WriteConcern) {
       needed: 2,
       submittedMs: 0
     })
-  const [holder, other] = [openShard(1), openShard(2)]
+  const [replica, other] = [openShard(1), openShard(2)]
   other.write(put('k', 300, { a: submit(0).value }, 1))
   const op = submit(1)
   return {
-    holder,
+    replica,
     other,
-    take: (value = op.value) => holder.write(put('k', 2, { a: value }), true),
+    take: (value = op.value) => replica.write(put('k', 2, { a: value }), true),
     submit,
     check: (isStored = true) =>
       checkAcknowledged(
         model,
         op,
-        [machineOf('holder', holder, true), machineOf('other', other, isStored)],
+        [machineOf('holder', replica, true), machineOf('other', other, isStored)],
         () => new Set()
       )
   }
@@ -60,40 +60,40 @@ function send (from: TestShard, to: TestShard): void {
   for (const delta of from.deltas) to.merge(delta)
 }
 
-const ONLY_HOLDER = { message: /is held by holder, 2 were promised/ }
+const ONLY_REPLICA = { message: /is held by holder, 2 were promised/ }
 
 test.serial('a put that lost everywhere is held where it was merged (SPEC R8, T2)', t => {
-  const { holder, other, take, check } = story(t, 'all')
+  const { replica, other, take, check } = scenario(t, 'all')
   take()
-  t.throws(check, ONLY_HOLDER)
-  send(other, holder)
-  t.throws(check, ONLY_HOLDER, 'both show the event, and one has never seen the put')
-  send(holder, other)
+  t.throws(check, ONLY_REPLICA)
+  send(other, replica)
+  t.throws(check, ONLY_REPLICA, 'both show the event, and one has never seen the put')
+  send(replica, other)
   t.notThrows(check)
 })
 
 test.serial('a put that lost is held where a later one was merged for it (SPEC K12)', t => {
-  const { holder, other, take, submit, check } = story(t, 'all')
+  const { replica, other, take, submit, check } = scenario(t, 'all')
   take(submit(2).value)
-  send(other, holder)
-  t.throws(check, ONLY_HOLDER)
-  send(holder, other)
+  send(other, replica)
+  t.throws(check, ONLY_REPLICA)
+  send(replica, other)
   t.notThrows(check)
 })
 
 test.serial('a durable put that lost still needs its stores (SPEC K6)', t => {
-  const { holder, other, take, check } = story(t, { durable: 2 })
+  const { replica, other, take, check } = scenario(t, { durable: 2 })
   take()
-  send(other, holder)
-  send(holder, other)
-  t.throws(() => check(false), ONLY_HOLDER)
+  send(other, replica)
+  send(replica, other)
+  t.throws(() => check(false), ONLY_REPLICA)
   t.notThrows(check)
 })
 
 test.serial('a put that its holder took below the event is held nowhere (SPEC T2)', t => {
-  const { holder, other, take, check } = story(t, 'all')
-  send(other, holder)
+  const { replica, other, take, check } = scenario(t, 'all')
+  send(other, replica)
   take()
-  send(holder, other)
+  send(replica, other)
   t.throws(check, { message: /is held by no node/ })
 })

@@ -8,7 +8,7 @@ import { patch } from '../../../sim/patch.js'
 import { planFor } from '../../../sim/plan/scenario.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 
-const STORY = planFor({
+const SCENARIO = planFor({
   nodes: ['n1', 'n2', 'n3'],
   shape: { shards: 8, groups: 4, replicas: 3 },
   clients: ['c1'],
@@ -27,7 +27,7 @@ const STORY = planFor({
 })
 
 test.serial('a consumer group does not go back with an old store (SPEC C8)', async t => {
-  const { violation, coverage } = await runPlan(STORY)
+  const { violation, coverage } = await runPlan(SCENARIO)
   t.is(violation, undefined, violation?.message)
   t.true(coverage.counts.has('consumer-restarted'), coverage.toString())
 })
@@ -43,6 +43,6 @@ test.serial('the story finds a consumer that takes old cursors', async t => {
         }
     )
   )
-  const { violation } = await runPlan(STORY)
+  const { violation } = await runPlan(SCENARIO)
   t.regex(violation?.detail ?? '', /which was committed/)
 })

@@ -4,12 +4,12 @@
  */
 import test from 'ava'
 import { ClusterTime } from '../../../replication/membership/cluster-time.js'
-import { Hearing } from '../../../replication/membership/hearing.js'
+import { HeartbeatQueue } from '../../../replication/membership/hearing.js'
 import { patch } from '../../../sim/patch.js'
 import { planFor } from '../../../sim/plan/scenario.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 
-const STORY = planFor({
+const SCENARIO = planFor({
   nodes: ['n1', 'n2', 'n3'],
   clients: ['c1'],
   writes: [{ kind: 'stored', host: 'c1' }],
@@ -23,19 +23,19 @@ const STORY = planFor({
 })
 
 test.serial('a node that wakes to old heartbeats waits for their stores (SPEC R19)', async t => {
-  const { violation, coverage } = await runPlan(STORY)
+  const { violation, coverage } = await runPlan(SCENARIO)
   t.is(violation, undefined, violation?.message)
   t.true(coverage.counts.has('read kept UNAVAILABLE'), coverage.toString())
 })
 
 test.serial('the story finds a node that trusts old heartbeats', async t => {
-  t.teardown(patch(Hearing.prototype, 'dropDoubted', () => () => Infinity))
+  t.teardown(patch(HeartbeatQueue.prototype, 'dropDoubted', () => () => Infinity))
   // Nor does the pause before them tell it anything.
-  t.teardown(patch(Hearing.prototype, 'arrived', () =>
-    function (this: Hearing, work: () => void) {
+  t.teardown(patch(HeartbeatQueue.prototype, 'arrived', () =>
+    function (this: HeartbeatQueue, work: () => void) {
       this.take(work)
     }))
-  const { violation } = await runPlan(STORY)
+  const { violation } = await runPlan(SCENARIO)
   t.is(violation?.invariant, 'what every holder had is never "not found"')
 })
 
@@ -79,8 +79,8 @@ test.serial('the story finds a node that takes the time of old heartbeats', asyn
       ClusterTime.prototype,
       'heard',
       original =>
-        function (this: ClusterTime, ...[id, beat]: Parameters<ClusterTime['heard']>) {
-          original.call(this, id, beat)
+        function (this: ClusterTime, ...[id, heartbeat]: Parameters<ClusterTime['heard']>) {
+          original.call(this, id, heartbeat)
         }
     )
   )

@@ -1,11 +1,11 @@
 /** Seeds in which a node is back from an outage while all others die (sim/plan/outages.ts). */
 import test from 'ava'
-import { Reunions } from '../../../replication/groups/reunions.js'
+import { PendingResyncs } from '../../../replication/groups/reunions.js'
 import { patch } from '../../../sim/patch.js'
 import { newcomersPlanOf, outagePlanOf } from '../../../sim/plan/outages.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 
-/** In these a node that stood still was proven by a holder that had handed over to a newcomer. */
+/** In these a node that stood still was proven by a replica that had handed over to a newcomer. */
 const FOUND = [111, 325]
 /** These meet the fault that is planted below, as about one seed in 40 does. */
 const TELLING = [82, 86, 187]
@@ -26,8 +26,8 @@ test.serial('nodes that were away miss nothing that newcomers took (SPEC R19)', 
 })
 
 test.serial('seeds find a node that takes the deaths of others for an exchange', async t => {
-  t.teardown(patch(Reunions.prototype, 'left', () =>
-    function (this: Reunions, peer: string) {
+  t.teardown(patch(PendingResyncs.prototype, 'left', () =>
+    function (this: PendingResyncs, peer: string) {
       this.goOnWithout(peer)
     }))
   let found: string | undefined

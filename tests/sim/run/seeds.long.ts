@@ -1,6 +1,6 @@
 /**
  * Seeds of the simulation, on all processors: new ones, and those that found faults which are
- * mended.
+ * repaired.
  */
 import { availableParallelism } from 'node:os'
 import test from 'ava'

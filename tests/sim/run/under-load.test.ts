@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { GapBuffer } from '../../../replication/deltas/gap-buffer.js'
-import { SketchTrips } from '../../../replication/rounds/sketch-trips.js'
+import { SketchRoundTrips } from '../../../replication/rounds/sketch-trips.js'
 import { Links } from '../../../sim/network/links.js'
 import { patch } from '../../../sim/patch.js'
 import { CACHE, CLUSTER, planFor } from '../../../sim/plan/scenario.js'
@@ -16,7 +16,7 @@ const DISTANCE_MS = 180
 /** A diff comes in parts, or is merged in steps. The deltas that were sent after it overtake it. */
 const OVERTAKEN_MS = 30
 
-const STORY = planFor({
+const SCENARIO = planFor({
   ms: 4000,
   nodes: ['n1'],
   spares: ['n2'],
@@ -38,10 +38,10 @@ async function phasesUnderLoad (t: ExecutionContext): Promise<unknown> {
     }))
   t.teardown(
     patch(
-      SketchTrips.prototype,
+      SketchRoundTrips.prototype,
       'diffs',
       original =>
-        async function (this: SketchTrips, peer, asked) {
+        async function (this: SketchRoundTrips, peer, asked) {
           const answer = await original.call(this, peer, asked)
           if (phases === undefined) {
             await sleep(OVERTAKEN_MS)
@@ -64,7 +64,7 @@ async function phasesUnderLoad (t: ExecutionContext): Promise<unknown> {
       )
       original.call(this)
     }))
-  const { violation } = await runPlan(STORY)
+  const { violation } = await runPlan(SCENARIO)
   t.is(violation, undefined, violation?.message)
   return phases
 }

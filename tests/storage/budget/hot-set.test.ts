@@ -17,10 +17,10 @@ function zipf (exponent: number, seed: number): number[] {
 }
 
 /** In percent. */
-function hitRates (trace: readonly number[], room: number) {
+function hitRates (trace: readonly number[], capacity: number) {
   const hot = new HotSet(IDS, () => {})
-  hot.fit(room * BYTES)
-  const oracle = new BoundedCache<number, true>({ maxSize: room })
+  hot.fit(capacity * BYTES)
+  const oracle = new BoundedCache<number, true>({ maxSize: capacity })
   const recent = new Set<number>()
   const rates = { ours: 0, lru: 0, oracle: 0 }
   trace.forEach((id, nowMs) => {
@@ -31,19 +31,19 @@ function hitRates (trace: readonly number[], room: number) {
     else oracle.set(id, true)
     oracle.cleanUp()
     if (recent.delete(id)) rates.lru += 100 / USES
-    if (recent.add(id).size > room) recent.delete(recent.values().next().value as number)
+    if (recent.add(id).size > capacity) recent.delete(recent.values().next().value as number)
   })
   return rates
 }
 
-for (const [exponent, room] of [[0.7, 1000], [0.99, 1000], [0.99, 100]] as const) {
-  test(`Zipf ${exponent}, room for ${room}: as LRU, 3 points more with scans (SPEC S18)`, t => {
+for (const [exponent, capacity] of [[0.7, 1000], [0.99, 1000], [0.99, 100]] as const) {
+  test(`Zipf ${exponent}, room for ${capacity}: as LRU, 3 points more with scans (SPEC S18)`, t => {
     const seed = pickSeed()
     t.log(describeSeed(seed))
     const plain = zipf(exponent, seed)
     const scanned = plain.map((id, i) => i % 3 === 0 ? i / 3 % IDS : id)
     for (const [trace, lead] of [[plain, 0], [scanned, 3]] as const) {
-      const { ours, lru, oracle } = hitRates(trace, room)
+      const { ours, lru, oracle } = hitRates(trace, capacity)
       t.log(`${ours.toFixed(1)} %, LRU ${lru.toFixed(1)} %, transitory ${oracle.toFixed(1)} %`)
       t.true(ours >= lru + lead && ours >= oracle - 2)
     }

@@ -42,10 +42,10 @@ test('a replica that works from its blocks has what a resident one has (SPEC S24
   await cluster.up('a')
   await cluster.load(RECORDS)
   await cluster.up('b', 1e9)
-  let folds = 0
+  let compactions = 0
   cluster.beforeRead = () => pause(time.ports('disk').timers, random.int(0, 3))
   cluster.onBlocks = node =>
-    folds += Number(node === 'a' && cluster.nodes.has('a') && cluster.residency().cold === 1)
+    compactions += Number(node === 'a' && cluster.nodes.has('a') && cluster.residency().cold === 1)
   for (let n = 0; n < CALLS; n++) {
     await time.wait(callOf(cluster.cache(random.pick(['a', 'b'])), random, n))
     await time.advance(random.pick([0, 10, 100]))
@@ -57,7 +57,7 @@ test('a replica that works from its blocks has what a resident one has (SPEC S24
   await cluster.untilSettled()
   const all = await cluster.scan(cluster.cache('b'), 'b')
   t.deepEqual(await cluster.scan(cluster.cache('a'), 'a'), all)
-  t.true(folds > 0)
+  t.true(compactions > 0)
   const { records = 0, residency } = cluster.node('a').status().caches[CACHE] ?? {}
   t.true(residency?.areCountsExact === true ? records === all.size : records >= all.size)
   await cluster.close('b')

@@ -160,10 +160,10 @@ test('no stretch of the log is visited under a floor that has risen since (SPEC 
   cluster.beforeRead = () => pause(time.ports('disk').timers, 5)
   const outcomes = new Set<string>()
   const visitor = async (): Promise<void> => {
-    while (shards.floor(0).below.size === 0) {
+    while (shards.horizon(0).below.size === 0) {
       const need = { kind: 'above', since: new Map(), most: 1 } as const
-      const visit = shards.visit(0, need, () => `floor of ${shards.floor(0).below.size}`)
-      outcomes.add(await Promise.resolve(visit).catch(() => 'refused'))
+      const withShard = shards.withShard(0, need, () => `floor of ${shards.horizon(0).below.size}`)
+      outcomes.add(await Promise.resolve(withShard).catch(() => 'refused'))
     }
   }
   await time.wait(Promise.all([visitor(), visitor(), visitor()]))

@@ -20,14 +20,14 @@ async function beforeReset () {
   a.shards.collect(0, { stable: a.shards.known(0), before: Infinity, forcedBefore: 0 })
   await b.time.wait(b.persister.synced())
   b.deltas.length = 0
-  const steps = b.shards.longMerges.run(0, a.shards.open(0).encode(), a.shards.open(0).floor)
+  const steps = b.shards.longMerges.run(0, a.shards.open(0).encode(), a.shards.open(0).horizon)
   return { a, b, disk, steps }
 }
 
 test('no part of a long reset shows, is stored or is sent before its end (SPEC S14)', async t => {
   const { b, disk, steps } = await beforeReset()
   const shown =
-    () => [b.shards.digest(0), [...b.shards.known(0)], b.shards.floor(0).newest, b.deltas.length,
+    () => [b.shards.digest(0), [...b.shards.known(0)], b.shards.horizon(0).newest, b.deltas.length,
       b.persister.unstoredBytes]
   const before = shown()
   let count = 0

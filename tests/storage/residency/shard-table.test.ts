@@ -1,6 +1,6 @@
 /** A shard that is in the store only is never taken for an empty one (SPEC S5). */
 import test from 'ava'
-import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { finish } from '../../../engine/steps.js'
 import { ColdShardError } from '../../../storage/residency/residency.js'
@@ -22,7 +22,7 @@ test('a cold shard says of itself what it said in memory (SPEC S5)', t => {
     digest: shards.digest(shard),
     root: shards.root(0),
     known: new Map(shards.known(shard)),
-    floor: shards.floor(shard),
+    horizon: shards.horizon(shard),
     counts: finish(shards.counts(limits)),
     incarnation: shards.incarnationOf(shard)
   })
@@ -45,7 +45,7 @@ test('what needs the records of a cold shard reads it back or fails by name (SPE
     () => shards.versionOf(shard, 'k1'),
     () => put('k1', { n: 7 }),
     () => shards.merge(shard, update),
-    () => shards.reset(shard, update, NO_FLOOR),
+    () => shards.reset(shard, update, NO_HORIZON),
     () => shards.collect(shard, { stable: new Map(), before: 0, forcedBefore: 0 }),
     () => shards.retire(shard, new Map(), new Set()),
     () => shards.indexes.query(shard, [{ field: 'n', values: new Set([1]) }], page)
@@ -67,7 +67,7 @@ test('an absent shard answers as an empty one, and only a write begins it', t =>
   t.is(shards.record(0, 'k'), undefined)
   t.is(shards.versionOf(0, 'k'), undefined)
   t.is(shards.known(0).size, 0)
-  t.is(shards.floor(0), NO_FLOOR)
+  t.is(shards.horizon(0), NO_HORIZON)
   t.is(shards.expire(0), 0)
   t.deepEqual(finish(shards.counts(limits)), { records: 0, liveEntries: 0, deadEntries: 0 })
   t.deepEqual(shards.at(0), { state: 'absent' })

@@ -6,7 +6,7 @@ import type { Change } from '../../../engine/changes.js'
 import type { NodeConfig } from '../../../node/config.js'
 import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
 import { coldReadsBy, type StoredTail } from '../../../storage/cold-reads.js'
-import { withFilteredTails } from '../../../sim/world/filtered-tails.js'
+import { withFilteredDeltaLogs } from '../../../sim/world/filtered-tails.js'
 
 export const keyAt = (i: number): string => `k${i}`
 
@@ -48,7 +48,7 @@ export class ColdCluster extends Cluster {
         },
         cold: coldReadsBy(async (method, argument, filter) => {
           if (method !== 'saveHotSet' && method !== 'mend') await read(method)
-          const cold = store.cold && withFilteredTails(store.cold)
+          const cold = store.cold && withFilteredDeltaLogs(store.cold)
           const answer = await cold?.[method](argument as never, filter)
           if (method === 'tail') {
             this.readBytes += (answer as StoredTail | undefined)?.deltas.bytes.length ?? 0

@@ -13,8 +13,8 @@ import { openNode } from '../../../node/open-node.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
 import { randomBytes } from 'node:crypto'
-import { NO_SHARD_ROW, rowAfter, type ColdRow } from '../../../engine/cold/shard-row.js'
-import { TailHoles } from '../../../storage/start/tail-holes.js'
+import { EMPTY_METADATA, metadataAfter, type ColdMetadata } from '../../../engine/cold/shard-row.js'
+import { DeltaLogHoles } from '../../../storage/start/tail-holes.js'
 import { finish } from '../../../engine/steps.js'
 import { firstLeafOf, openBare, overflowPagesOf } from '../stores/drivers/bare-file.js'
 
@@ -173,13 +173,13 @@ test('the quarantine keeps all mends of a life, and deltas behind them (SPEC S20
 })
 
 test('a start tells a tail with a hole from one that is out of order (SPEC S19, S20)', t => {
-  const holes = new TailHoles()
+  const holes = new DeltaLogHoles()
   for (const [shard, clocks] of [[0, 1, 2], [2, 0, 1], [1, 2], [3, 0, 1]].entries()) {
-    let row: ColdRow = NO_SHARD_ROW
+    let row: ColdMetadata = EMPTY_METADATA
     for (const clock of clocks) {
       const runs = [{ incarnation: 7, clock, length: 1, entries: null }]
       holes.note(shard, row, runs)
-      row = rowAfter(row, runs, limits)
+      row = metadataAfter(row, runs, limits)
     }
   }
   const found: number[] = []

@@ -7,7 +7,7 @@ import { ConfigError } from '../../../engine/errors.js'
 import { HydrationQueue } from '../../../storage/spilling/hydration-queue.js'
 import { defaultBudgetBytes } from '../../../node/replica/default-budget.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { NO_FLOOR, marksOf } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON, horizonBoundsOf } from '../../../engine/garbage/floor.js'
 import { openNode } from '../../../node/open-node.js'
 import { pause } from '../../../engine/base/pause.js'
 
@@ -180,20 +180,20 @@ test('a start leaves a shard cold whose last life has dropped tombstones (SPEC S
   const timing = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
   const cluster = new ColdCluster(t, { timing, limits: limitsWith({ maxCheckedStoreBytes: 1024 }) })
   const { time } = cluster
-  const floor = () =>
-    marksOf(cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.floor(0) ?? NO_FLOOR)
+  const horizon = () =>
+    horizonBoundsOf(cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.horizon(0) ?? NO_HORIZON)
   const cache = await cluster.up('a', 1e9)
   await cluster.load(3000)
   await time.wait(cache.delete('k1'))
   await time.until(() => cluster.eventsOf('tombstones-collected').length > 0, 'a collection')
   await time.wait(cache.put('k2', { n: -2 }, { ack: 'durable' }))
-  const before = floor()
+  const before = horizon()
   cluster.kill('a')
   cluster.reads.length = 0
   const again = await cluster.up('a', 1024, { timing: {} })
-  t.deepEqual([cluster.reads.includes('block'), floor().below], [false, before.below])
+  t.deepEqual([cluster.reads.includes('block'), horizon().below], [false, before.below])
   await time.wait(again.put('k1', { n: 1 }, { at: 1000 }))
   t.deepEqual(await time.wait(again.getMany(['k1', 'k2'])), [undefined, { n: -2 }])
   await cluster.cool()
-  t.deepEqual([cluster.residency().hydrated.shards, floor()], [1, before])
+  t.deepEqual([cluster.residency().hydrated.shards, horizon()], [1, before])
 })

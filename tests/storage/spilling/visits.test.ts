@@ -227,10 +227,10 @@ test('a peer does not wait behind the calls of a cold shard (SPEC S16)', async t
   const served: string[] = []
   const since = new Map<number, number>()
   const visits = [1, 2, 3].map(most =>
-    shards.visit(0, { kind: 'above', since, most }, () => served.push('poll'))
+    shards.withShard(0, { kind: 'above', since, most }, () => served.push('poll'))
   )
-  visits.push(shards.visit(0, { kind: 'above', since, isForPeer: true }, () => served.push('peer')))
-  await time.wait(Promise.all(visits.map(visit => Promise.resolve(visit))))
+  visits.push(shards.withShard(0, { kind: 'above', since, isForPeer: true }, () => served.push('peer')))
+  await time.wait(Promise.all(visits.map(withShard => Promise.resolve(withShard))))
   t.true(served.indexOf('peer') < 2, served.join())
 })
 
@@ -242,6 +242,6 @@ test('a getMany reads no further shard once its reply is full (SPEC S16)', async
   await cluster.cool()
   const records = await time.wait(cache.getMany(keys))
   t.is(records.filter(record => record?.['text'] === text).length, keys.length)
-  const tails = cluster.reads.filter(what => what === 'tail').length
-  t.true(tails < 2 * keys.length, `${tails} reads`)
+  const deltaLogs = cluster.reads.filter(what => what === 'tail').length
+  t.true(deltaLogs < 2 * keys.length, `${deltaLogs} reads`)
 })

@@ -19,9 +19,9 @@ function createPath (t: ExecutionContext): string {
 test('a store makes its checkpoint when its pace lets it, and no sooner (SPEC B6)', async t => {
   const path = createPath(t)
   const hasDelta: boolean[] = []
-  const pace: Pacer = async piece => {
+  const pace: Pacer = async chunk => {
     hasDelta.push(statSync(path).size > delta.length)
-    piece()
+    chunk()
     hasDelta.push(statSync(path).size > delta.length)
   }
   const store = openSqliteStore({ path, limits: fewPages, pace })

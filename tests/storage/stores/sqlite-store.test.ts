@@ -13,7 +13,7 @@ import test from 'ava'
 import type { ExecutionContext } from 'ava'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { encodeCommit, placesIn, type CommitRow,
+import { encodeCommit, descriptorsIn, type CommitRow,
   type StoredDelta } from '../../../storage/stores/commits/commit-row.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
@@ -89,7 +89,7 @@ function editDeltas (
 ): void {
   const db = openBare(path)
   for (const row of db.prepare<[], CommitRow>('SELECT * FROM commits').all()) {
-    const deltas = placesIn(row.places).map(({ from, length, ...place }) => ({
+    const deltas = descriptorsIn(row.places).map(({ from, length, ...place }) => ({
       ...place,
       data: row.data.subarray(from, from + length)
     }))

@@ -6,7 +6,7 @@ import { ClosedError, StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Timer, Timers } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
-import { Turns } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/turns.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import { openMemoryStore } from '../../../storage/stores/memory-store.js'
 import { Persister } from '../../../storage/write-behind/persister.js'
@@ -116,7 +116,7 @@ function create () {
   const store = new TestStore()
   const timers = new ManualTimers()
   const events: PersisterEvent[] = []
-  const turns = new Turns({
+  const turns = new TimeSlicer({
     clock: { ...systemPorts.clock, monotonicMs: () => store.tookMs },
     timers: systemPorts.timers
   })

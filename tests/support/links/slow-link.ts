@@ -8,11 +8,11 @@ export interface SlowLink {
   /** All that has come over it. */
   bytes: number
   /** The longest that a heartbeat has waited on it. */
-  longestBeatMs: number
+  longestHeartbeatMs: number
 }
 
 export function slowLink (bytesPerSecond: number): SlowLink {
-  return { bytesPerSecond, bytes: 0, longestBeatMs: 0 }
+  return { bytesPerSecond, bytes: 0, longestHeartbeatMs: 0 }
 }
 
 export function narrow (transport: Transport, link: SlowLink, { clock, timers }: Ports): void {
@@ -26,7 +26,7 @@ export function narrow (transport: Transport, link: SlowLink, { clock, timers }:
       freeAtMs = Math.max(nowMs, freeAtMs) + message.bytes.length * 1000 / link.bytesPerSecond
       link.bytes += message.bytes.length
       if (pattern.includes('.hb.')) {
-        link.longestBeatMs = Math.max(link.longestBeatMs, freeAtMs - nowMs)
+        link.longestHeartbeatMs = Math.max(link.longestHeartbeatMs, freeAtMs - nowMs)
       }
       last = Promise.all([last, pause(timers, freeAtMs - nowMs)]).then(() =>
         isOpen && onMessage(message)

@@ -49,7 +49,7 @@ test('a reader that has seen more than a cold shard is told that it is behind (S
   const { shards, pollFrom } = open()
   const read = decodeCursor(pollFrom(null).cursor as Uint8Array, 0, limits)
   cool(shards, 0)
-  t.true(pollFrom(encodeCursor({ ...read, witness: new Map([[9, 1]]) })).behind)
+  t.true(pollFrom(encodeCursor({ ...read, readDependency: new Map([[9, 1]]) })).behind)
 })
 
 test('reading records of a cold shard reads it back or fails by name (SPEC S5)', t => {

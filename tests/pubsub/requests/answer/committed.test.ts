@@ -10,13 +10,13 @@ import { CommittedCursors } from '../../../../storage/committed-cursors.js'
 
 const at = (generation: number, clock: number): Cursor => {
   const seen = new Map(clock === 0 ? [] : [[7, clock]])
-  return { ...startOf(1, generation), seen, witness: seen }
+  return { ...startOf(1, generation), seen, readDependency: seen }
 }
 
 const shape = { shards: 2, groups: 1 }
 
 /** @param stored resolves when its store has the cursors */
-function holder (stored = Promise.resolve()): Replicator {
+function replica (stored = Promise.resolve()): Replicator {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
   const writes = {
     startsStored: () => stored,
@@ -30,7 +30,7 @@ function holder (stored = Promise.resolve()): Replicator {
   } as unknown as Replicator
 }
 
-function committing (replicator = holder()) {
+function committing (replicator = replica()) {
   return (cursor: Cursor) =>
     commitCursors(replicator, {
       cache: 'prices',
@@ -59,7 +59,7 @@ test('a start that does not take the place of the cursor there is told so', asyn
 
 test('no answer tells of a start before the store has it, and others do not wait', async t => {
   let store = (): void => {}
-  const replicator = holder(new Promise(resolve => store = resolve))
+  const replicator = replica(new Promise(resolve => store = resolve))
   const commit = committing(replicator)
   const ask = (consumerGroup: string) =>
     committedCursors(replicator, { cache: 'prices', shape, consumerGroup, groups: [0] }, limits)

@@ -15,7 +15,7 @@ import { withoutWaiting } from '../../../support/cold-shard.js'
 const cache = 'prices'
 const limits = limitsWith({ maxQueryCandidates: 10 })
 
-function holderOf (shards: Replicator['shards']): Replicator {
+function replicaOf (shards: Replicator['shards']): Replicator {
   const held = { has: () => true, phase: () => 'ready' }
   return { cache, shards, topology: shards.topology, held } as unknown as Replicator
 }
@@ -25,7 +25,7 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   const keys = Array.from({ length: 100 }, (_, i) => `k${100 + i}`)
   for (const key of [...keys].reverse()) put(key, { key })
   for (const key of keys.slice(20, 55)) put(key, null)
-  const replicator = holderOf(shards)
+  const replicator = replicaOf(shards)
   const found: string[] = []
   let after: string | null = null
   do {
@@ -48,7 +48,7 @@ test('a page of deleted records says where to go on (SPEC B12)', t => {
   for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
   finish((shards.open(0).keyOrder() as KeyOrder).filling())
   const asked = { cache, shape: shards.topology.shape, shard: 0, after: null, limit: 100 }
-  t.like(withoutWaiting(scanShard)(holderOf(shards), { ...asked, waitMs: 0 }, few), {
+  t.like(withoutWaiting(scanShard)(replicaOf(shards), { ...asked, waitMs: 0 }, few), {
     more: true,
     next: 'b'
   })
@@ -66,7 +66,7 @@ test('one page has the records of many small shards (SPEC B9)', t => {
     limit: 100,
     following
   }
-  const { records, ...rest } = withoutWaiting(scanShard)(holderOf(shards), asked, limits)
+  const { records, ...rest } = withoutWaiting(scanShard)(replicaOf(shards), asked, limits)
   t.is(decodeRecords(records, 10, limits).length, 5)
   t.deepEqual(rest, { more: false, followed: 99, next: null })
 })

@@ -80,7 +80,7 @@ async function open (
   })
   const membership = new Membership(
     { limits, timing: timingWith(), messenger, subjects, ports, onEvent: () => {} },
-    { paceFloor: { heartbeatMs: 0, failureTimeoutMs: 0 } }
+    { minimumPace: { heartbeatMs: 0, failureTimeoutMs: 0 } }
   )
   const reader: ReadContext = {
     router: new Router({ membership, cache: CACHE }),
@@ -92,12 +92,12 @@ async function open (
   let version = 0
   const write = async (key: string, fields: Fields | null): Promise<void> => {
     const shard = topology.shardOf(key)
-    const holder = replicas.find(({ replicator }) =>
+    const replica = replicas.find(({ replicator }) =>
       replicator.held.phase(topology.groupOf(shard)) === 'ready'
     ) as Replica
     version++
     await time.wait(
-      holder.replicator.writes.take(
+      replica.replicator.writes.take(
         shard,
         { key, version, stamp: version, row: rowOf(fields ?? {}) },
         'buffered',
@@ -107,10 +107,10 @@ async function open (
     if (fields === null) records.delete(key)
     else records.set(key, { ...records.get(key), ...fields })
   }
-  const holdersOf = (group: number): Replica[] =>
+  const replicasOf = (group: number): Replica[] =>
     replicas.filter(({ replicator }) => replicator.held.has(group))
   const settled = (group: number): boolean => {
-    const holders = holdersOf(group)
+    const holders = replicasOf(group)
     return holders.length === SHAPE.replicas &&
       holders.every(({ replicator: { held, shards } }) =>
         held.phase(group) === 'ready' &&
@@ -168,7 +168,7 @@ async function open (
     all,
     fill,
     settle,
-    holdersOf
+    replicasOf
   }
 }
 
@@ -327,7 +327,7 @@ test('a cache without indexes keeps none, and says so when it is asked', async t
 })
 
 test('a broken query is refused as a message, not as a mistake of the node', async t => {
-  const { replicas: [a], holdersOf } = await open(t)
+  const { replicas: [a], replicasOf } = await open(t)
   const { replicator } = a as Replica
   const server = new RequestServer({
     ports: new VirtualTime(1).ports('server'),
@@ -351,7 +351,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     },
     limits
   })
-  const group = [0, 1, 2, 3].find(each => holdersOf(each).includes(a as Replica)) as number
+  const group = [0, 1, 2, 3].find(each => replicasOf(each).includes(a as Replica)) as number
   const ask = (query: object): unknown =>
     server.answer({
       op: 'find',
@@ -370,7 +370,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     }, { limit: limits.maxQueryPage + 1 }, { shards: ['a'] }, { after: 5 }, { shape: undefined }]
   ) t.throws(() => ask(query), { code: 'ENVELOPE_REFUSED' }, JSON.stringify(query))
   t.throws(() => ask({ where: {} }), { code: 'QUERY_REFUSED' })
-  const other = [0, 1, 2, 3].find(each => !holdersOf(each).includes(a as Replica)) as number
+  const other = [0, 1, 2, 3].find(each => !replicasOf(each).includes(a as Replica)) as number
   t.throws(() => ask({ shards: [group, other] }), {
     code: 'UNAVAILABLE',
     message: /has no replica of shard/
@@ -449,7 +449,7 @@ test('a holder that leads a query back is not followed for ever', async t => {
     requests: {
       begin: () => ({}),
       ask: () => {},
-      askHolder: async () => ({
+      askReplica: async () => ({
         records: encodeRecords([]),
         next: { shard: 0, after: null },
         looked: 0
@@ -468,7 +468,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
   const requests = {
     begin: () => ({}),
     silentIn: () => [],
-    askHolder: async (
+    askReplica: async (
       _router: Router,
       _group: number,
       _op: string,
@@ -479,7 +479,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
     }
   } as unknown as RequestClient
   const source = {
-    router: { cache: CACHE, topology: new Topology(shape), holders: () => [] } as unknown as Router,
+    router: { cache: CACHE, topology: new Topology(shape), replicas: () => [] } as unknown as Router,
     requests,
     ports: new VirtualTime(1).ports('reader'),
     limits
@@ -497,14 +497,14 @@ test('the time of a page is one time, over however many placement groups (SPEC K
   let begun = 0
   const asked: unknown[] = []
   const context = {
-    router: { topology, cache: CACHE, holders: () => [] },
+    router: { topology, cache: CACHE, replicas: () => [] },
     ports: new VirtualTime(1).ports('reader'),
     limits,
     requests: {
       begin: () => ++begun,
       silentIn: () => [],
-      askHolder: (...question: unknown[]) => {
-        asked.push(question.at(-1))
+      askReplica: (...request: unknown[]) => {
+        asked.push(request.at(-1))
         return Promise.resolve({ records: encodeRecords([]), next: null, looked: 0 })
       }
     }
@@ -524,7 +524,7 @@ test('a query that looks long for little ends its page in time, and goes on (SPE
     limits,
     requests: {
       begin: () => ({ timeoutMs: 3000, deadlineMs: time.nowMs + 3000, at: ++begun }),
-      askHolder: async () => {
+      askReplica: async () => {
         asked++
         await new Promise<void>(resolve => {
           ports.timers.after(1600, resolve)

@@ -1,4 +1,4 @@
-/** Asking the holders of a placement group in turn, and what is told when none can answer. */
+/** Asking the replicas of a placement group in turn, and what is told when none can answer. */
 import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
@@ -17,7 +17,9 @@ interface AskingOptions {
   readonly timeoutMs?: number
 }
 
-/** Two holders; each answers a request as `answer` says, or fails with an error that it returns. */
+/**
+ * Two replicas; each answers a request as `answer` says, or fails with an error that it returns.
+ */
 function asking (
   answer: (node: string, waitMs: number, nowMs: number) => unknown,
   { afterMs = 5, timeoutMs = 400 }: AskingOptions = {}
@@ -41,12 +43,12 @@ function asking (
     timeoutMs: 1000,
     limits
   })
-  const router = { cache: 'prices', holders: () => ['a', 'b'] } as unknown as Router
+  const router = { cache: 'prices', replicas: () => ['a', 'b'] } as unknown as Router
   return {
     time,
     ask: (op: 'digests' | 'commit') =>
       time.wait(
-        requests.askHolder(
+        requests.askReplica(
           router,
           0,
           op,

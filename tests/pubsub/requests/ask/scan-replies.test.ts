@@ -17,12 +17,12 @@ for (const [what, reply] of Object.entries(REPLIES)) {
     const replies = [reply]
     const records = encodeRecords([])
     const last = { records, more: false, followed: 0, next: null }
-    const askHolder = () => Promise.resolve({ ...last, ...replies.pop() })
+    const askReplica = () => Promise.resolve({ ...last, ...replies.pop() })
     const context = {
       limits,
       ports: systemPorts,
       router: { cache: 'c', topology: new Topology({ shards: 300, groups: 1 }) },
-      requests: { begin: () => ({}), askHolder }
+      requests: { begin: () => ({}), askReplica }
     } as unknown as ReadContext
     await t.throwsAsync(scanRecords(context, {}).next(), { message: /the reply to a scan/ })
   })

@@ -1,6 +1,6 @@
 /** The bytes of heartbeats: bounded in a large cluster, and the same at any number of shards. */
 import test from 'ava'
-import { beatCost } from '../../../../bench/heartbeats/beat-rig.js'
+import { heartbeatCost } from '../../../../bench/heartbeats/beat-rig.js'
 import { MOST_RECEIVED_BYTES_PER_SECOND } from '../../../../bench/heartbeats/heartbeats.js'
 import { intervals } from '../../../../engine/timing.js'
 import { startCluster } from '../../../support/cluster.js'
@@ -8,7 +8,7 @@ import { startCluster } from '../../../support/cluster.js'
 for (const [load, most] of Object.entries(MOST_RECEIVED_BYTES_PER_SECOND)) {
   test(`of 200 ${load} nodes a process hears at most ${most} bytes/s (SPEC R35)`, async t => {
     const scene = { nodes: 200, isBusy: load === 'busy' }
-    const { receivedBytesPerSecond, heardShare } = await beatCost(scene, intervals.wholeEveryBeats)
+    const { receivedBytesPerSecond, heardShare } = await heartbeatCost(scene, intervals.wholeEveryBeats)
     t.is(heardShare, 1)
     t.true(receivedBytesPerSecond <= most, `${receivedBytesPerSecond} bytes/s`)
   })

@@ -1,9 +1,9 @@
 /** The form in which heartbeats leave, and a listener that lacks the base of a partial one. */
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { answerRestMs, wholeEveryMs } from '../../../../engine/timing.js'
+import { helloLingerMs, fullHeartbeatEveryMs } from '../../../../engine/timing.js'
 import { decodeCbor } from '../../../../engine/bytes/cbor.js'
-import { listen } from '../../../../node/life/joining.js'
+import { listenForPeers } from '../../../../node/life/joining.js'
 import { Membership } from '../../../../replication/membership/membership.js'
 import { decodePart } from '../../../../replication/messages/envelope.js'
 import { Messenger } from '../../../../replication/messages/messenger.js'
@@ -18,7 +18,7 @@ const subjects = subjectsOf('unit')
 function world (timing = timingWith()) {
   const time = new VirtualTime(1)
   const network = new InProcessNetwork({ limits, ...time.ports('network') })
-  let lives = 0
+  let incarnations = 0
   const open = (id: string, isNode = true) => {
     const ports = time.ports(id)
     const events: string[] = []
@@ -45,7 +45,7 @@ function world (timing = timingWith()) {
     })
     const membership = new Membership(
       context,
-      isNode ? { id, incarnation: ++lives, describe } : { paceFloor: timing }
+      isNode ? { id, incarnation: ++incarnations, describe } : { minimumPace: timing }
     )
     const rootOf = (node: string) =>
       membership.members.get(node)?.caches['prices']?.held.get(0)?.root
@@ -55,7 +55,7 @@ function world (timing = timingWith()) {
   const start = async <Ids extends string[]>(...ids: Ids) => {
     const nodes = ids.map(id => open(id))
     for (const { membership } of nodes) membership.start()
-    await time.advance(wholeEveryMs(timing) + 1.5 * timing.heartbeatMs)
+    await time.advance(fullHeartbeatEveryMs(timing) + 1.5 * timing.heartbeatMs)
     for (const { sent, events } of nodes) sent.length = events.length = 0
     return nodes as { [At in keyof Ids]: ReturnType<typeof open> }
   }
@@ -102,7 +102,7 @@ test('a listener without the base asks that node, and no other (SPEC R35)', asyn
   const [a, b] = await start('a', 'b')
   const client = open('client', false)
   network.partition('b', 'client', 'one-way')
-  await time.advance(timing.heartbeatMs + answerRestMs(timing))
+  await time.advance(timing.heartbeatMs + helloLingerMs(timing))
   t.deepEqual([client.sent, client.rootOf('a')], [['hello'], 'first'])
   t.deepEqual([countOf(a.sent, 'whole'), countOf(b.sent, 'whole')], [1, 0])
 })
@@ -117,7 +117,7 @@ async function withoutBase () {
   client.state.isMute = true
   client.events.length = 0
   const heard: Array<readonly [root: string | undefined, wasAway: boolean]> = []
-  client.membership.onBeat((_, { wasAway }) => heard.push([client.rootOf('a'), wasAway]))
+  client.membership.onHeartbeat((_, { wasAway }) => heard.push([client.rootOf('a'), wasAway]))
   a.state.root = 'second'
   /** A partial heartbeat that tells only what changed after one that the client has missed. */
   const beat = (count: number): boolean =>
@@ -140,7 +140,7 @@ test('a member whose base is missing stays, and nothing old is told as new (SPEC
   t.deepEqual([heard, client.events], [[], []])
   t.is(client.membership.deafMs, 19 * timing.heartbeatMs, 'that time is no absence')
   a.membership.hello()
-  a.membership.beatNow()
+  a.membership.heartbeatNow()
   await time.advance(10)
   t.deepEqual(heard, [['second', true]])
 })
@@ -149,7 +149,7 @@ test('a single partial heartbeat keeps no dead node for long (SPEC R35)', async 
   const { time, timing, client, beat } = await withoutBase()
   beat(1000)
   await time.advance(timing.failureTimeoutMs + 2 * timing.heartbeatMs)
-  t.deepEqual([client.events, client.membership.hasUnread], [['member-left'], false])
+  t.deepEqual([client.events, client.membership.hasUndecoded], [['member-left'], false])
 })
 
 test('a node whose hellos are lost does not join past a node that it hears (SPEC R35)', async t => {
@@ -157,6 +157,6 @@ test('a node whose hellos are lost does not join past a node that it hears (SPEC
   await start('a')
   const b = open('b')
   b.state.isMute = true
-  await time.wait(listen(b.context, b.membership), 'the end of listening')
+  await time.wait(listenForPeers(b.context, b.membership), 'the end of listening')
   t.is(b.rootOf('a'), 'first')
 })

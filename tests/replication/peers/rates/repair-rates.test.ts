@@ -1,7 +1,7 @@
 /** The accounts of peers and zones, and whose turn it is. All times are virtual. */
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { RepairRates, repairRatesOf, type RatedPeer, type RatedQuestion,
+import { RepairRateLimiter, repairRateLimiterOf, type RatedPeer, type RatedRequest,
   type RepairRateSettings } from '../../../../replication/peers/rates/repair-rates.js'
 import { VirtualTime } from '../../../support/virtual-time.js'
 
@@ -12,7 +12,7 @@ const west = (id: string): RatedPeer => ({ id, otherZone: 'west' })
 function ratesWith (settings: RepairRateSettings, maxRepairWaiters = 100) {
   const time = new VirtualTime(1)
   const context = { ports: time.ports('a'), limits: { ...limits, maxRepairWaiters } }
-  const rates = new RepairRates(context, settings)
+  const rates = new RepairRateLimiter(context, settings)
   const got: Record<string, number> = {}
   /** Asks again and again, for answers of 10,000 bytes. */
   const fetch = async (peer: RatedPeer, answerBytes = 10_000): Promise<void> => {
@@ -34,7 +34,7 @@ function ratesWith (settings: RepairRateSettings, maxRepairWaiters = 100) {
 
 test('without settings nothing is limited (SPEC R42)', t => {
   const { context } = ratesWith({})
-  t.deepEqual([repairRatesOf(context), repairRatesOf(context, {})], [undefined, undefined])
+  t.deepEqual([repairRateLimiterOf(context), repairRateLimiterOf(context, {})], [undefined, undefined])
 })
 
 test('each peer has the rate, whatever its answers turn out to be (SPEC R42)', async t => {
@@ -71,7 +71,7 @@ test('a rest saves nothing up (SPEC R42)', async t => {
 
 test('a question behind a long debt goes once it is urgent, or ends (SPEC R43)', async t => {
   const { time, rates } = ratesWith({ peerBytesPerSecond: RATE }, 2)
-  const ask = (state: RatedQuestion['state']) =>
+  const ask = (state: RatedRequest['state']) =>
     rates.turn({ peer: west('b'), bytes: 1000 * RATE, state })
   await ask(() => 'waits')
   let isLater = false

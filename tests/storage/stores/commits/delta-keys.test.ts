@@ -32,9 +32,9 @@ function deltaOf (key: string, n: number, text = ''): Uint8Array {
 
 /** The second key of each delta that the store gives. */
 async function found (store: Store, shard: number, key: string): Promise<string[] | undefined> {
-  const tail = await store.cold?.tail(shard, { keys: [key], needsSnapshot: false })
-  return tail &&
-    Array.from(blobsIn(tail.deltas), ({ blob }) => decodeEntries(blob, limits)[1]?.key ?? '')
+  const deltaLog = await store.cold?.tail(shard, { keys: [key], needsSnapshot: false })
+  return deltaLog &&
+    Array.from(blobsIn(deltaLog.deltas), ({ blob }) => decodeEntries(blob, limits)[1]?.key ?? '')
 }
 
 test('deltas without the key are left out', async t => {

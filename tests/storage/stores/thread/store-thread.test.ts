@@ -18,7 +18,7 @@ import { scriptOf } from '../../../support/script.js'
 import { temporaryFolder } from '../temporary-folder.js'
 
 /** A thread that does this with each request, and nothing else. */
-function threadThat (t: ExecutionContext, code: string, patience = {}): StoreThread {
+function threadThat (t: ExecutionContext, code: string, timeout = {}): StoreThread {
   return new StoreThread(workerData => {
     const worker = new Worker(
       `const { port, replies } = require('node:worker_threads').workerData
@@ -29,7 +29,7 @@ function threadThat (t: ExecutionContext, code: string, patience = {}): StoreThr
       await worker.terminate()
     })
     return worker
-  }, { ...intervals, ...patience })
+  }, { ...intervals, ...timeout })
 }
 
 for (const [how, code] of [['throws', 'throw Error("broken")'], ['exits', 'process.exit(3)']]) {
@@ -73,10 +73,10 @@ async function lateThread (t: ExecutionContext, code = ''): Promise<StoreThread>
 test.serial('a hanging write is not given up, and lets no heartbeat out (SPEC S8)', async t => {
   const store = new ThreadedStore(await lateThread(t), { path: 'never.db', limits })
   t.notThrows(() => store.setMeta('a', 'b'))
-  let beats = 0
-  const timer = setInterval(() => beats++, 100)
+  let heartbeats = 0
+  const timer = setInterval(() => heartbeats++, 100)
   await store.commit(batch({})).finally(() => clearInterval(timer))
-  t.true(beats <= 3, `${beats} heartbeats; two or three are due before the node stands still`)
+  t.true(heartbeats <= 3, `${heartbeats} heartbeats; two or three are due before the node stands still`)
 })
 
 test.serial('a node that stands still goes on when its thread has ended (SPEC S8)', async t => {

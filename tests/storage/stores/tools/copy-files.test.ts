@@ -13,7 +13,7 @@ function running (t: ExecutionContext, bounds: Partial<Limits> = {}) {
   const folder = temporaryFolder(t)
   const [path, to] = [join(folder, 'store'), join(folder, 'copy')]
   const small = { ...limits, maxWalPages: 12, ...bounds }
-  const store = openSqliteStore({ path, limits: small, pace: async piece => piece() })
+  const store = openSqliteStore({ path, limits: small, pace: async chunk => chunk() })
   t.teardown(() => store.close())
   let n = 0
   /** Each third commit has a checkpoint. Both are done when the call returns. */
