@@ -2,29 +2,24 @@
 
 /** Each may import itself and those before it. */
 const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connectors', 'dashboard',
-  'sim', 'chaos', 'cli']
+  'verification/sim', 'verification/chaos', 'cli']
 /** The folders of each layer: each may import itself and those before it. */
-const ROOMS = {
-  engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'yjs', 'fields',
-    'record', 'archive', 'garbage', 'table', 'log', 'write', 'collection', 'merge', 'query',
-    'blocks', 'cold', 'walks', 'scrub', 'split'],
-  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start',
-    'scrubbing', 'splitting'],
-  replication: ['transport', 'tracing', 'messages', 'places', 'membership', 'roster', 'groups',
-    'deltas', 'sketch', 'peers', 'rounds', 'repair', 'writes', 'moves', 'scrub', 'upkeep',
-    'regions'],
-  pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
-    'handling', 'views', 'admin', 'portable'],
-  node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
-  connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests', 'yjs'],
-  dashboard: ['page', 'stats', 'records', 'http'],
-  chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
-  cli: ['terminal', 'settings', 'status', 'sizing', 'demo', 'commands']
+const FOLDERS = {
+  engine: ['checks', 'base', 'async', 'topology', 'row', 'yjs', 'fields', 'record', 'tombstones',
+    'log', 'write', 'query', 'blocks', 'cold'],
+  storage: ['stores', 'spilling'],
+  replication: ['transport', 'nats', 'membership', 'groups', 'deltas', 'peers', 'repair', 'writes',
+    'rebalance', 'maintenance', 'regions'],
+  pubsub: ['protocol', 'server', 'client', 'consumer', 'admin'],
+  node: ['observe', 'guards', 'cache', 'replica', 'lifecycle'],
+  connectors: ['files', 'streams', 'databases', 'yjs'],
+  dashboard: ['page', 'records', 'stats'],
+  cli: ['demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */
 const ENTRIES = ['index.ts', 'adapters.ts']
 /** The contract suites, published as millpond/testing: they know the ports, not the product. */
-const TESTING = 'testing'
+const TESTING = 'verification/testing'
 /** They may import the product, never the other way round. */
 const OUTSIDE = ['bench', 'examples', 'tests']
 
@@ -34,7 +29,7 @@ export const SOURCES = [...PRODUCT, ...OUTSIDE]
 /** The layers that must run under simulated time, network and disk. */
 const CORE = '^(?:engine|storage|replication|pubsub)/'
 /** The folders in them whose very purpose is the outside world. */
-const ADAPTERS = ['^storage/stores/', '^replication/transport/nats/']
+const ADAPTERS = ['^storage/stores/', '^replication/nats/']
 /** Each reads code of a dependency, once, as an import would. */
 const LOADERS = ['^engine/base/xxhash-module\\.ts$', '^engine/yjs/load\\.ts$']
 const OUTSIDE_WORLD = [
@@ -75,28 +70,28 @@ const directions = LAYERS.map((layer, position) => ({
   severity: 'error',
   from: { path: anyOf([layer]) },
   to: {
-    path: anyOf([...ENTRIES, ...layer === 'chaos' ? [] : [TESTING], ...LAYERS.slice(position + 1),
-      ...OUTSIDE, 'scripts', 'dist'])
+    path: anyOf([...ENTRIES, ...layer.endsWith('chaos') ? [] : [TESTING],
+      ...LAYERS.slice(position + 1), ...OUTSIDE, 'scripts', 'dist'])
   }
 }))
 
-const within = (layer, rooms) => `^${layer}/(?:${rooms.join('|')})/`
+const within = (layer, folders) => `^${layer}/(?:${folders.join('|')})/`
 
-/** Files that lie in a layer itself are left out: they hold what its rooms share, or wire it. */
-const roomDirections = Object.entries(ROOMS).flatMap(([layer, rooms]) => [
-  ...rooms.slice(0, -1).map((room, position) => ({
-    name: `direction-${layer}-${room}`,
-    comment: `Imports between the folders of ${layer} go ${rooms.join(' <- ')}.`,
+/** Files that lie in a layer itself are left out: they hold what its folders share, or wire it. */
+const folderDirections = Object.entries(FOLDERS).flatMap(([layer, folders]) => [
+  ...folders.slice(0, -1).map((folder, position) => ({
+    name: `direction-${layer}-${folder}`,
+    comment: `Imports between the folders of ${layer} go ${folders.join(' <- ')}.`,
     severity: 'error',
-    from: { path: within(layer, [room]) },
-    to: { path: within(layer, rooms.slice(position + 1)) }
+    from: { path: within(layer, [folder]) },
+    to: { path: within(layer, folders.slice(position + 1)) }
   })),
   {
-    name: `rooms-of-${layer}`,
-    comment: 'A new folder takes its place in ROOMS.',
+    name: `folders-of-${layer}`,
+    comment: 'A new folder takes its place in FOLDERS.',
     severity: 'error',
     from: {},
-    to: { path: `^${layer}/(?!(?:${rooms.join('|')})/)[^/]+/` }
+    to: { path: `^${layer}/(?!(?:${folders.join('|')})/)[^/]+/` }
   }
 ])
 
@@ -104,14 +99,14 @@ export default {
   forbidden: [
     { name: 'no-cycles', severity: 'error', from: {}, to: { circular: true } },
     ...directions,
-    ...roomDirections,
+    ...folderDirections,
     {
       name: 'direction-index',
       comment: 'The library contains neither its command line nor what tests it.',
       severity: 'error',
       from: { path: anyOf(ENTRIES) },
       to: {
-        path: anyOf(['dashboard', 'sim', 'chaos', 'cli', TESTING, ...OUTSIDE, 'scripts', 'dist'])
+        path: anyOf(['dashboard', 'verification', 'cli', ...OUTSIDE, 'scripts', 'dist'])
       }
     },
     {
@@ -120,8 +115,8 @@ export default {
       severity: 'error',
       from: { path: anyOf([TESTING]) },
       to: {
-        path: anyOf([...ENTRIES, 'pubsub', 'node', 'connectors', 'dashboard', 'sim', 'chaos', 'cli',
-          ...OUTSIDE, 'scripts', 'dist'])
+        path: anyOf([...ENTRIES, ...LAYERS.slice(LAYERS.indexOf('pubsub')), ...OUTSIDE, 'scripts',
+          'dist'])
       }
     },
     {

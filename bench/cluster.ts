@@ -2,8 +2,8 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { startNode, type MillpondProcess } from '../chaos/machines/millpond.js'
-import { startNatsServer } from '../chaos/network/nats-server.js'
+import { startNode, type MillpondProcess } from '../verification/chaos/cluster-nodes.js'
+import { startNatsServer } from '../verification/chaos/network-nats.js'
 import { connect, type Cache } from '../index.js'
 import { ensureServer } from './ensure-server.js'
 

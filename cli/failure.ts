@@ -15,7 +15,7 @@
  * awaiting its node or client through `starting`.
  */
 import { MillpondError, PermissionError } from '../engine/errors.js'
-import { withFlagNames } from './settings/sources.js'
+import { withFlagNames } from './settings.js'
 
 export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as const
 

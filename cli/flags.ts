@@ -2,7 +2,7 @@
  * Parsers for the values of flags. Each returns a checked value, or throws an error that names the
  * flag, the value and what would be valid.
  */
-import { describe } from '../engine/checks/plain.js'
+import { describe } from '../engine/checks/arguments.js'
 import { checkKey } from '../engine/base/values.js'
 import { ConfigError, FutureVersionError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
@@ -12,8 +12,8 @@ import type { NodeConfig } from '../node/config.js'
 import { LOG_LEVELS, type LogLevel } from '../node/observe/logger.js'
 import { checkGroup } from '../pubsub/consumer/options.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
-import { checkToken } from '../replication/messages/subjects.js'
-import { parseEventTime } from '../connectors/files/event-time.js'
+import { checkToken } from '../replication/transport/subjects.js'
+import { parseEventTime } from '../connectors/files/values.js'
 
 type Parse<T> = (text: string) => T
 type Durability = NonNullable<NodeConfig['durability']>

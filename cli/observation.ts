@@ -5,11 +5,10 @@
 import type { DashboardOptions } from '../dashboard/dashboard.js'
 import { ConfigError } from '../engine/errors.js'
 import type { OnMillpondEvent } from '../node/events.js'
-import type { MetricsSnapshot } from '../node/observe/gauges.js'
-import type { Health } from '../node/observe/health.js'
+import type { MetricsSnapshot } from '../node/observe/metric-definitions.js'
+import { type Health, ProcessMetrics } from '../node/observe/metrics.js'
 import { createLogger, type Logger, type LogLevel } from '../node/observe/logger.js'
 import { serveMetrics, type MetricsServer } from '../node/observe/metrics-server.js'
-import { ProcessMetrics } from '../node/observe/process-metrics.js'
 import type { Wiring } from '../node/wiring.js'
 
 export interface ObservationFlags {

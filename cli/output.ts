@@ -1,13 +1,16 @@
 /**
- * Results as NDJSON on standard output: at the pace of their reader, and without a word when the
- * reader has seen enough. `millpond dump | head` closes the pipe early; that is no failure, only
- * the end.
+ * Results on standard output, as NDJSON, text or tables.
  *
- * Lines are collected into chunks, and each chunk waits for the stream to take the one before it.
+ * Lines are collected into chunks, and each chunk waits until the stream has accepted the previous
+ * one, so the reader sets the pace. A reader that closes the pipe early, as in `millpond dump |
+ * head`, ends the output without an error.
  */
 import type { Writable } from 'node:stream'
-import { OutputError } from '../connectors/files/output-error.js'
+import { OutputError } from '../connectors/files/io.js'
+import { jsonFields } from '../connectors/files/values.js'
 import { errorCodeOf } from '../engine/base/thrown.js'
+import type { CacheRecord } from '../node/cache/schema.js'
+import type { WatchedBatch } from '../pubsub/consumer/watch.js'
 
 const CHUNK_CHARS = 64 * 1024
 
@@ -145,4 +148,47 @@ export function compareKeys (a: string, b: string): number {
 /** Ranks surrogates after all other code units, and otherwise keeps the order. */
 function rank (unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit
+}
+
+/** Tables for people, with text aligned left and numbers aligned right. */
+export function table (header: readonly string[], given: ReadonlyArray<readonly string[]>): string {
+  // A consumer group can have any name, and control characters must not reach the terminal.
+  const rows = given.map(row => row.map(cell => cell.replaceAll(/\p{Cc}/gu, '\uFFFD')))
+  const isNumber = header.map((_, column) =>
+    rows.length > 0 && rows.every(row => /^[\d.,]*$/.test(row[column] ?? ''))
+  )
+  const widths = header.map((name, column) =>
+    Math.max(name.length, ...rows.map(row => row[column]?.length ?? 0))
+  )
+  return [header, ...rows].map(row =>
+    `${
+      row.map((cell, column) =>
+        isNumber[column] === true
+          ? cell.padStart(widths[column] ?? 0)
+          : cell.padEnd(widths[column] ?? 0)
+      ).join('  ').trimEnd()
+    }\n`
+  ).join('')
+}
+
+/* The line formats of records and changes, shared by all commands that print them. */
+
+export function lineOfRecord ({ key, fields, version }: CacheRecord): object {
+  return { key, fields: jsonFields(fields), version }
+}
+
+/**
+ * A reset is printed before the changes of its shard. Keys of that shard that do not appear again
+ * are gone.
+ * @returns false if the reader of standard output has exited
+ */
+export async function printChanges (batch: WatchedBatch, lines: LineWriter): Promise<boolean> {
+  for (const shard of batch.resets) {
+    if (!await lines.write({ reset: true, shard })) return false
+  }
+  for (const { key, deleted, fields, changed, version, shard, token } of batch.changes) {
+    const line = { key, deleted, fields: jsonFields(fields), changed, version, shard, token }
+    if (!await lines.write(line)) return false
+  }
+  return await lines.flush()
 }

@@ -5,27 +5,21 @@
  * Commands that need many modules of their own are imported only when they run, so that a
  * restarting node does not wait for the chaos suite to be compiled.
  */
-import { readVersion } from '../node/observe/version.js'
+import { readVersion } from '../node/observe/metrics.js'
 import type { ConsumeFlags } from './commands/consume.js'
-import { withFileCommands } from './commands/files/file-verbs.js'
-import { runForget } from './commands/forget.js'
-import { runForgetGroup } from './commands/groups/forget-group.js'
-import { withGroupCommands } from './commands/groups/group-verbs.js'
-import { withStatusCommands } from './commands/live/live-verbs.js'
-import { withAdminCommands } from './commands/placing/place-verbs.js'
-import { withRecordCommands } from './commands/records/record-verbs.js'
-import { withSetupCommands } from './commands/setup/setup-verbs.js'
-import { withStoreCommands } from './commands/store/store-verbs.js'
-import { withDemoAndChaosCommands } from './commands/trial-verbs.js'
-import { withSettingsCommands } from './settings/commands.js'
-import type { CacheFlags, ClusterFlags } from './cluster.js'
+import { withFileCommands, withGroupCommands, withStatusCommands, withAdminCommands,
+  withRecordCommands, withSetupCommands, withStoreCommands,
+  withDemoAndChaosCommands } from './commands/definitions.js'
+import { runForget } from './commands/admin.js'
+import { runForgetGroup } from './commands/groups.js'
+import { withSettingsCommands } from './commands/settings.js'
+import type { CacheFlags, ClusterFlags } from './client.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
 import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
   storeArgument } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
-  withCluster, metricsHostOption } from './shared-options.js'
-import { assertCommand, usageErrorOf } from './usage.js'
+  withCluster, metricsHostOption, assertCommand, usageErrorOf } from './options.js'
 
 /**
  * Runs the command that the arguments name.

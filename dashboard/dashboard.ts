@@ -10,19 +10,17 @@
  * viewer may read records. Only a POST with the admin token changes anything.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { assertKnown } from '../engine/checks/known.js'
-import { describe } from '../engine/checks/plain.js'
+import { assertKnown, describe } from '../engine/checks/arguments.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import type { MillpondEvent } from '../node/events.js'
-import { LocalNode } from '../node/life/local-node.js'
-import { checkMetrics, type Metrics } from '../node/observe/process-metrics.js'
-import { systemPorts } from '../node/system-ports.js'
-import { checkAccess, type AccessOptions } from './http/access.js'
-import type { DashboardAction } from './http/actions.js'
-import { Routes } from './http/routes.js'
+import { LocalNode } from '../node/lifecycle/local-node.js'
+import { checkMetrics, type Metrics } from '../node/observe/metrics.js'
+import { systemPorts } from '../node/system.js'
+import { checkAccess, type AccessOptions } from './http.js'
+import { type DashboardAction, Routes } from './routes.js'
 import { EventLog } from './stats/event-log.js'
-import { bucketCountsOf, History } from './stats/history.js'
+import { bucketCountsOf, History } from './stats/collectors.js'
 import { Monitor, throughputOf } from './stats/monitor.js'
 
 export interface DashboardOptions extends AccessOptions {

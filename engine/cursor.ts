@@ -1,38 +1,99 @@
 /**
- * Cursors: how far a consumer has read a shard. Opaque to users, valid on every replica.
+ * Cursors: how far a consumer has read a shard. A cursor is opaque to users, and valid on every
+ * replica.
  *
- *   seen      every entry below this vector was delivered, or superseded by one that was or will be
- *   read dependency   everything that the replicas which answered so far had seen. They judged which
- *             entries are superseded. So only a replica that has seen as much may answer next: a
- *             replica that is behind answers nothing rather than old data
+ *   seen              every entry below this vector was delivered, or is superseded by one that
+ *                     was or will be
+ *   read dependency   everything that the replicas which answered so far had seen. They decided
+ *                     which entries are superseded, so only a replica that has seen as much may
+ *                     answer next. One that is behind returns nothing rather than old data
+ *   round             where the current pass to the end of the log began (see Round)
+ *   origin            where the reader began, if it has skipped purged tombstones (see Origin)
  *
- * A cursor promises: in the state that `witness` names, every record without a live entry above
- * `seen` was handed out whole. When a shard was read to its end, `seen` and `witness` are equal,
- * but for the incarnations that were retired: only `witness` still has these.
+ * A cursor promises that, in the state which its read dependency names, every record without a live
+ * entry above `seen` was delivered whole. At the end of the log the two vectors are equal, except
+ * that only the read dependency still lists retired incarnations.
  *
- *   round     on the way to the end, where it began: see Round
- *   origin    where the reader began, once it has passed over dropped tombstones: see Origin
+ * Joining two cursors takes the whole `seen` that is further on, and joins the read dependencies.
+ * Joining `seen` clock by clock would promise too much: one reader may have received field x of a
+ * record and the other field y, but neither both. A reader starts over, in a new generation, only
+ * if everything that it had seen is permanently lost. A later generation always wins a join.
  *
- * Of two cursors, the join takes the whole `seen` that lies further on, and joins the witnesses. To
- * join `seen` clock by clock would promise too much: one reader was shown field x of a record, the
- * other reader field y, and neither was shown both. A reader starts over, in a new generation, only
- * when everything it had seen is lost for good. Of two cursors of different generations the later
- * one stands alone.
- *
- * Within a generation, the cursor of the member with the later term stands, even if the other one
- * is further on. They differ only after a partition. A target that compares tokens has then ignored
- * the other member, so what only that one delivered has to come again (SPEC C38). If members took
- * the cursor over on both sides, neither stands: see `reconcile`.
+ * Within a generation, the cursor of the member with the later term wins, even if the other is
+ * further on. That happens only after a partition. A target that compares tokens has then ignored
+ * the other member, so whatever only that member delivered has to be delivered again (SPEC C38). If
+ * members took over the cursor on both sides, neither wins: see `reconcile`.
  */
-import { messageOf } from './base/thrown.js'
-import type { Limits } from './limits.js'
+import { ByteReader, ByteWriter } from './base/bytes.js'
 import { checksum32 } from './base/hash.js'
+import { compareHeights, covers, decodeStateVector, EMPTY_VECTOR as NONE, encodeStateVector,
+  heightsOf, join, meet, sameVector, type StateVector } from './base/state-vector.js'
+import { messageOf } from './base/thrown.js'
 import { CursorError } from './errors.js'
-import { compareHeights, heightsOf, covers, decodeStateVector, EMPTY_VECTOR as NONE,
-  encodeStateVector, join, meet, sameVector, type StateVector } from './base/state-vector.js'
-import { ByteReader } from './bytes/byte-reader.js'
-import { ByteWriter } from './bytes/byte-writer.js'
-import { hasBypassed, joinAncestries, type Ancestry } from './cursor-ancestry.js'
+import type { Limits } from './limits.js'
+
+/*
+ * Ancestry: which group members a committed cursor descends from (SPEC C38).
+ *
+ * During a partition, a member may deliver an old state of a key under a higher term than the one
+ * under which the other side delivered the new state. In that case neither cursor can be kept. The
+ * terms alone do not reveal it, because an ordinary old cursor has a lower term too. So the cursor
+ * records, like a version vector, the last term under which a member took it over from each
+ * replica.
+ */
+
+/** More replicas than this seldom serve a shard during one partition. */
+const MAX_REPLICAS = 6
+
+/** The id of an unknown replica. It is larger than any incarnation. */
+const UNKNOWN_REPLICA = 2 ** 32
+
+interface Ancestry {
+  /** Terms below this one are not tracked, and count as ancestors. */
+  readonly since: number
+  /** The last term, by the incarnation of the replica. */
+  readonly terms: StateVector
+}
+
+export function withMember (
+  earlier: Ancestry | undefined,
+  replica: number,
+  term: number
+): Ancestry {
+  return joinAncestries(earlier, {
+    since: earlier?.since ?? term,
+    terms: new Map([[replica, term]])
+  })
+}
+
+/**
+ * The ancestry of a member that read on the other side of a partition, and so descends from no
+ * member on this side.
+ */
+export function unrelatedAncestry ({ since }: Ancestry, term: number): Ancestry {
+  return { since, terms: new Map([[UNKNOWN_REPLICA, term]]) }
+}
+
+/** Commutative, associative and idempotent. */
+function joinAncestries (a: Ancestry | undefined, b: Ancestry): Ancestry {
+  if (a === undefined || a === b) return b
+  const terms = join(a.terms, b.terms)
+  const dropped = terms.size > MAX_REPLICAS
+    ? [...terms.values()].sort((x, y) => y - x)[MAX_REPLICAS] as number
+    : -1
+  const since = Math.max(a.since, b.since, dropped + 1)
+  for (const [replica, term] of terms) if (term < since) terms.delete(replica)
+  return { since, terms }
+}
+
+/** Whether `later` does not descend from the last member of `earlier`. */
+function hasBypassed (later: Ancestry, earlier: Ancestry): boolean {
+  const last = Math.max(0, ...earlier.terms.values())
+  if (last < later.since || later.terms.values().some(term => term === last)) return false
+  return !earlier.terms.entries().some(([replica, term]) =>
+    term === last && (later.terms.get(replica) ?? 0) >= term
+  )
+}
 
 /**
  * A round is one pass of a reader from the end of the log to its next end. The first page fixes how
@@ -45,7 +106,7 @@ export interface Round {
   /** Everything that the replica of the first page had seen. */
   readonly until: StateVector
   /**
-   * The state of the rotation (cursor-rotation.ts), usually empty. It is stored as a vector so that
+   * The state of the rotation (changes.ts), usually empty. It is stored as a vector so that
    * every build can decode it.
    */
   readonly rotation: StateVector
@@ -96,7 +157,8 @@ export interface Cursor {
   readonly isReplay?: true
   /**
    * A time, in version units, at which the consumer group was in use. Replicas set it on a few of
-   * the committed cursors, and never send it to consumers (replication/upkeep/idle-groups.ts).
+   * the committed cursors, and never send it to consumers
+   * (replication/maintenance/consumer-groups.ts).
    */
   readonly usedAt?: number
   /**
@@ -110,7 +172,7 @@ export interface Cursor {
   readonly ancestry?: Ancestry
   /**
    * The latest term under which a member has used the shard's slice. Replicas put it on the cursor
-   * of the slice's first shard, and only they see it (pubsub/requests/answer/fencing.ts).
+   * of the slice's first shard, and only they see it (pubsub/server/group-cursors.ts).
    */
   readonly latestTerm?: number
 }
@@ -157,7 +219,11 @@ export function forgottenAt (shard: number, version: number): Cursor {
  */
 export function followStart (reader: Cursor, generation: number): Cursor {
   const { shard, readDependency, seen, retired, horizon } = reader
-  return { ...startOf(shard, generation), readDependency, horizon: join(join(seen, retired), horizon) }
+  return {
+    ...startOf(shard, generation),
+    readDependency,
+    horizon: join(join(seen, retired), horizon)
+  }
 }
 
 /**
@@ -328,7 +394,8 @@ export function entriesBelow (sv: StateVector): number {
 export function encodeCursor (cursor: Cursor): Uint8Array {
   const { origin, isForgotten, usedAt, switchedAt, term, latestTerm } = cursor
   const body = ByteWriter.begin()
-  const flags = (usedAt === undefined ? 0 : WITH_USED_AT) + (switchedAt === undefined ? 0 : WITH_SWITCHED_AT) +
+  const flags = (usedAt === undefined ? 0 : WITH_USED_AT) +
+    (switchedAt === undefined ? 0 : WITH_SWITCHED_AT) +
     (cursor.isReplay === true && isStart(cursor) ? REPLAY : 0) +
     (term === undefined ? 0 : WITH_TERM) + (latestTerm === undefined ? 0 : WITH_LATEST_TERM)
   body.byte(formatOf(cursor) + flags)
@@ -359,7 +426,10 @@ function formatOf ({ round, origin, isForgotten, isExpired }: Cursor): number {
   return round === undefined ? WITH_ORIGIN : WITH_BOTH
 }
 
-function writeVectors (body: ByteWriter, { seen, readDependency, horizon, retired, round }: Cursor): void {
+function writeVectors (
+  body: ByteWriter,
+  { seen, readDependency, horizon, retired, round }: Cursor
+): void {
   body.bytes(encodeStateVector(seen))
   body.bytes(sameVector(seen, readDependency) ? NO_BYTES : encodeStateVector(readDependency))
   for (const vector of [horizon, retired]) {
@@ -378,8 +448,10 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
   let cursor: Cursor
   try {
     const first = reader.byte()
-    const format = first & ~(WITH_USED_AT | WITH_SWITCHED_AT | REPLAY | WITH_TERM | WITH_LATEST_TERM)
-    const hasOtherFlags = format === FORGOTTEN && (first & (WITH_USED_AT | WITH_SWITCHED_AT | WITH_TERM)) !== 0
+    const format = first &
+      ~(WITH_USED_AT | WITH_SWITCHED_AT | REPLAY | WITH_TERM | WITH_LATEST_TERM)
+    const hasOtherFlags = format === FORGOTTEN &&
+      (first & (WITH_USED_AT | WITH_SWITCHED_AT | WITH_TERM)) !== 0
     if (!FORMATS.includes(format) || hasOtherFlags) {
       throw new CursorError(
         `cursor format ${first} is unknown (this release reads ${FORMATS.join()}). If a ` +
@@ -432,7 +504,14 @@ function readVectors (
   const seen = decodeStateVector(reader.bytes(), limits)
   const readDependency = readVectorOr(seen, reader, limits)
   const horizon = readVectorOr(NONE, reader, limits)
-  return { shard, generation, seen, readDependency, horizon, retired: readVectorOr(NONE, reader, limits) }
+  return {
+    shard,
+    generation,
+    seen,
+    readDependency,
+    horizon,
+    retired: readVectorOr(NONE, reader, limits)
+  }
 }
 
 /** @param usual the vector that an empty byte string stands for */

@@ -10,10 +10,8 @@
  * The relations between limits are asserted whenever a value is made. A change that breaks one
  * stops the process at startup, instead of corrupting something under load.
  */
-import { maxOverheadBytes } from './base/entry-overhead.js'
-import { assertBounds } from './checks/bounds.js'
-import { describe, isPlainObject, shortened } from './checks/plain.js'
-import { MAX_NAME_CHARS } from './checks/names.js'
+import { maxOverheadBytes, assertBounds, describe, isPlainObject, shortened,
+  MAX_NAME_CHARS } from './checks/arguments.js'
 
 const KIB = 1024
 const MIB = 1024 * KIB

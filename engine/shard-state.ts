@@ -1,34 +1,306 @@
 /**
- * The parts of a shard: the records, the log they stand in, the entries that wait for the log, and
- * the GC horizon below which tombstones were dropped. Entries come into the index and leave it
- * here, so that the counts, expiries and indexes hear of each.
+ * The data of a shard: its records, its log, the pending entries that wait for the log, and the GC
+ * horizon. Entries enter and leave the index only through ShardState, which keeps the counts,
+ * expiries and secondary indexes up to date.
  *
- * A pending entry stands in the index like any other, with incarnation 0. Code that works on the
- * log (merging.ts, resetting.ts, collecting.ts) runs when nothing is pending.
+ * A pending entry is in the index like any other, with incarnation 0. Code that works on the log
+ * (merge.ts, tombstone-gc.ts) runs only when nothing is pending.
  *
- *   invariants   an entry of the index is live, and is either in the log or pending; liveEntries
- *                counts the entries of the index
+ * Every entry in the index is live, and is either in the log or pending. `liveEntries` counts them.
  */
-import type { PageReader } from './archive/pages.js'
-import { detachedText } from './base/own-text.js'
-import { changeFieldStates, nextExpiryIn } from './fields/claims.js'
-import type { FieldState } from './fields/kinds.js'
-import { ShardLog } from './log/log.js'
-import type { Entry } from './record/entry.js'
-import { filterRow } from './row/row.js'
+import { detachedText } from './base/bytes.js'
+import { VERSION_UNITS_PER_MS } from './base/hlc.js'
+import { digestOf, join, type StateVector } from './base/state-vector.js'
+import { LazyMap, LazySet } from './collections.js'
 import type { NewerForm, NewerReleaseError } from './errors.js'
 import type { EngineEvent } from './events.js'
-import { endBelow, NO_HORIZON, type Horizon } from './garbage/floor.js'
+import { changeFieldStates, nextExpiryIn, type FieldState } from './fields/registry.js'
 import type { Limits } from './limits.js'
-import { NewerReleaseTracker } from './merge/newer-forms.js'
-import { unsetValues } from './record/meeting.js'
-import { admit, fieldStatesOf, removeEntry, type AdmitSinks } from './record/record.js'
-import type { Run } from './log/run.js'
-import { digestOf, join, type StateVector } from './base/state-vector.js'
-import { RecordTable, type PartSink } from './table/record-table.js'
-import { PendingEntries } from './write/pending.js'
+import { AS_OBJECT, ShardLog } from './log/log.js'
+import type { Run } from './log/update.js'
 import { KeyOrder } from './query/key-order.js'
-import { ShardRecords } from './write/shard-records.js'
+import type { Entry } from './record/entry.js'
+import { RecordTable, type PartSink } from './record/record-table.js'
+import { admit, entriesOf, fieldStatesOf, removeEntry, unsetValues, type AdmitSinks,
+  type Index } from './record/record.js'
+import { filterRow } from './row/row.js'
+import { blockedMemoryMs, intervals } from './timing.js'
+import type { PageReader } from './tombstones/archive.js'
+import { endBelow, NO_HORIZON, type Horizon } from './tombstones/horizon.js'
+
+/*
+ * Tracks the entry of a newer release that blocks a shard, and throttles the reports about it. A
+ * busy shard may refuse such an entry hundreds of times a second. So it is reported at once and
+ * then once a minute, with the number of updates refused since.
+ *
+ * The shard is blocked until its log gets past the entry, because the node was upgraded or the
+ * entry arrives as superseded. It also stops counting as blocked if the entry is not seen again for
+ * two minutes, since a peer is asked for the shard every minute.
+ */
+
+interface ReportState {
+  at: number
+  updates: number
+}
+
+class NewerReleaseTracker {
+  readonly #maxCodes: number
+  readonly #reported = new LazyMap<number, ReportState>()
+  #last: NewerForm | null = null
+  /** When the entry was last refused, in version units. */
+  #refusedAt = -Infinity
+
+  constructor ({ maxUnknownCodes }: Limits) {
+    this.#maxCodes = maxUnknownCodes
+  }
+
+  /**
+   * Records a refusal.
+   * @param now the time in version units
+   * @returns the event, if a report is due
+   */
+  note (shard: number, error: NewerReleaseError, now: number): EngineEvent | null {
+    const { form } = error
+    this.#last = form
+    this.#refusedAt = now
+    const reported = this.#reportOf(form.code ?? -1)
+    reported.updates++
+    if (now < reported.at + intervals.newerReleaseToldMs * VERSION_UNITS_PER_MS) return null
+    const { updates } = reported
+    reported.at = now
+    reported.updates = 0
+    return { type: 'newer-release', shard, ...form, detail: error.message, updates }
+  }
+
+  #reportOf (code: number): ReportState {
+    const known = this.#reported.get(code)
+    if (known !== undefined) return known
+    const reported = this.#reported.size < this.#maxCodes
+      ? { at: -Infinity, updates: 0 }
+      : [...this.#reported.values()][0] as ReportState
+    if (this.#reported.size < this.#maxCodes) this.#reported.set(code, reported)
+    return reported
+  }
+
+  /**
+   * The last unreadable entry, if it still blocks the shard.
+   * @param end gives the next clock of an incarnation
+   * @param now the time in version units
+   */
+  standing (end: (incarnation: number) => number, now: number): NewerForm | null {
+    if (this.#last === null) return null
+    const isPast = end(this.#last.incarnation) > this.#last.clock
+    const isOld = now > this.#refusedAt + blockedMemoryMs() * VERSION_UNITS_PER_MS
+    if (isPast || isOld) this.#last = null
+    return this.#last
+  }
+}
+
+/*
+ * The pending entries of a shard, which wait for the next flush. A pending entry has incarnation 0,
+ * and its field states have the clock Infinity. There are two sorts:
+ * - Entries are already in the index, and may be superseded there before they are logged.
+ * - Losers lost to an existing entry and are not in the index. They are logged anyway, so that
+ *   replicas can confirm them. A loser is applied again once it has its dot, and can then win only
+ *   if it is a retry of an existing entry.
+ */
+
+/**
+ * An entry, or the id of a packed record. An id occurs at least once for each pending part of the
+ * record.
+ */
+export type Pending = Entry | number
+
+/** The order in which entries are logged: losers first. */
+export interface FlushBatch {
+  readonly entries: readonly Pending[]
+  /** The losers among the entries. */
+  readonly losers: readonly Entry[]
+}
+
+/** Shared by all idle shards. A push to an empty array would allocate 17 elements. */
+const NO_ENTRIES: Entry[] = []
+
+export class PendingEntries {
+  readonly #most: number
+  #entries: Pending[] = NO_ENTRIES
+  #losers = NO_ENTRIES
+  /** By key. */
+  readonly #withFieldStates = new LazyMap<string, Entry>()
+  /** Tombstones of the log that have a retry among the losers. */
+  readonly #loggedAgain = new LazySet<Entry>()
+  #dead = 0
+  #isUndecided = false
+
+  constructor ({ maxPendingEntries }: Limits) {
+    this.#most = maxPendingEntries
+  }
+
+  get size (): number {
+    return this.#entries.length + this.#losers.length
+  }
+
+  get isFull (): boolean {
+    return this.size >= this.#most
+  }
+
+  add (entry: Entry): void {
+    this.#entries = pushed(this.#entries, entry)
+    if (entry.hasFieldStates) this.#withFieldStates.set(entry.key, entry)
+  }
+
+  addPacked (id: number): void {
+    this.#entries = pushed(this.#entries, id)
+  }
+
+  /** Replaces the id of a packed record with the object that its pending part was unpacked to. */
+  unpacked (id: number, entry: Entry): void {
+    this.#entries[this.#entries.lastIndexOf(id)] = entry
+  }
+
+  /** The record's pending entry with field states. There is at most one. */
+  withFieldStates (key: string): Entry | undefined {
+    const entry = this.#withFieldStates.get(key)
+    return entry?.live === true ? entry : undefined
+  }
+
+  keep (loser: Entry): void {
+    loser.live = false
+    this.#losers = pushed(this.#losers, loser)
+  }
+
+  /** Keeps a loser that may win once it has a dot. It has to be logged before anything is read. */
+  keepUndecided (loser: Entry): void {
+    this.keep(loser)
+    this.#isUndecided = true
+  }
+
+  /** Keeps the retry of a tombstone of the log, unless one is kept already. */
+  keepOnce (tombstone: Entry, retry: Entry): void {
+    if (this.#loggedAgain.has(tombstone)) return
+    this.#loggedAgain.add(tombstone)
+    this.keep(retry)
+  }
+
+  /** Counts a pending entry that was superseded. */
+  died (): void {
+    this.#dead++
+  }
+
+  /**
+   * If the buffer is full, this first drops superseded entries, unless that would free too little.
+   * @returns whether to flush now, because the buffer is still full or only a dot can decide
+   *   whether a loser wins
+   */
+  needsFlush (): boolean {
+    if (this.#isUndecided) return true
+    if (!this.isFull) return false
+    if (this.#dead * 2 < this.size) return true
+    this.#entries = this.#entries.filter(isLive)
+    this.#dead = 0
+    return false
+  }
+
+  /** The entries for a flush to log. They stay here until `clear`. */
+  get waiting (): FlushBatch {
+    const losers = this.#losers
+    const live = this.#dead === 0 ? this.#entries : this.#entries.filter(isLive)
+    return { losers, entries: losers.length === 0 ? live : [...losers, ...live] }
+  }
+
+  /** Forgets all of them, once they were logged. */
+  clear (): void {
+    this.#entries = this.#losers = NO_ENTRIES
+    this.#withFieldStates.clear()
+    this.#loggedAgain.clear()
+    this.#dead = 0
+    this.#isUndecided = false
+  }
+}
+
+function isLive (entry: Pending): boolean {
+  return typeof entry === 'number' || entry.live
+}
+
+function pushed<T> (entries: T[], entry: T): T[] {
+  if (entries.length === 0) return [entry]
+  entries.push(entry)
+  return entries
+}
+
+/*
+ * The records of a shard as the merge rules see them: always as mutable objects. A packed record is
+ * unpacked on access, and packed again once nothing is pending. The log and the pending entries
+ * always refer to an entry in its current form, packed or not.
+ */
+
+class ShardRecords implements Index {
+  readonly #table: RecordTable
+  readonly #log: ShardLog
+  readonly #pending: PendingEntries
+  /** The ids of the records that may have changed as objects. */
+  #touched: Set<number> | undefined
+
+  constructor (table: RecordTable, log: ShardLog, pending: PendingEntries) {
+    this.#table = table
+    this.#log = log
+    this.#pending = pending
+  }
+
+  get (key: string): Entry | undefined {
+    const id = this.#table.find(key)
+    if (id === 0) return undefined
+    this.#touch(id)
+    if (!this.#table.isPacked(id)) return this.#table.headAt(id)
+    const head = this.#table.unpack(id)
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+      if (entry.incarnation === 0) this.#pending.unpacked(id, entry)
+      else this.#log.moved(entry, AS_OBJECT)
+    }
+    return head
+  }
+
+  /** Call `get` for the key first. */
+  set (_key: string, head: Entry): void {
+    this.#touch(this.#table.setObjects(head))
+  }
+
+  /** Call `get` for the key first. */
+  delete (key: string): void {
+    this.#table.deleteObjects(key)
+  }
+
+  /** The shard's own object for a live entry, which may be passed as a copy. */
+  objectOf (entry: Entry): Entry {
+    if (entry.first === null) return entry
+    return entriesOf(this.get(entry.key)).find(({ incarnation, clock }) =>
+      incarnation === entry.incarnation && clock === entry.clock
+    ) as Entry
+  }
+
+  #touch (id: number): void {
+    ;(this.#touched ??= new Set()).add(id)
+  }
+
+  /**
+   * Packs records that were accessed. Nothing may be pending, and no caller may hold their objects.
+   * @returns whether all are packed now
+   */
+  pack (most = Infinity): boolean {
+    this.#table.shrink()
+    if (this.#touched === undefined) return true
+    let left = most
+    for (const id of this.#touched) {
+      if (left-- === 0) return false
+      this.#touched.delete(id)
+      for (let entry = this.#table.pack(id) ?? null; entry !== null; entry = entry.next) {
+        this.#log.moved(entry, id)
+      }
+    }
+    this.#touched = undefined
+    return true
+  }
+}
 
 export interface ShardOptions {
   readonly limits: Limits
@@ -40,7 +312,7 @@ export interface ShardOptions {
    * expires.
    */
   readonly now?: () => number
-  /** Decides which removals count as old (old-removals.ts). Default: none is rewritten. */
+  /** Decides which removals count as old (merge.ts). Default: none is rewritten. */
   readonly tombstoneMinAgeMs?: number
   /** Reads compacted tombstones from the store. Default: all of them stay in memory. */
   readonly pageReader?: PageReader | undefined
@@ -154,7 +426,9 @@ export class ShardState implements AdmitSinks, PartSink {
   }
 
   #keyChanged (key: string): void {
-    if (this.#order?.changed(detachedText(key), this.table.has(key)) === false) this.#order = undefined
+    if (this.#order?.changed(detachedText(key), this.table.has(key)) === false) {
+      this.#order = undefined
+    }
   }
 
   #keyAdded (key: string): void {

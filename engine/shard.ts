@@ -10,7 +10,7 @@
  *   dots assigned, delta emitted
  *
  * This class is the facade. The data is in shard-state.ts, and the code that changes it is in
- * write-buffer.ts, flushing.ts, merging.ts and collecting.ts.
+ * write-buffer.ts, engine/write/flush.ts, merge.ts and tombstone-gc.ts.
  *
  * Invariants:
  * - Every call that reads the log (encode, merge, changes) flushes first, so an entry of the log is
@@ -19,44 +19,37 @@
  *   records.
  * - An update is applied completely or not at all.
  * - At most `limits.maxPendingEntries` entries are pending, and the number of dead entries is
- *   bounded by that of the live ones (slots.ts).
+ *   bounded by that of the live ones (engine/log/log.ts).
  */
-import { withoutRowsPurgedBefore, withPagesLoaded, withPagesLoadedOrLost,
-  type TombstoneArchive } from './archive/archive.js'
-import type { TombstonePages } from './archive/pages.js'
-import type { PurgeTimes } from './archive/table.js'
-import { collectTombstones, retireIncarnations, type GcResult } from './collection/collecting.js'
+import { withoutRowsPurgedBefore, withPagesLoaded, withPagesLoadedOrLost, type TombstoneArchive,
+  type TombstonePages, type PurgeTimes } from './tombstones/archive.js'
+import { collectTombstones, retireIncarnations, type GcResult, repeatPurge,
+  hasPurgeable } from './tombstone-gc.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
-import type { Records, RecordTable } from './table/record-table.js'
-import { flush } from './write/flushing.js'
-import { type NewerForm } from './errors.js'
+import type { Records, RecordTable } from './record/record-table.js'
+import { flush } from './write/flush.js'
+import type { NewerForm } from './errors.js'
 import { assertTombstonesReadable, joinHorizons, lastArchivedVersion, NO_HORIZON,
-  type Horizon } from './garbage/floor.js'
-import type { CollectOptions } from './garbage/garbage.js'
-import type { VisitEntry, ShardLog } from './log/log.js'
-import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
-  type UpdateOrRuns } from './merge/merging.js'
+  type Horizon } from './tombstones/horizon.js'
+import type { CollectOptions } from './tombstones/purge-rules.js'
+import { type VisitEntry, type ShardLog, eachLogged } from './log/log.js'
+import { mergeAny, readUpdate, mergeUpdate, type MergeResult, type UpdateOrRuns, renewRemovalsAbove,
+  fullResync } from './merge.js'
 import { fieldsOf, isDeleted, versionOf, type LargeRead } from './record/reading.js'
-import { renewRemovalsAbove } from './merge/old-removals.js'
-import { fullResync } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
-import { compactOperations, hasCompactable, type CompactionOptions } from './write/compacting.js'
-import { unsetExpired } from './write/ending-writes.js'
-import { newerVersionThan } from './write/standing.js'
-import { applyWrite } from './write/taking.js'
+import { compactOperations, hasCompactable,
+  type CompactionOptions } from './write/operation-compaction.js'
+import { unsetExpired, newerVersionThan, applyWrite } from './write/write-buffer.js'
 import { dependsOnReplica, namesIn, type Write } from './write/write.js'
-import { repeatPurge } from './collection/burials.js'
-import { hasPurgeable } from './collection/survey.js'
-import { eachInSteps, finish, type Steps } from './steps.js'
+import { eachInSteps, finish, type Steps } from './time-slices.js'
 import type { KeyOrder } from './query/key-order.js'
-import { wideRecordOf } from './record/crowds.js'
-import { eachLogged } from './log/walking.js'
-import { repairRecords, type RecordRepair } from './scrub/mending.js'
+import { wideRecordOf } from './record/wide-record.js'
+import { repairRecords, type RecordRepair } from './scrub.js'
 
-export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
+export type { MergeResult, UpdateOrRuns } from './merge.js'
 
 function mayMeetPurged (write: Write, { newest }: Horizon): boolean {
   return write.version <= newest || dependsOnReplica(write) ||
@@ -89,14 +82,17 @@ export class Shard {
   get (key: string, ofLarge?: LargeRead): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    return (wideRecordOf(head) && ofLarge?.(head, this.now)) ?? Object.freeze(fieldsOf(head, this.now))
+    return (wideRecordOf(head) && ofLarge?.(head, this.now)) ??
+      Object.freeze(fieldsOf(head, this.now))
   }
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */
   versionOf (head: Entry): number {
     const { horizon } = this.#state
     const version = versionOf(head)
-    return version >= horizon.newest ? version : Math.max(version, lastArchivedVersion(horizon, head.key))
+    return version >= horizon.newest
+      ? version
+      : Math.max(version, lastArchivedVersion(horizon, head.key))
   }
 
   /** The current time in version units. */
@@ -356,7 +352,9 @@ export class Shard {
     try {
       const runs = readUpdate(state, diff)
       if (!Array.isArray(runs)) return runs
-      const steps = horizon === null ? mergeUpdate(state, runs, false) : fullResync(state, runs, horizon)
+      const steps = horizon === null
+        ? mergeUpdate(state, runs, false)
+        : fullResync(state, runs, horizon)
       const result = yield* steps
       while (state.pending.size === 0 && !state.index.pack(state.limits.maxItemsPerStep)) yield
       return result
@@ -449,8 +447,8 @@ export class Shard {
   }
 
   /**
-   * Removes all holes from the log at once. The log normally does that by itself (log/slots.ts).
-   * Tests call this to show that it changes nothing but the memory use.
+   * Removes all holes from the log at once. The log normally does that by itself
+   * (engine/log/log.ts). Tests call this to show that it changes nothing but the memory use.
    */
   compact (): void {
     this.flush()

@@ -5,7 +5,7 @@
  *
  *   Timing      the configurable settings. Those that are not set follow from heartbeatMs
  *   Pace        the heartbeat interval and failure timeout of the whole cluster, learned from
- *               its heartbeats (replication/membership/cluster-pace.ts, SPEC R13)
+ *               its heartbeats (replication/membership/failure-detector.ts, SPEC R13)
  *   functions   intervals derived from these two. Call them at each use: the pace can change
  *   intervals   fixed intervals, which need no configuration
  *
@@ -390,7 +390,7 @@ export function gapTimeoutMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs
   return flushIntervalMs * 4
 }
 
-/** The linger time after a batch of `count` items was sent (calls/gathering.ts). */
+/** The linger time after a batch of `count` items was sent (engine/async/timers.ts). */
 export function lingerMs (intervalMs: number, count: number): number {
   const { fewGathered, manyGathered, maxPauseCutMs } = intervals
   const share = Math.min(1, Math.max(fewGathered, count) / manyGathered)
@@ -680,8 +680,8 @@ export const intervals = Object.freeze({
   maxFlushRestMs: MAX_FLUSH_PAUSE_MS,
   /**
    * The length of a time slice: how long work may run before timers and messages get to run
-   * (turns.ts). One turn of the event loop may hold several such budgets plus a chunk of 20 ms, and
-   * must end within 50 ms even on a slow machine. Yielding costs only a few microseconds.
+   * (time-slices.ts). One turn of the event loop may hold several such budgets plus a chunk of 20
+   * ms, and must end within 50 ms even on a slow machine. Yielding costs only a few microseconds.
    */
   turnBudgetMs: 5,
   /**

@@ -1,7 +1,7 @@
 // Your own consumer under simulated faults: it copies orders into a database, and has all of
 // them in the end, whatever was killed or cut off meanwhile.
 // In a program of your own, import from 'millpond/sim': the path below is that of the repository.
-import { simulate } from '../sim/index.js'
+import { simulate } from '../verification/sim/index.js'
 
 const database = new Map<string, unknown>()
 

@@ -1,27 +1,24 @@
 /**
  * Opens a node. The stores are opened first, so that data of another cluster or cache config is
- * found before anything is sent. Then the node connects and joins (local-node.ts). If a step fails,
- * the earlier steps are undone.
+ * found before anything is sent. Then the node connects and joins (node/lifecycle/local-node.ts).
+ * If a step fails, the earlier steps are undone.
  *
  * The steps yield to the event loop between them. In a new process each takes tens of milliseconds,
  * because its code runs for the first time (SPEC B6).
  */
 import { resolve } from 'node:path'
 import { ConfigError } from '../engine/errors.js'
-import { timeSlicerOf } from '../engine/turns.js'
-import { defaultGroups, type CacheShape } from '../replication/membership/cache-shape.js'
+import { timeSlicerOf } from '../engine/time-slices.js'
+import { defaultGroups, type CacheShape } from '../replication/membership/cache-config.js'
 import { openStore, offlineCaches, type OpenedStore } from './replica/open-store.js'
 import { newClientsOf } from './client.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
-import { openContext } from './connection.js'
-import { listenForOtherRelease } from './life/joining.js'
-import { LocalNode, type MillpondNode } from './life/local-node.js'
-import { nodeVitals } from './life/vitals.js'
-import { vitalsOf } from './observe/health.js'
-import { createNetwork } from './network.js'
-import type { NodeContext } from './node-context.js'
-import { undoAll } from './undoing.js'
-import { environmentOf, notifyInside, type Wiring } from './wiring.js'
+import { openContext, environmentOf, notifyInside, type Wiring } from './wiring.js'
+import { listenForOtherRelease, LocalNode, type MillpondNode } from './lifecycle/local-node.js'
+import { nodeVitals } from './lifecycle/vitals.js'
+import { vitalsOf } from './observe/metrics.js'
+import { createNetwork } from './system.js'
+import { type NodeContext, undoAll } from './context.js'
 
 /**
  * Opens a node and joins the cluster. Without `connectTimeoutMs` it waits until a NATS server is

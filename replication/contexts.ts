@@ -4,22 +4,22 @@
  * passed whole to a component, together with the few other components that it uses.
  */
 import type { SharedTime } from '../engine/base/hlc.js'
-import type { Metering } from '../engine/calls/meters.js'
+import type { Metering } from '../engine/base/meters.js'
 import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace, Timing } from '../engine/timing.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { MigratedStore } from '../storage/store.js'
 import type { OnEvent } from './events.js'
-import type { OwnStore } from './roster/node-stores.js'
-import type { CacheShape } from './membership/cache-shape.js'
+import type { OwnStore } from './groups/roster-state.js'
+import type { CacheShape } from './membership/cache-config.js'
 import type { Member, NodeIncarnation } from './membership/heartbeat.js'
-import type { LeaveReason } from './membership/members.js'
+import type { LeaveReason } from './membership/failure-detector.js'
 import type { Place } from './membership/placement.js'
-import type { Messenger } from './messages/messenger.js'
-import type { Subjects } from './messages/subjects.js'
-import type { RepairRateLimiter } from './peers/rates/repair-rates.js'
-import type { Tracing } from './tracing/tracing.js'
+import type { Messenger } from './transport/messenger.js'
+import type { Subjects } from './transport/subjects.js'
+import type { RepairRateLimiter } from './peers/repair-rate-limiter.js'
+import type { Tracing } from './transport/tracing.js'
 
 /** What all components of a node or client share. It is built once, when the process connects. */
 export interface ClusterContext {
@@ -106,7 +106,7 @@ export interface CacheContext extends CacheAccess {
   readonly topology: Topology
   /**
    * This incarnation of the node. Read its fields at each use: the name changes if another process
-   * takes it, and the placement settings can change at any time (node/life/node-self.ts).
+   * takes it, and the placement settings can change at any time (node/lifecycle/node-state.ts).
    */
   readonly self: Place & NodeIncarnation
   /** Where this node keeps the cache. */

@@ -1,6 +1,6 @@
 /** Events between nodes, for metrics, logs and programs that act on them. */
 import type { ShardSetEvent } from '../storage/shard-set-context.js'
-import type { Phase } from './membership/phase-names.js'
+import type { Phase } from './membership/phases.js'
 
 /** Nodes that have the same heartbeat settings. */
 export interface TimingOfNodes {

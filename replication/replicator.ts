@@ -1,72 +1,118 @@
 /**
- * One cache on one node: makes the parts of replication and wires them.
+ * Replication of one cache on one node. The Replicator creates the components and connects them.
  *
  *   LocalWrites --> ShardSet --(FlushSchedule)--> Outbox --> peers     Acks <-- Confirmations
  *                     ^  ^
  *                     |  +-- Inbox <-- DeltaFeed <-- peers' deltas
  *                     |        |
- *                     |        +-- batches that are missing --> Repairs <-- groups that differ --+
- *                     |                                           |                              |
- *                     +---- Exchange <----------------------------+    MemberWatch <-- heartbeats
+ *                     |        +-- missing batches --> RepairScheduler <-- groups that differ --+
+ *                     |                                       |                                 |
+ *                     +---- Exchange <------------------------+       MemberWatch <-- heartbeats
  *                              ^                                           |
  *                              +-- GroupMoves <-- HeldGroups <-- placement-+
  */
-import { runAllSteps } from '../engine/base/every-step.js'
+import { runAllSteps } from '../engine/async/concurrency.js'
 import type { Topology } from '../engine/topology/topology.js'
+import type { KnownByShard } from '../storage/residency.js'
+import type { ShardSetListener } from '../storage/shard-set-context.js'
 import type { ShardSet } from '../storage/shard-set.js'
-import type { ReplicatorParts } from './replicator-parts.js'
-import type { Persister } from '../storage/write-behind/persister.js'
-import { cacheStateOf } from './cache-state.js'
+import type { StoredSetting } from '../storage/store.js'
+import type { Persister } from '../storage/write-behind.js'
 import type { CacheContext } from './contexts.js'
-import { AckGate } from './deltas/ack-gate.js'
-import { Acks } from './deltas/acks.js'
-import { StoredConfirmations } from './deltas/stored-confirmations.js'
-import { Confirmations } from './deltas/confirmations.js'
-import { DeltaFeed } from './deltas/delta-feed.js'
-import { FirstWrites } from './deltas/first-writes.js'
-import { FlushSchedule } from './deltas/flush-schedule.js'
-import { InSyncPeers } from './deltas/in-sync-peers.js'
-import { Inbox } from './deltas/inbox.js'
-import { logAndPublish } from './deltas/log-and-publish.js'
+import { AckGate, Acks, Confirmations, InSyncPeers, StoredConfirmations } from './deltas/acks.js'
+import { FirstWrites, FlushSchedule, logAndPublish } from './deltas/flush.js'
+import { DeltaFeed, Inbox } from './deltas/inbox.js'
 import { Outbox } from './deltas/outbox.js'
-import { CachePeers } from './groups/cache-peers.js'
-import { Drain } from './moves/drain.js'
-import { GroupMoves } from './moves/group-moves.js'
-import { HandOver } from './moves/hand-over.js'
+import { CachePeers, NearReplicas } from './groups/cache-peers.js'
 import { HeldGroups } from './groups/held-groups.js'
-import { NearReplicas } from './groups/near-holders.js'
-import type { OwnStore } from './roster/node-stores.js'
-import { giveUp, type GivenUpStore } from './give-up.js'
-import { Roster } from './roster/roster.js'
-import { RosterWatch } from './moves/roster-watch.js'
-import { MemberWatch } from './moves/member-watch.js'
-import type { CacheShape } from './membership/cache-shape.js'
-import type { KnownByShard } from '../storage/residency/residency.js'
-import type { CacheState } from './membership/heartbeat.js'
-import { UndiscoveredPeers } from './membership/strangers.js'
-import { RecoveredState } from './moves/brought.js'
-import { HeartbeatComparison } from './repair/beat-comparison.js'
-import { CacheReadiness } from './moves/cache-readiness.js'
-import { PresenceCheck } from './moves/roll-call.js'
-import { CatchUp } from './repair/catch-up.js'
-import { Coverage } from './peers/coverage.js'
-import { DigestWatch } from './repair/digest-watch.js'
-import { Exchange } from './repair/exchange.js'
-import { OfferedShards } from './peers/named-shards.js'
-import { PeerClient } from './peers/peer-client.js'
-import { PeerServer } from './peers/peer-server.js'
-import { PeerOrder } from './peers/repair-turns.js'
+import { UNNAMED, type OwnStore } from './groups/roster-state.js'
+import { Roster } from './groups/roster.js'
+import { consumerGroupNames, ForcedResets } from './maintenance/consumer-groups.js'
+import { Maintenance } from './maintenance/maintenance.js'
+import type { CopySources } from './maintenance/scrub-comparison.js'
+import type { Scrub } from './maintenance/scrub.js'
+import type { CacheShape } from './membership/cache-config.js'
+import { bytesOfStores, type CacheState } from './membership/heartbeat.js'
+import { UndiscoveredPeers } from './membership/presence-probe.js'
+import { RankHistory } from './membership/router.js'
+import { Coverage, PeerClient } from './peers/peer-client.js'
+import { OfferedShards, PeerServer } from './peers/peer-server.js'
+import { Drain } from './rebalance/drain.js'
+import { GroupMoves, PresenceCheck } from './rebalance/group-moves.js'
+import { HandOver } from './rebalance/handover.js'
+import { MemberWatch } from './rebalance/member-watch.js'
+import { CacheReadiness, RecoveredState } from './rebalance/recovered-state.js'
+import { RosterWatch } from './rebalance/roster-watch.js'
 import { Regions } from './regions/regions.js'
-import { RepairScheduler } from './repair/repairs.js'
-import { RankHistory } from './membership/rank-history.js'
-import { RepairBackoff } from './repair/repair-rest.js'
+import { Exchange, RepairBackoff } from './repair/exchange.js'
+import { CatchUp, DigestWatch, HeartbeatComparison, PeerOrder,
+  RepairScheduler } from './repair/repair-scheduler.js'
 import { Salvage } from './repair/salvage.js'
-import { SketchRoundTrips } from './rounds/sketch-trips.js'
-import { RepairCounters, type RepairStats } from './rounds/repair-tally.js'
-import { RecordTraces } from './tracing/record-traces.js'
-import { consumerGroupNames, ForcedResets } from './upkeep/forced-resets.js'
-import { Maintenance } from './upkeep/upkeep.js'
+import { RepairCounters, SketchRoundTrips, type RepairStats } from './repair/sketch-round.js'
+import { RecordTraces } from './transport/tracing.js'
 import { LocalWrites } from './writes/local-writes.js'
+
+/* How the heartbeats of a node describe one of its caches. */
+
+interface CacheStateParts {
+  readonly shape: CacheShape
+  readonly shards: ShardSet
+  readonly held: HeldGroups
+  readonly outbox: Outbox
+  readonly recovered: RecoveredState
+  readonly roster: Roster
+  readonly readiness: CacheReadiness
+  readonly maintenance: Maintenance
+  readonly regions: Regions | undefined
+}
+
+function cacheStateOf (
+  { shape, shards, held, outbox, recovered, roster, readiness, maintenance, regions }:
+    CacheStateParts,
+  store: OwnStore,
+  persister: Persister,
+  drain: Drain
+): CacheState {
+  const without = recovered.isEmpty ? new Set<string>() : roster.awayAtLastEnd
+  return {
+    ...shape,
+    store: { ...store },
+    isStored: persister.unstoredBytes === 0,
+    ...regions?.election.isStoreFailing === true && { isStoreFailing: true },
+    keepsFetched: readiness.keepsFetched,
+    ...maintenance.idleGroups.wish,
+    ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },
+    held: held.all.filter(group => !drain.gaveUp(group)).map(
+      // A group that is being handed over reports no digest: peers would take an equal digest as a
+      // confirmation from this replica.
+      group => [group, outbox.sequence(group),
+        held.isParting(group) ? '' : shards.loggedRoot(group), shards.cursorRoot(group),
+        held.phase(group) ?? 'syncing']
+    )
+  }
+}
+
+/* A store that an operator has declared lost for good. */
+
+interface GivenUpStore {
+  readonly id: string
+  readonly node: string
+}
+
+/**
+ * Stops the three components that may be waiting for a store from waiting for it.
+ * @param named the id of the store, or the name of its node
+ * @returns the stores that this node was waiting for. The scrub knows only node names
+ */
+function giveUp (
+  named: string,
+  [watch, probe, scrub]: readonly [RosterWatch, PresenceCheck, Scrub]
+): GivenUpStore[] {
+  const given = [...watch.giveUp(named), ...probe.giveUp(named)]
+  const hasStood = scrub.giveUp(given[0]?.node ?? named)
+  if (hasStood && given.length === 0) return [{ id: UNNAMED, node: named }]
+  return given.map(({ id, node }) => ({ id, node }))
+}
 
 export class Replicator {
   readonly cache: string
@@ -179,7 +225,14 @@ export class Replicator {
     const tally = this.#tally = new RepairCounters(context)
     const roundTrips = new SketchRoundTrips(context, { client, shards, held, tally })
     const roundParts = { client, roundTrips, tally }
-    const exchange = new Exchange(context, { ...stores, ...roundParts, held, inbox, rest: backoff, named: offered })
+    const exchange = new Exchange(context, {
+      ...stores,
+      ...roundParts,
+      held,
+      inbox,
+      rest: backoff,
+      named: offered
+    })
     this.exchange = exchange
     const coverage = new Coverage(context, client, shards)
     const recovered = this.recovered = new RecoveredState(context, client, roundTrips)
@@ -225,7 +278,18 @@ export class Replicator {
     const fetching = { shards, held, peers, near, exchange, catchUp }
     const syncParts = { handOver, recovered, probe, roster, watch }
     const moves = this.#moves = new GroupMoves(context, { ...fetching, ...syncParts })
-    const compared = { shards, peers, held, inbox, outbox, acks, digests, named: offered, repairs, flushes }
+    const compared = {
+      shards,
+      peers,
+      held,
+      inbox,
+      outbox,
+      acks,
+      digests,
+      named: offered,
+      repairs,
+      flushes
+    }
     this.#members = new MemberWatch(context, {
       peers,
       held,
@@ -262,15 +326,24 @@ export class Replicator {
       fetch: (peer, group) => repairs.differing(peer, group, true),
       isFetching: peer => exchange.isTakingFrom(peer)
     })
-    const maintenanceParts = { shards, held, peers, roster, coverage, persister, writes: this.writes }
-    const regions = this.regions = context.regions && new Regions(context, context.regions, maintenanceParts)
+    const maintenanceParts = {
+      shards,
+      held,
+      peers,
+      roster,
+      coverage,
+      persister,
+      writes: this.writes
+    }
+    const regions = this.regions = context.regions &&
+      new Regions(context, context.regions, maintenanceParts)
     this.maintenance = new Maintenance(context, { ...stores, ...maintenanceParts, client, regions })
     this.#resets = new ForcedResets(context, { ...maintenanceParts, client })
     this.#backupMark = parts.backupMark
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
-    this.#closing = [this.writes, flushes, this.maintenance, this.#members, repairs, exchange, moves,
-      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, roundTrips,
-      this.#resets]
+    this.#closing = [this.writes, flushes, this.maintenance, this.#members, repairs, exchange,
+      moves, acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage,
+      roundTrips, this.#resets]
   }
 
   /** Whether the time is agreed among several nodes, and not just this node's own clock. */
@@ -390,4 +463,17 @@ export class Replicator {
     this.#closed = true
     runAllSteps([this.regions, ...this.#closing].map(part => () => part?.close()))
   }
+}
+
+/* What the node that owns the store of a cache passes to its Replicator. */
+
+interface ReplicatorParts {
+  /** Saves the roster for the next incarnation of this node. @throws StoreError */
+  readonly saveRoster: (text: string) => void
+  readonly persister: Persister
+  /** Creates the shards. They notify the listener of deltas and of writes that wait for a flush. */
+  readonly createShards: (listener: Omit<ShardSetListener, 'onChange'>) => ShardSet
+  readonly sources: CopySources
+  /** The BACKUP setting of the store. */
+  readonly backupMark: StoredSetting
 }

@@ -1,27 +1,194 @@
 /**
- * The cursors consumer groups have committed, per shard. Each is the join of all that were ever
- * committed, so replicas that exchange them end up the same in any order, and a late or repeated
- * commit never moves one back. Of cursors that went different ways the one further on stands
- * (engine/cursor.ts): changes that only the other one had seen are delivered again.
+ * The cursors that consumer groups have committed, per shard. Each is the join of all cursors ever
+ * committed, so replicas converge in whatever order they exchange them, and a late or repeated
+ * commit never moves one back. If two cursors have diverged, the one further ahead wins
+ * (engine/cursor.ts), and changes that only the other one had seen are delivered again.
  *
- * Of a consumer group that is forgotten a mark stays in the place of its cursor, for replicas that
- * missed it. It travels and rests as any cursor does, and holds back no tombstone.
+ * A forgotten consumer group leaves a marker in place of its cursor, for replicas that missed the
+ * removal. A marker is replicated and stored like any cursor, but holds back no tombstone.
  */
-import { hash32 } from '../engine/base/hash.js'
-import { decodeCursor, encodeCursor, joinCursors, reconcile,
+import { groupedBy } from '../engine/base/collections.js'
+import { hash32, hash64, hexOf } from '../engine/base/hash.js'
+import { withShortReadDependency } from '../engine/changes.js'
+import { LazyMap, LazySet } from '../engine/collections.js'
+import { decodeCursor, encodeCursor, forgottenAt, joinCursors, reconcile,
   type Cursor } from '../engine/cursor.js'
-import { withShortReadDependency } from '../engine/cursor-floors.js'
-import { NO_HORIZON, type HorizonBounds } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
-import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
-import type { Steps } from '../engine/steps.js'
-import { GroupUses, type GroupUse } from './group-uses.js'
-import { ShardCursors } from './shard-cursors.js'
-import type { ShardSetEvent } from './shard-set-context.js'
+import { inheritCursors } from '../engine/split.js'
+import type { Steps } from '../engine/time-slices.js'
+import { NO_HORIZON, type HorizonBounds } from '../engine/tombstones/horizon.js'
 import type { Topology } from '../engine/topology/topology.js'
-import { groupedBy } from '../engine/base/grouped.js'
-import { inheritCursors } from '../engine/split/inherited-cursors.js'
+import type { ShardSetEvent } from './shard-set-context.js'
+
+/*
+ * Tracks which consumer groups have cursors in each placement group, and when they were last used.
+ * It is updated with each cursor change, so it never scans all cursors.
+ */
+
+interface GroupUse {
+  /** The number of shards in which the group has a cursor. */
+  shards: number
+  /** The latest time of use among these cursors, as a version-time; 0 if none has one. */
+  usedAt: number
+}
+
+const NO_USES: ReadonlyMap<string, GroupUse> = new Map()
+
+class GroupUses {
+  readonly #byGroup = new Map<number, Map<string, GroupUse>>()
+
+  of (group: number): ReadonlyMap<string, Readonly<GroupUse>> {
+    return this.#byGroup.get(group) ?? NO_USES
+  }
+
+  /** The placement groups in which the consumer group's last use is known and at most `version`. */
+  lastUsedUpTo (consumerGroup: string, version: number): number[] {
+    const groups: number[] = []
+    for (const [group, uses] of this.#byGroup) {
+      const usedAt = uses.get(consumerGroup)?.usedAt ?? 0
+      if (usedAt > 0 && usedAt <= version) groups.push(group)
+    }
+    return groups
+  }
+
+  /**
+   * Notes that a cursor with this `usedAt` was replaced by one without. The last use is then
+   * unknown.
+   */
+  clearUsedAt (group: number, consumerGroup: string, usedAt: number): void {
+    const use = this.#byGroup.get(group)?.get(consumerGroup)
+    if (use !== undefined && use.usedAt <= usedAt) use.usedAt = 0
+  }
+
+  /** @param more the change in the number of cursors that the consumer group has */
+  note (group: number, consumerGroup: string, more: number, usedAt = 0): void {
+    let uses = this.#byGroup.get(group)
+    if (uses === undefined) this.#byGroup.set(group, uses = new Map<string, GroupUse>())
+    let use = uses.get(consumerGroup)
+    if (use === undefined) uses.set(consumerGroup, use = { shards: 0, usedAt })
+    use.shards += more
+    use.usedAt = Math.max(use.usedAt, usedAt)
+    if (use.shards === 0) uses.delete(consumerGroup)
+  }
+}
+
+/*
+ * The committed cursors of one shard by consumer group, and the markers of forgotten groups. A
+ * cache may have millions of both. So the digest is updated with each change, and nothing scans
+ * them all. A marker is kept as little more than its generation, which takes a tenth of the memory
+ * of a cursor.
+ */
+
+export interface Committed {
+  readonly cursor: Cursor
+  readonly bytes: Uint8Array
+}
+
+type ForgottenMarker = readonly [consumerGroup: string, generation: number]
+
+class ShardCursors {
+  readonly #shard: number
+  readonly #cursors = new Map<string, Committed>()
+  /** The generation of each marker. */
+  readonly #forgotten = new Map<string, number>()
+  /** The other fields of the markers. A whole cursor for each would take many times the memory. */
+  readonly #expired = new LazySet<string>()
+  readonly #latestTerms = new LazyMap<string, number>()
+  /** The oldest markers, with the very oldest last. Some of them may have been removed since. */
+  #oldest: ForgottenMarker[] = []
+  #digest = 0n
+
+  constructor (shard: number) {
+    this.#shard = shard
+  }
+
+  /** The XOR of the hashes of all cursors and markers. */
+  get digest (): bigint {
+    return this.#digest
+  }
+
+  /** How many consumer groups have a cursor. */
+  get live (): number {
+    return this.#cursors.size
+  }
+
+  /** How many consumer groups have a marker. */
+  get forgotten (): number {
+    return this.#forgotten.size
+  }
+
+  get (consumerGroup: string): Committed | undefined {
+    const generation = this.#forgotten.get(consumerGroup)
+    if (generation === undefined) return this.#cursors.get(consumerGroup)
+    return this.#markerOf(consumerGroup, generation)
+  }
+
+  #markerOf (consumerGroup: string, generation: number): Committed {
+    const latestTerm = this.#latestTerms.get(consumerGroup)
+    const cursor: Cursor = {
+      ...forgottenAt(this.#shard, generation),
+      ...this.#expired.has(consumerGroup) && { isExpired: true },
+      ...latestTerm !== undefined && { latestTerm }
+    }
+    return { cursor, bytes: encodeCursor(cursor) }
+  }
+
+  *entries (): Generator<[consumerGroup: string, committed: Committed], void, undefined> {
+    yield* this.#cursors
+    for (const [name, generation] of this.#forgotten) yield [name, this.#markerOf(name, generation)]
+  }
+
+  set (consumerGroup: string, committed: Committed): void {
+    const { cursor: { isForgotten, isExpired, generation, latestTerm } } = committed
+    this.#retract(consumerGroup)
+    if (isForgotten === true) {
+      this.#cursors.delete(consumerGroup)
+      this.#forgotten.set(consumerGroup, generation)
+      if (isExpired === true) this.#expired.add(consumerGroup)
+      if (latestTerm !== undefined) this.#latestTerms.set(consumerGroup, latestTerm)
+      if (generation <= (this.#oldest[0]?.[1] ?? -1)) this.#oldest = []
+    } else {
+      this.#forgotten.delete(consumerGroup)
+      this.#cursors.set(consumerGroup, committed)
+    }
+    this.#digest ^= this.#hashOf(consumerGroup)
+  }
+
+  /** Hashes the group's cursor or marker together with its name and shard; 0 if it has neither. */
+  #hashOf (consumerGroup: string): bigint {
+    const committed = this.get(consumerGroup)
+    return committed === undefined
+      ? 0n
+      : hash64(Buffer.concat([Buffer.from(`${this.#shard} ${consumerGroup}\n`), committed.bytes]))
+  }
+
+  /** The group that was forgotten first, and when. All replicas agree on it. */
+  get firstForgotten (): ForgottenMarker | undefined {
+    for (;;) {
+      if (this.#oldest.length === 0) this.#oldest = [...this.#forgotten].sort(laterFirst)
+      const first = this.#oldest.at(-1)
+      if (first === undefined || this.#forgotten.get(first[0]) === first[1]) return first
+      this.#oldest.pop()
+    }
+  }
+
+  dropMarker (consumerGroup: string): void {
+    this.#retract(consumerGroup)
+    this.#forgotten.delete(consumerGroup)
+  }
+
+  /** Takes a group out of the digest. Its map entry stays, and so keeps its position for paging. */
+  #retract (consumerGroup: string): void {
+    this.#digest ^= this.#hashOf(consumerGroup)
+    this.#expired.delete(consumerGroup)
+    this.#latestTerms.delete(consumerGroup)
+  }
+}
+
+function laterFirst ([nameA, a]: ForgottenMarker, [nameB, b]: ForgottenMarker): number {
+  return b - a || (nameA < nameB ? 1 : -1)
+}
 
 export type NamedCursor = [shard: number, consumerGroup: string, cursor: Uint8Array]
 
@@ -187,7 +354,8 @@ export class CommittedCursors {
 
   #joined (a: Cursor, b: Cursor): Cursor {
     const joined = reconcile(a, b)
-    const haveSameIncarnations = joined.readDependency.size === Math.min(a.readDependency.size, b.readDependency.size)
+    const haveSameIncarnations =
+      joined.readDependency.size === Math.min(a.readDependency.size, b.readDependency.size)
     // This is nearly always true, and checking the writer summaries is slow.
     if (haveSameIncarnations) return joined
     return withShortReadDependency(joined, this.#options.horizonOf?.(a.shard) ?? NO_HORIZON)

@@ -12,7 +12,7 @@ import { digest64, hexOf } from '../engine/base/hash.js'
 import { digestOf } from '../engine/base/state-vector.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { Limits } from '../engine/limits.js'
-import { GroupSketch, type ItemKind } from '../engine/sketch/group-sketch.js'
+import { GroupSketch, type ItemKind } from '../engine/base/rateless-sketch.js'
 
 export interface GroupDigestsOptions {
   readonly topology: Topology

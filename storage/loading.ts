@@ -8,10 +8,10 @@
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
 import { checksum32 } from '../engine/base/hash.js'
-import { decodeBlock } from '../engine/blocks/block.js'
-import type { CompactedShard } from '../engine/blocks/fold.js'
-import { decodeSnapshot, horizonWithBlocks, isPage } from '../engine/blocks/snapshot.js'
-import { JOURNAL_FORM, PURGE_FORM } from '../engine/log/premise.js'
+import { decodeBlock, decodeSnapshot, horizonWithBlocks,
+  isPage } from '../engine/blocks/snapshot.js'
+import type { CompactedShard } from '../engine/blocks/compaction.js'
+import { JOURNAL_FORM, PURGE_FORM } from '../engine/log/update.js'
 import type { MergeResult, Shard } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'

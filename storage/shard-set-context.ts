@@ -7,7 +7,7 @@ import type { Limits } from '../engine/limits.js'
 import type { IndexDeclaration } from '../engine/query/query.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { Store } from './store.js'
-import type { Persister } from './write-behind/persister.js'
+import type { Persister } from './write-behind.js'
 
 /**
  * A shard was evicted from memory (spilled) or loaded (hydrated). For a spill, `tookMs` counts from

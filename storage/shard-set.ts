@@ -1,46 +1,252 @@
 /**
- * The shards of one cache that this node holds, and their way to disk and back.
+ * The shards of one cache on this node, and all operations that change them. Lookups are in
+ * shard-table.ts.
  *
  *   write, merge -> Shard -> delta -> Persister (write-behind) -> Store
  *                              |
- *                              +-> onDelta (own writes only): to be published
+ *                              +-> onDelta (local writes only): to be published
  *
- * A merged update is stored as it arrived, an own write as the delta its flush made. A shard whose
- * deltas outgrow it is stored again as a snapshot.
- *
- * Shards are changed here. They are asked in residency/shard-table.ts.
+ * A merged update is stored as it arrived, and a local write as the delta that its flush produced.
+ * A shard whose delta log has outgrown its snapshot is compacted.
  */
-import type { CompactionOptions } from '../engine/write/compacting.js'
-import { isEmpty, type TombstoneArchive } from '../engine/archive/archive.js'
+import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
+import type { GroupSketch } from '../engine/base/rateless-sketch.js'
 import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardSalvage } from '../engine/blocks/salvage.js'
-import { compactWriters } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
+import { compactWriters } from '../engine/blocks/writer-compaction.js'
 import { StoreError } from '../engine/errors.js'
-import { NO_HORIZON, type Horizon } from '../engine/garbage/floor.js'
-import type { CollectOptions, Retention } from '../engine/garbage/garbage.js'
-import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
-import type { GroupSketch } from '../engine/sketch/group-sketch.js'
+import type { Limits } from '../engine/limits.js'
+import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
+import { SecondaryIndexes, type QueryPage,
+  type QueryPageOptions } from '../engine/query/secondary-index.js'
+import { currentRow, isSetIn, rowWith } from '../engine/record/reading.js'
+import { NO_ROW, type Row } from '../engine/row/row.js'
+import type { MergeResult, Shard, UpdateOrRuns } from '../engine/shard.js'
+import { finish, type Steps } from '../engine/time-slices.js'
+import { isEmpty, type TombstoneArchive } from '../engine/tombstones/archive.js'
+import { NO_HORIZON, type Horizon } from '../engine/tombstones/horizon.js'
+import type { CollectOptions, Retention } from '../engine/tombstones/purge-rules.js'
+import type { Topology } from '../engine/topology/topology.js'
+import type { CompactionOptions } from '../engine/write/operation-compaction.js'
 import type { Write } from '../engine/write/write.js'
-import { ClockObserver } from './clock-following.js'
 import { CommittedCursors } from './committed-cursors.js'
+import { archiveMaintenance, CompactionScheduler, purgingTombstones, retireIncarnations,
+  type CompactionSchedulerOptions } from './compaction.js'
 import { GroupDigests } from './group-digests.js'
-import { Journals } from './journals.js'
 import { loadShards } from './loading.js'
-import { onlyIfResident, type ColdShard } from './residency/residency.js'
-import { ShardTable } from './residency/shard-table.js'
-import { ShardIndexes } from './shard-indexes.js'
-import { makeShard, type SharedShardOptions, type ShardSetContext,
-  type ShardSetListener } from './shard-set-context.js'
+import { Journals, LongMerges } from './long-merges.js'
+import { onlyIfResident, type ColdShard } from './residency.js'
+import { makeShard, type ShardSetContext, type ShardSetListener,
+  type SharedShardOptions } from './shard-set-context.js'
+import { ShardTable } from './shard-table.js'
+import { Materializer } from './split-materializer.js'
 import type { Store } from './store.js'
 import { TombstonePageReader } from './tombstone-pages.js'
-import { FlushQueue } from './flush-queue.js'
-import { CompactionScheduler } from './folds.js'
-import { finish, type Steps } from '../engine/steps.js'
-import { archiveMaintenance, purgingTombstones, retireIncarnations } from './collections.js'
-import { LongMerges } from './residency/long-merges.js'
-import { Materializer } from './splitting/births.js'
-import { dropShards } from './residency/dropping.js'
+
+/*
+ * Passes the write times of merged entries to the node's clock, which records how far ahead they
+ * are. A write time too far in the future is reported once per limits.maxFutureMs of drift, not
+ * with every merge.
+ */
+
+class ClockObserver {
+  readonly #context: ShardSetContext
+  #reported = 0
+
+  constructor (context: ShardSetContext) {
+    this.#context = context
+  }
+
+  /** @param stamp the greatest write time among the entries that were merged into the shard */
+  merged (shard: number, stamp: number): void {
+    const { clock, limits, onEvent } = this.#context
+    if (clock.observe(stamp)) return
+    if (stamp < this.#reported + limits.maxFutureMs * VERSION_UNITS_PER_MS) return
+    this.#reported = stamp
+    onEvent({ type: 'clock-ahead', shard, stamp })
+  }
+}
+
+/*
+ * The secondary indexes of a cache's shards. They are created with their shard, so they are
+ * complete whenever the shard is.
+ */
+
+const NOTHING: QueryPage = { records: [], next: null, looked: 0, bytes: 0 }
+
+class ShardIndexes {
+  readonly #declared: IndexDeclaration
+  readonly #fields: readonly string[]
+  readonly #table: ShardTable
+  readonly #limits: Limits
+  readonly #indexes = new Map<number, SecondaryIndexes>()
+
+  /** @param declared the fields that can be queried. If there are none, indexes cost nothing */
+  constructor (declared: IndexDeclaration, table: ShardTable, limits: Limits) {
+    this.#declared = declared
+    this.#fields = Object.keys(declared)
+    this.#table = table
+    this.#limits = limits
+  }
+
+  /**
+   * Creates the indexes of a new shard.
+   * @param found returns the shard, also while it is being hydrated
+   * @returns a function to call with the key of each record that may have changed
+   */
+  begin (shard: number, found: () => Shard): ((key: string) => void) | undefined {
+    const fields = this.#fields
+    if (fields.length === 0) return undefined
+    const read = (key: string, isNow: boolean): Row => {
+      const resident = found()
+      const head = resident.index.get(key)
+      if (head === undefined) return NO_ROW
+      // Read only the indexed fields: another field may be a set of 100,000 elements.
+      if (!isNow) return rowWith(head, fields)
+      return currentRow(head, head.isPlain ? 0 : resident.now)
+    }
+    const indexes = new SecondaryIndexes({
+      declaration: this.#declared,
+      limits: this.#limits,
+      read: key => read(key, true),
+      readExpired: key => read(key, false),
+      isSet: (key, field) => isSetIn(found().index.get(key), field),
+      keyOrder: () => found().keyOrder()
+    })
+    this.#indexes.set(shard, indexes)
+    return key => indexes.touch(key)
+  }
+
+  /**
+   * Returns a page of the shard's records that meet all conditions, in key order. A cold shard is
+   * hydrated, which builds its indexes.
+   * @throws NotIndexedError, QueryError, ColdShardError
+   */
+  query (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
+    const residency = this.#table.at(shard)
+    switch (residency.state) {
+      case 'resident':
+        return this.#ask(shard, conditions, options)
+      case 'cold':
+        this.#table.hydrate(residency.facts)
+        return this.#ask(shard, conditions, options)
+      case 'absent':
+        // An empty shard refuses the same conditions as any other.
+        indexed(conditions, this.#declared)
+        return NOTHING
+    }
+  }
+
+  #ask (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
+    const indexes = this.#indexes.get(shard)
+    if (indexes !== undefined) return indexes.query(conditions, options)
+    indexed(conditions, this.#declared) // throws, because no field is declared
+    return NOTHING
+  }
+
+  of (shard: number): SecondaryIndexes | undefined {
+    return this.#indexes.get(shard)
+  }
+
+  drop (shard: number): void {
+    this.#indexes.delete(shard)
+  }
+}
+
+/*
+ * The work of the next flush: first the shards whose buffered writes wait for the log, then a part
+ * of the pending compactions.
+ *
+ * A shard becomes cold only with an empty write buffer, so shards that are not in memory are
+ * skipped.
+ */
+
+export interface FlushQueueOptions extends Pick<CompactionSchedulerOptions, 'table' | 'onPending'> {
+  readonly compactions: CompactionScheduler
+}
+
+class FlushQueue {
+  readonly #options: FlushQueueOptions
+  readonly #pending = new Set<number>()
+
+  constructor (options: FlushQueueOptions) {
+    this.#options = options
+  }
+
+  /** Notes that a shard has buffered writes. */
+  flushSoon (shard: number): void {
+    if (this.#pending.size === 0) this.#options.onPending()
+    this.#pending.add(shard)
+  }
+
+  /** Logs the buffered writes of one shard. */
+  log (shard: number): void {
+    if (!this.#pending.has(shard)) return
+    onlyIfResident(this.#options.table.at(shard))?.flush()
+    this.#pending.delete(shard)
+  }
+
+  /** Whether the shard has buffered something that no flush has logged yet. */
+  waits (shard: number): boolean {
+    return this.#pending.has(shard)
+  }
+
+  /**
+   * Logs the buffered writes, oldest first, and then continues the compactions. These get a share
+   * even if the time is up, because under load there is always more to log.
+   * @param isOver checked after each shard. If it is true, the rest is left to the next call.
+   *   Default: never true
+   * @returns whether everything was logged, and no block is due
+   */
+  flush (isOver: () => boolean = () => false): boolean {
+    const { compactions, onPending } = this.#options
+    const waiting = [...this.#pending]
+    let left = waiting.length
+    for (const shard of waiting) {
+      this.log(shard)
+      if (--left > 0 && isOver()) break
+    }
+    if (!compactions.work(isOver) || left > 0) return false
+    if (this.#pending.size > 0 || !compactions.isIdle) onPending()
+    return true
+  }
+
+  forget (shard: number): void {
+    this.#pending.delete(shard)
+    this.#options.compactions.forget(shard)
+  }
+}
+
+interface Dropping {
+  drop(shard: number): void
+}
+
+export interface DroppingParts {
+  readonly topology: Topology
+  readonly cursors: Dropping
+  readonly context: { readonly persister: Dropping }
+  readonly materializer: { forget(parent: number): void }
+}
+
+/**
+ * Drops the shards of a placement group that was handed over, and their parents (SPEC R7).
+ * @param forget removes a shard from memory
+ */
+function dropShards (
+  { topology, cursors, materializer, context: { persister } }: DroppingParts,
+  group: number,
+  forget: (shard: number) => void
+): void {
+  for (const shard of [...topology.parentsOf(group), ...topology.shardsOf(group)]) {
+    cursors.drop(shard)
+    materializer.forget(shard)
+    // This is needed even if nothing is in memory: the disk may have cursors of an empty shard, or
+    // rows that could not be read.
+    persister.drop(shard)
+    forget(shard)
+  }
+}
 
 export class ShardSet extends ShardTable {
   readonly materializer: Materializer
@@ -114,7 +320,10 @@ export class ShardSet extends ShardTable {
     this.journals = new Journals(this, persister, this.compactions)
     this.queue = new FlushQueue({ table: this, compactions: this.compactions, onPending })
     const forget = (parent: number): void => this.#forgetAll(parent, this.incarnationOf(parent))
-    this.materializer = new Materializer(this, { begin: (shard, incarnation) => this.begin(shard, incarnation), forget })
+    this.materializer = new Materializer(this, {
+      begin: (shard, incarnation) => this.begin(shard, incarnation),
+      forget
+    })
     this.longMerges = new LongMerges({
       table: this,
       compactions: this.compactions,
@@ -162,7 +371,11 @@ export class ShardSet extends ShardTable {
     }
   }
 
-  protected override begin (shard: number, incarnation: number, onEvent = this.shared.onEvent): Shard {
+  protected override begin (
+    shard: number,
+    incarnation: number,
+    onEvent = this.shared.onEvent
+  ): Shard {
     const onRecord = this.indexes.begin(shard, () => begun)
     const begun: Shard = makeShard(this.shared, shard, incarnation, { onEvent, onRecord })
     return begun
@@ -211,7 +424,9 @@ export class ShardSet extends ShardTable {
   }
 
   override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
-    return this.isSplit(shard) ? this.materializer.mergeLate(shard, delta) : this.mergeLive(shard, delta)
+    return this.isSplit(shard)
+      ? this.materializer.mergeLate(shard, delta)
+      : this.mergeLive(shard, delta)
   }
 
   /** If the parents of the shard cannot be read now, a repair brings the delta later. */
@@ -327,7 +542,11 @@ export class ShardSet extends ShardTable {
   /** Like `collect`, in steps. */
   collecting (shard: number, options: CollectOptions): Steps<number> {
     const { persister } = this.context
-    return purgingTombstones({ table: this, compactions: this.compactions, persister }, shard, options)
+    return purgingTombstones(
+      { table: this, compactions: this.compactions, persister },
+      shard,
+      options
+    )
   }
 
   /** See Shard.compacting. It stops early if the shard leaves memory. @throws ColdShardError */
@@ -353,17 +572,24 @@ export class ShardSet extends ShardTable {
   /** See `archiveMaintenance`. */
   maintainingArchive (shard: number, retention: Retention, isIdle: boolean): Steps {
     const { persister } = this.context
-    return archiveMaintenance({ table: this, compactions: this.compactions, persister }, shard, retention, isIdle)
+    return archiveMaintenance(
+      { table: this, compactions: this.compactions, persister },
+      shard,
+      retention,
+      isIdle
+    )
   }
 
   /** See `retireIncarnations`. */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
-    if (retireIncarnations(this, this.compactions, shard, stable, inUse)) this.digests.changed(shard)
+    if (retireIncarnations(this, this.compactions, shard, stable, inUse)) {
+      this.digests.changed(shard)
+    }
   }
 
   /**
    * Writer compaction: returns the deltas after which more of these incarnations have no live
-   * entries (engine/blocks/takeover.ts).
+   * entries (engine/blocks/writer-compaction.ts).
    */
   takeOver (shard: number, ended: StateVector): ReturnType<typeof compactWriters> {
     return compactWriters(this.open(shard), ended, this.context)

@@ -1,43 +1,371 @@
 /**
- * The shards of a cache whose store can be read while the node runs: some of them are cold. A
- * write or a delta comes to a cold shard in the first of these ways that will do:
+ * The ShardSet of a cache whose store can be read while the node runs, so that some shards can be
+ * cold. A write or a delta reaches a cold shard in the first of these ways that is sufficient:
  *
- *   blind      the row alone tells that nothing follows from it (engine/cold/blind-writes.ts)
- *   partial shard    a visit reads its records, and ShardSet works on these as on a whole shard
- *   hydrated   the shard is a guest
+ *   blind write     the metadata shows that no record is needed (engine/cold/shard-metadata.ts)
+ *   partial shard   a cold read loads the needed records, and ShardSet treats them as a shard
+ *   hydration       the whole shard is loaded temporarily
  *
- *   invariants   a cold shard buffers nothing beyond one call. Each of its deltas goes through
- *                `store`, which keeps its row and its readers up to date
+ * Invariants:
+ * - A cold shard buffers nothing beyond one call.
+ * - Each of its deltas goes through `store`, which keeps its metadata and its readers up to date.
  */
-import type { CompactionOptions } from '../engine/write/compacting.js'
-import { finish } from '../engine/steps.js'
-import { compactColdOperations } from './oversize/cold-compaction.js'
-import { withEachShard } from './spilling/visit-series.js'
-import { BlockWork } from './oversize/block-work.js'
-import { scheduleExpiry } from './oversize/expiry-chore.js'
-import { compactColdShard, compactRepaired, type ColdCompactionParts } from './oversize/cold-fold.js'
-import type { ColdShard, RecordsNeeded, ShardCallback } from './residency/residency.js'
-import { ColdShards } from './spilling/cold-shards.js'
-import { emptyShard, type SpillingOptions } from './spilling/spilling-context.js'
-
-import type { Entry } from '../engine/record/entry.js'
+import { pause } from '../engine/async/timers.js'
+import { asError } from '../engine/base/thrown.js'
 import type { Fields } from '../engine/base/values.js'
+import { heapOfStored } from '../engine/cold/heap-size.js'
+import { BlindWrites, freshRuns, isBlindMerge, metadataAfter, plainParts, plainRuns,
+  type ColdMetadata } from '../engine/cold/shard-metadata.js'
+import { UnavailableError } from '../engine/errors.js'
+import { decodeUpdate, entriesIn, type Run } from '../engine/log/update.js'
+import type { MergeResult, UpdateOrRuns } from '../engine/merge.js'
+import type { Entry } from '../engine/record/entry.js'
 import type { LargeRead } from '../engine/record/reading.js'
-import type { MergeResult, UpdateOrRuns } from '../engine/merge/merging.js'
-import { entriesIn, type Run } from '../engine/log/run.js'
+import type { RecordRepair } from '../engine/scrub.js'
 import type { Shard } from '../engine/shard.js'
-import type { Steps } from '../engine/steps.js'
-import { ShardSet } from './shard-set.js'
-import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
-import type { MaterializationStage, ColdGcRequest, ColdReadSeries, ColdReadOptions } from './residency/shard-access.js'
+import { finish, timeSlicerOf, type Steps } from '../engine/time-slices.js'
+import { intervals } from '../engine/timing.js'
+import type { CompactionOptions } from '../engine/write/operation-compaction.js'
 import type { Write } from '../engine/write/write.js'
-import { decodeUpdate } from '../engine/log/update.js'
-import { BlindWrites, isBlindMerge, plainParts, plainRuns } from '../engine/cold/blind-writes.js'
-import { freshRuns, metadataAfter, type ColdMetadata } from '../engine/cold/shard-row.js'
-import type { RecordRepair } from '../engine/scrub/mending.js'
-import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
-import { awaitedParent, hurryMaterialization, whenMaterialized } from './splitting/cold-births.js'
-import { assertCapacityForChildren, bytesWithChildren } from './splitting/room-for-heirs.js'
+import { onlyIfResident, UnreadShardError, WHOLE_SHARD, type ColdGcRequest, type ColdReadOptions,
+  type ColdReadSeries, type ColdShard, type MaterializationStage, type RecordsNeeded,
+  type ShardCallback } from './residency.js'
+import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
+import { ShardSet } from './shard-set.js'
+import { ColdShards } from './spilling/cold-shards.js'
+import { emptyShard, type SpillingOptions } from './spilling/context.js'
+import { BlockWork, compactColdOperations, compactColdShard, compactRepaired, scheduleExpiry,
+  type ColdCompactionParts } from './spilling/oversize.js'
+import type { Materializer } from './split-materializer.js'
+
+/*
+ * Runs the cold reads of one reply, such as a poll of hundreds of shards, in order. Each wait for
+ * the store costs an iteration of a busy event loop. So small shards are read ahead, and the
+ * read-ahead grows as the series proceeds.
+ *
+ * A series that needs no order runs in concurrent waves. On a busy node a single read outlasts
+ * intervals.coldReplyMs, so a repair would otherwise need a round trip for each shard.
+ */
+
+/** See ShardAccess.withEachShard. */
+function withEachShard<T> (cold: ColdShards, series: ColdReadSeries<T>): T | Promise<T> {
+  for (let place = 0; place < series.shards.length; place++) {
+    if (needAt(cold, series, place) !== null) {
+      return (series.shareOf === undefined ? inOrder : inWaves)(cold, series, place)
+    }
+    if (!atOnce(cold, series, place)) return series.end(place + 1)
+  }
+  return series.end(series.shards.length)
+}
+
+/** Returns null if the work does not have to wait. */
+function needAt (
+  cold: ColdShards,
+  { shards, needOf }: ColdReadSeries<unknown>,
+  place: number
+): RecordsNeeded | null {
+  if (!cold.context.table.mustWait(shards[place] as number)) return null
+  return needOf === undefined ? WHOLE_SHARD : needOf(place)
+}
+
+function atOnce (
+  cold: ColdShards,
+  { shards, needOf, work }: ColdReadSeries<unknown>,
+  place: number
+): boolean {
+  if (needOf === undefined) cold.spills.keep(shards[place] as number)
+  return work(place)
+}
+
+async function inWaves<T> (cold: ColdShards, series: ColdReadSeries<T>, from: number): Promise<T> {
+  const { limits, ports: { clock } } = cold.context
+  const { shards, shareOf, unread, end } = series
+  const endMs = clock.monotonicMs() + intervals.coldReplyMs
+  const state = { goesOn: true, isSlow: false }
+  let [place, share] = [from, 0]
+  const isOpen = (): boolean => state.goesOn && share < 1 && place < shards.length
+  do {
+    const wave: Array<Promise<void>> = []
+    try {
+      for (; isOpen() && wave.length < limits.maxColdReads; place++) {
+        const need = needAt(cold, series, place)
+        if (need === null) state.goesOn = atOnce(cold, series, place)
+        else if (state.isSlow) unread?.(place)
+        else {
+          share += shareOf?.(place) ?? 1
+          wave.push(readAt(cold, series, place, need, state))
+        }
+      }
+    } finally {
+      await Promise.all(wave)
+    }
+    share = 0
+  } while (isOpen() && (state.isSlow || clock.monotonicMs() < endMs))
+  return end(place)
+}
+
+async function readAt (
+  { context: { table } }: ColdShards,
+  { shards, work, unread }: ColdReadSeries<unknown>,
+  place: number,
+  need: RecordsNeeded,
+  state: { goesOn: boolean, isSlow: boolean }
+): Promise<void> {
+  try {
+    if (!await table.withShard(shards[place] as number, need, until => work(place, until))) {
+      state.goesOn = false
+    }
+  } catch (error) {
+    if (unread === undefined || !(error instanceof UnreadShardError)) throw error
+    unread(place)
+    // After a timeout, skip the other shards. Each would delay the caller as long before it tries
+    // another replica.
+    state.isSlow ||= error.cause === undefined
+  }
+}
+
+async function inOrder<T> (cold: ColdShards, series: ColdReadSeries<T>, from: number): Promise<T> {
+  const { limits, ports: { clock } } = cold.context
+  const { shards, unread, end } = series
+  const endMs = clock.monotonicMs() + intervals.coldReplyMs
+  const releases = new Map<number, () => void>()
+  const state = { goesOn: true, isSlow: false }
+  let [place, ahead, reads] = [from, from, 0]
+  try {
+    for (; state.goesOn && place < shards.length; place++) {
+      const [at, need] = [place, needAt(cold, series, place)]
+      if (need === null) state.goesOn = atOnce(cold, series, at)
+      else if (state.isSlow) unread?.(at)
+      else if (at > from && clock.monotonicMs() >= endMs) break
+      else {
+        const most = Math.min(2 * ++reads, limits.maxColdReads)
+        for (
+          ahead = Math.max(ahead, at + 1);
+          releases.size < most && ahead < shards.length;
+          ahead++
+        ) {
+          const later = needAt(cold, series, ahead)
+          if (later !== null) releases.set(ahead, readAhead(cold, shards[ahead] as number, later))
+        }
+        await readAt(cold, series, at, need, state)
+      }
+      releases.get(at)?.()
+      releases.delete(at)
+    }
+  } finally {
+    for (const release of releases.values()) release()
+  }
+  return end(place)
+}
+
+/** @returns a function that releases what was read */
+function readAhead (
+  { context, coldReads: reads, readers, hydrations }: ColdShards,
+  shard: number,
+  need: RecordsNeeded
+): () => void {
+  const { table, persister, limits } = context
+  let release = (): void => {}
+  const isWorthIt = table.isSpilled(shard) && persister.bytesOf(shard) <= limits.maxBlockBytes &&
+    reads.waiting < limits.maxColdReads
+  if (!isWorthIt) return release
+  const released = new Promise<void>(resolve => release = resolve)
+  reads.pinned(shard, async () => {
+    await (need.kind === 'whole' ? hydrations.add(shard, true) : readers.of(shard))
+    await released
+  }).catch(() => {}) // the shard's own cold read will hit the same error
+  return release
+}
+
+/*
+ * Live deltas that wait for the records of a cold shard (SPEC S16), or for a child shard (SPEC
+ * R61). A delta that cannot wait is treated as a gap, so a repair fetches it later.
+ *
+ * Invariant: no delta is queued while limits.maxColdWaitBytes of others are waiting.
+ */
+
+const GAP: MergeResult = { outcome: 'gap' }
+const WHOLE_CHANGE: RecordsNeeded = { kind: 'whole', isChange: true }
+
+class WaitingDeltas {
+  #bytes = 0
+
+  constructor (private readonly shards: ShardSet) {}
+
+  /**
+   * @param update the delta without its causal dependency
+   * @returns `gap` at once if too many deltas wait, and otherwise a promise that never rejects
+   */
+  add (shard: number, delta: Uint8Array, update: Uint8Array): MergeResult | Promise<MergeResult> {
+    const { shards, shards: { context: { limits } } } = this
+    if (this.#bytes >= limits.maxColdWaitBytes) return GAP
+    const runs = shards.isSpilled(shard) ? plainRuns(shards.horizon(shard), update, limits) : null
+    const keys = runs && entriesIn(runs).map(({ key }) => key)
+    const need: RecordsNeeded = keys === null
+      ? WHOLE_CHANGE
+      : { kind: 'keys', keys, isChange: true }
+    const own = new Uint8Array(delta) // a view would keep the whole message alive
+    this.#bytes += own.length
+    // The placement group may be dropped while the delta waits for a child shard.
+    const merge = () => shards.at(shard).state === 'absent' ? GAP : shards.merge(shard, own)
+    return Promise.resolve(shards.withShard(shard, need, merge))
+      .catch(() => GAP).finally(() => this.#bytes -= own.length)
+  }
+}
+
+/*
+ * Checks whether parents and their child shards fit into the memory budget together (SPEC R61). The
+ * size of a cold parent is only an estimate, so each stage of a change counts differently.
+ */
+
+/** The parents, their child shards, and the children's blocks. */
+const COPIES = 3
+/** A parent counts as at least this share of its measured size, or it could exhaust the heap. */
+const MIN_MEASURED_SHARE = 1 / 2
+
+/**
+ * The memory that these parents and their child shards need together. An unmaterialized shard
+ * counts as its sources.
+ *
+ * Once the change is made, a resident parent counts as the estimate with which it may have passed
+ * the check while it was cold. Once materializing has begun, the parent's growth does not stop it.
+ * In both cases it still counts as at least MIN_MEASURED_SHARE of its size.
+ */
+function bytesWithChildren (
+  cold: ColdShards,
+  parents: readonly number[],
+  stage: MaterializationStage
+): number {
+  const { table, account, persister } = cold.context
+  // The check before a change calls this for every shard without yielding, so it must be fast.
+  const places = table.lineage.parents.size === 0 ? parents : new Set(
+    parents.flatMap(it => [it, ...table.lineage.sourcesOf(it).map(([source]) => source)])
+  )
+  const bytes = [...places].map(it => {
+    if (table.isSpilled(it)) return cold.guessedBytes(it)
+    const found = onlyIfResident(table.at(it))
+    const exact = account.bytesOf(it)
+    if (stage === 'asked' || found === undefined) return exact
+    const guess = stage === 'due' ? heapOfStored(found.liveEntries, persister.bytesOf(it)) : 0
+    return Math.max(exact * MIN_MEASURED_SHARE, Math.min(exact, guess))
+  })
+  return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
+}
+
+/** Returns the needed bytes if they exceed the budget, and otherwise undefined. */
+function bytesOverBudget (
+  cold: ColdShards,
+  parents: readonly number[],
+  stage: MaterializationStage = 'due'
+) {
+  const [needed, { budget, limits }] = [bytesWithChildren(cold, parents, stage), cold.context]
+  return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
+}
+
+/**
+ * @throws UnavailableError if these parents and their child shards do not fit into the budget.
+ *   Unless the stage is `asked`, cold parents are then compacted, and the sweep tries again
+ */
+function assertCapacityForChildren (
+  cold: ColdShards,
+  parents: readonly number[],
+  stage: MaterializationStage
+): void {
+  const [needed, { budget, table }] = [bytesOverBudget(cold, parents, stage), cold.context]
+  if (needed === undefined) return
+  // The estimate of a cold parent includes overwritten and deleted values. It may fit without them.
+  const spilled = stage === 'asked' ? [] : parents.filter(it => table.isSpilled(it))
+  for (const parent of spilled) cold.tasks.compactOnce(parent)
+  throw new UnavailableError(
+    `shard ${parents.join(' and ')} and the new shards need ${needed} bytes of memory, but ` +
+      `the budget is ${budget.bytes}. Raise memoryBudgetBytes and the heap size`
+  )
+}
+
+/*
+ * Waiting for an unmaterialized shard whose parents are cold, large, or busy with cold reads (SPEC
+ * R61).
+ */
+
+/**
+ * The parent that a caller has to wait for. Undefined if the shard is materialized, or can be now.
+ */
+function awaitedParent (cold: ColdShards, shard: number) {
+  const { table, account, limits } = cold.context
+  const [source] = table.lineage.sourcesOf(shard)
+  if (source === undefined) return undefined
+  const isLarge = (parent: number): boolean =>
+    (onlyIfResident(table.at(parent))?.liveEntries ?? 0) > limits.maxItemsPerStep
+  const related = table.lineage.relatedParentsOf(source[0]).map(([parent]) => parent)
+  const awaited = related.find(it => table.isSpilled(it) || table.isAwaited(it) || isLarge(it))
+  // Materializing would measure them too, but fail at a point where no other replica is tried.
+  for (const it of awaited === undefined ? related : []) finish(account.measuringOnce(it))
+  // If memory is short, the wait fails and the caller tries another replica.
+  return bytesOverBudget(cold, related) === undefined ? awaited : related[0]
+}
+
+/**
+ * Waits until the shard is materialized. All callers share one wait, so they continue in order of
+ * arrival.
+ * @returns undefined if there is no need to wait, or a promise that may reject with
+ *   UnreadShardError
+ */
+function whenMaterialized (cold: ColdShards, materializer: Materializer, shard: number) {
+  const { waits } = materializer
+  const parent = waits.has(shard) ? undefined : awaitedParent(cold, shard)
+  if (parent !== undefined) {
+    const isDue = (): boolean =>
+      cold.context.ports.clock.monotonicMs() >= (waits.get(shard)?.dueMs ?? Infinity)
+    const materialized = materializedOf(cold, materializer, parent, isDue).finally(() =>
+      waits.delete(shard)
+    )
+    waits.set(shard, { materialized, dueMs: Infinity })
+  }
+  return waits.get(shard)?.materialized
+}
+
+/**
+ * Sets a deadline, because a live delta waits for the shard. Until then its parent answers gets
+ * without that delta (SPEC R27).
+ */
+function hurryMaterialization (cold: ColdShards, materializer: Materializer, shard: number): void {
+  const wait = materializer.waits.get(shard)
+  if (wait?.dueMs !== Infinity) return
+  wait.dueMs = cold.context.ports.clock.monotonicMs() + intervals.maxDeltaWaitForHeirMs
+}
+
+/** @param isDue whether to run all remaining steps without yielding */
+async function materializedOf (
+  cold: ColdShards,
+  materializer: Materializer,
+  parent: number,
+  isDue: () => boolean
+) {
+  const { ports, isRunning } = cold.context
+  const turns = timeSlicerOf(ports)
+  const measuring = materializer.measuring(parent)
+  const isMaterialized = (): boolean => {
+    if (materializer.isAwaited(parent)) return false
+    if (!isDue()) {
+      return !turns.isOver() && measuring.next().done === true && materializer.step(parent)
+    }
+    materializer.now(parent)
+    return true
+  }
+  const steps = async (): Promise<void> => {
+    while (!isMaterialized()) {
+      // A caller is waiting, so pause only for cold reads that have to go first.
+      if (materializer.isAwaited(parent)) await pause(ports.timers, intervals.splitRestMs)
+      else await turns.next()
+      if (!isRunning()) throw new UnavailableError('this node is closing')
+    }
+  }
+  await materializer.withRelatedParents(parent, steps).catch((error: unknown) => {
+    const cause = asError(error)
+    const why = `could not be split or merged: ${cause.message}`
+    throw new UnreadShardError(parent, why, cause)
+  })
+}
 
 export class SpillingShardSet extends ShardSet {
   readonly cold: ColdShards
@@ -125,7 +453,10 @@ export class SpillingShardSet extends ShardSet {
       : this.#hasChanges(shard)
   }
 
-  override assertCapacityForChildren (parents: readonly number[], stage: MaterializationStage = 'due'): void {
+  override assertCapacityForChildren (
+    parents: readonly number[],
+    stage: MaterializationStage = 'due'
+  ): void {
     assertCapacityForChildren(this.cold, parents, stage)
   }
 
@@ -287,7 +618,9 @@ export class SpillingShardSet extends ShardSet {
     if (this.cold.spills.isStuck) return GAP
     if (this.isSplit(shard)) return super.mergeSoon(shard, delta)
     this.cold.use(shard)
-    if (!this.mustWait(shard) && !this.materializer.waits.has(shard)) return this.mergeLive(shard, delta)
+    if (!this.mustWait(shard) && !this.materializer.waits.has(shard)) {
+      return this.mergeLive(shard, delta)
+    }
     const { dependency, update } = plainParts(delta, limits)
     const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, dependency)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
@@ -343,7 +676,8 @@ export class SpillingShardSet extends ShardSet {
   }
 
   #compactColdShard (shard: number, order?: ColdGcRequest): Promise<boolean> {
-    const compaction = (work: BlockWork) => compactColdShard(work, this.#compactionParts(shard), order)
+    const compaction = (work: BlockWork) =>
+      compactColdShard(work, this.#compactionParts(shard), order)
     return BlockWork.run(this.cold, shard, order?.isWanted ?? (() => true), compaction)
   }
 

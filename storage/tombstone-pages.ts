@@ -1,10 +1,10 @@
 /**
  * Reads pages of compacted tombstones from the store, with an LRU cache for all shards of a cache.
  */
-import type { PageReader, TombstonePages } from '../engine/archive/pages.js'
-import { EMPTY_TABLE, readTable, type TombstoneTable } from '../engine/archive/table.js'
+import { type PageReader, type TombstonePages, EMPTY_TABLE, readTable,
+  type TombstoneTable } from '../engine/tombstones/archive.js'
 import { checksum32 } from '../engine/base/hash.js'
-import { listOf } from '../engine/base/pieces.js'
+import { listOf } from '../engine/base/collections.js'
 import { StoreError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import type { Store } from './store.js'

@@ -1,9 +1,9 @@
 /** An owner, its replica and a consumer of one tree, in a process of their own, round by round. */
 import type { Fields } from '../../engine/base/values.js'
-import { chunksOf } from '../../engine/base/pieces.js'
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { chunksOf } from '../../engine/base/collections.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { limits } from '../../engine/limits.js'
-import { encodeParts } from '../../replication/messages/envelope.js'
+import { encodeParts } from '../../replication/transport/envelope.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import { timed } from '../measure.js'
 import { retailRecords } from '../retail.js'

@@ -4,17 +4,16 @@
  */
 import { join } from 'node:path'
 import { checkKey, type Fields } from '../../engine/base/values.js'
-import { decodeCbor, encodeCbor } from '../../engine/bytes/cbor.js'
+import { decodeCbor, encodeCbor } from '../../engine/base/cbor.js'
 import { changesSince, type Change, type ChangedRecord } from '../../engine/changes.js'
 import { startOf } from '../../engine/cursor.js'
 import { limits, type Limits } from '../../engine/limits.js'
 import { rowOf } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
-import { decodeWrites, encodeWrites } from '../../engine/write/write-bytes.js'
-import type { Write, WriteBody } from '../../engine/write/write.js'
-import { decodeChanges, encodeChanges } from '../../pubsub/requests/change-bytes.js'
-import { shareHeads } from '../../replication/deltas/shared-heads.js'
-import { encodeCommit } from '../../storage/stores/commits/commit-row.js'
+import { decodeWrites, encodeWrites, type Write, type WriteBody } from '../../engine/write/write.js'
+import { decodeChanges, encodeChanges } from '../../pubsub/protocol/codecs.js'
+import { shareHeads } from '../../replication/deltas/outbox.js'
+import { encodeCommit } from '../../storage/stores/sqlite-deltas.js'
 
 export interface DatedPut {
   readonly key: string

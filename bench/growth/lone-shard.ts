@@ -1,15 +1,14 @@
 /** A shard without a node, which takes writes as their replica does. */
 import assert from 'node:assert/strict'
 import { HybridClock } from '../../engine/base/hlc.js'
-import type { Operation } from '../../engine/fields/kinds.js'
+import type { Operation } from '../../engine/fields/registry.js'
 import { limits } from '../../engine/limits.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { compactWriters } from '../../engine/blocks/takeover.js'
-import type { GcResult } from '../../engine/collection/collecting.js'
-import { nextWriterSummary } from '../../engine/merge/closing-eras.js'
-import { finish, type Steps } from '../../engine/steps.js'
+import { systemPorts } from '../../node/system.js'
+import { compactWriters } from '../../engine/blocks/writer-compaction.js'
+import { type GcResult, nextWriterSummary } from '../../engine/tombstone-gc.js'
+import { finish, type Steps } from '../../engine/time-slices.js'
 
 const versions = new HybridClock(systemPorts.clock, limits)
 let lastChild = 1e9
@@ -54,14 +53,17 @@ export class LoneShard {
     return this.shard.collecting(options, onPurge)
   }
 
-  /** As a node does with lives that have ended (replication/upkeep/ended-lives.ts). */
+  /** As a node does with lives that have ended (replication/maintenance/compactors.ts). */
   takeOver (): void {
     const { shard } = this
     const ended = new Map(shard.stateVector)
     const options = { drawIncarnation: () => ++lastChild, limits }
     for (const { delta } of compactWriters(shard, ended, options)) shard.merge(delta)
     shard.retire(ended, new Set())
-    for (let writerSummary; (writerSummary = nextWriterSummary(shard.horizon, shard.stateVector, limits)) !== null;) {
+    for (
+      let writerSummary;
+      (writerSummary = nextWriterSummary(shard.horizon, shard.stateVector, limits)) !== null;
+    ) {
       assert.equal(shard.merge(writerSummary).outcome, 'merged')
     }
   }

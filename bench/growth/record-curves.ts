@@ -1,6 +1,6 @@
 /** The costs of one record as it grows: by elements, fields, writers' lives and feeds. */
 import assert from 'node:assert/strict'
-import { listOf, chunksOf } from '../../engine/base/pieces.js'
+import { listOf, chunksOf } from '../../engine/base/collections.js'
 import { limits } from '../../engine/limits.js'
 import { rowOf } from '../../engine/row/row.js'
 import { keyOf, seededRandom } from '../engine/records.js'

@@ -1,7 +1,7 @@
 /** The costs of a shard that has many records, many tombstones, or nothing. */
 import assert from 'node:assert/strict'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
-import { RecordTable } from '../../engine/table/record-table.js'
+import { RecordTable } from '../../engine/record/record-table.js'
 import { keyOf } from '../engine/records.js'
 import { heapBytes, pause } from '../measure.js'
 import { SHORT_TURNS, type Costs, type Curve } from './curve.js'
@@ -10,10 +10,10 @@ import { warmed, withSteps } from './pauses.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { changesSince } from '../../engine/changes.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeHorizon } from '../../engine/garbage/floor.js'
+import { encodeHorizon } from '../../engine/tombstones/horizon.js'
 import { limits } from '../../engine/limits.js'
 import { decodeUpdate } from '../../engine/log/update.js'
-import { eachInSteps, type Steps } from '../../engine/steps.js'
+import { eachInSteps, type Steps } from '../../engine/time-slices.js'
 import { ShardLog } from '../../engine/log/log.js'
 
 const RECORDS = [10_000, 100_000, 300_000]

@@ -9,12 +9,12 @@ import { limits } from '../../engine/limits.js'
 import { TimingConfig, timingOf } from '../../engine/timing.js'
 import * as v from '../../engine/checks/schema.js'
 import type { ClusterContext } from '../../replication/contexts.js'
-import { HeartbeatWire } from '../../replication/membership/beats/beat-wire.js'
+import { HeartbeatWire } from '../../replication/membership/heartbeat-wire.js'
 import { bytesOfIncarnations, type Heartbeat } from '../../replication/membership/heartbeat.js'
 import { Membership } from '../../replication/membership/membership.js'
 import { Placement } from '../../replication/membership/placement.js'
-import { Messenger } from '../../replication/messages/messenger.js'
-import { subjectsOf } from '../../replication/messages/subjects.js'
+import { Messenger } from '../../replication/transport/messenger.js'
+import { subjectsOf } from '../../replication/transport/subjects.js'
 import type { IncomingMessage, Transport } from '../../replication/transport/transport.js'
 
 export interface HeartbeatScene {
@@ -73,13 +73,17 @@ function contextOf (nowMs: () => number, handlers: Handlers, sent: IncomingMessa
 }
 
 /** The heartbeats of each node by their count, as a node in its second hour has them. */
-function statesOf ({ nodes, isBusy }: HeartbeatScene): Array<[string, (count: number) => Heartbeat]> {
+function statesOf (
+  { nodes, isBusy }: HeartbeatScene
+): Array<[string, (count: number) => Heartbeat]> {
   const places = Array.from({ length: nodes }, (_, i) => ({ id: `node-${i}`, weight: 1 }))
   const owners = new Placement('offers', SHAPE).among(places)
   const incarnationOf = (id: string): number => Number(hashOfText(id) & 0xffffffffn)
   return places.map(({ id }, i) => {
     const groups = owners.flatMap((ids, group) => ids.includes(id) ? [group] : [])
-    const hears = bytesOfIncarnations(places.filter(other => other.id !== id).map(it => incarnationOf(it.id)))
+    const hears = bytesOfIncarnations(
+      places.filter(other => other.id !== id).map(it => incarnationOf(it.id))
+    )
     const store = { id: hexOf(hashOfText(id)), durable: true, openedMs: START_MS }
     return [id, count => {
       const step = isBusy ? count : 0
@@ -109,7 +113,10 @@ function statesOf ({ nodes, isBusy }: HeartbeatScene): Array<[string, (count: nu
 }
 
 /** @param heartbeats of each node that are counted: a multiple of intervals.wholeEveryBeats */
-export async function heartbeatCost (scene: HeartbeatScene, heartbeats: number): Promise<HeartbeatCost> {
+export async function heartbeatCost (
+  scene: HeartbeatScene,
+  heartbeats: number
+): Promise<HeartbeatCost> {
   let nowMs = 0
   const sent: IncomingMessage[] = []
   const nodes = statesOf(scene).map(([id, stateAt]) => {

@@ -1,16 +1,15 @@
 /** Two regions of real nodes in this process. Their nats-servers are joined by a leaf node. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { freePort } from '../../chaos/network/free-port.js'
-import { hubConfig, startLeafNode } from '../../chaos/network/leaf-node.js'
-import type { Link } from '../../chaos/network/link.js'
-import { startNatsServer } from '../../chaos/network/nats-server.js'
-import { RunScope } from '../../chaos/scope.js'
+import { freePort, hubConfig, startLeafNode,
+  startNatsServer } from '../../verification/chaos/network-nats.js'
+import type { Link } from '../../verification/chaos/network-links.js'
+import { RunScope } from '../../verification/chaos/scope.js'
 import type { TopologyShape } from '../../engine/topology/topology.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { MillpondNode } from '../../node/life/local-node.js'
+import type { MillpondNode } from '../../node/lifecycle/local-node.js'
 import { openNode } from '../../node/open-node.js'
-import { groupsThatDiffer, type CacheStatus } from '../../pubsub/requests/status-protocol.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { groupsThatDiffer, type CacheStatus } from '../../pubsub/protocol/status.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 const CACHE = 'offers'
 const NODES = 2

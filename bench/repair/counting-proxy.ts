@@ -2,15 +2,15 @@
  * A proxy between one node and the NATS server. It counts at the socket, so no figure comes from
  * the code that is measured. It can drop messages, and be slow.
  *
- *   node <--> counts, drops <--> Link (chaos/network/link.ts) <--> server
+ *   node <--> counts, drops <--> Link (verification/chaos/network-links.ts) <--> server
  *
  * A message for the node is counted when the slow link has carried it. A message that is dropped
  * counts as sent where the node sent it, and never as received.
  */
 import { once } from 'node:events'
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
-import { Link } from '../../chaos/network/link.js'
-import type { Scope } from '../../chaos/scope.js'
+import { Link } from '../../verification/chaos/network-links.js'
+import type { Scope } from '../../verification/chaos/scope.js'
 import { NatsFrames, type NatsFrame } from './nats-frames.js'
 import { kindOfSubject, opOfRequest, Traffic, type TrafficKind, type Way } from './traffic.js'
 

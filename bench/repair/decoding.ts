@@ -3,10 +3,8 @@
  * peeling. Also the symbols that were needed, to compare the sketch with other methods.
  */
 import { hashOfText, hexOf } from '../../engine/base/hash.js'
-import { GroupSketch, shardOfItem } from '../../engine/sketch/group-sketch.js'
-import { peel } from '../../engine/sketch/peeling.js'
-import { differenceOf, emptySymbols, SUMS_PER_SYMBOL,
-  type Symbols } from '../../engine/sketch/symbols.js'
+import { GroupSketch, shardOfItem, peel, differenceOf, emptySymbols, SUMS_PER_SYMBOL,
+  type Symbols } from '../../engine/base/rateless-sketch.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { seededRandom } from '../engine/records.js'
 import { atMost, quantile } from '../measure.js'

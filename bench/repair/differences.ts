@@ -8,11 +8,11 @@
  * told that the replicas are equal. Before that neither side knows which one lacks something.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
-import { bitsToName } from '../../replication/rounds/repair-tally.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { groupsThatDiffer } from '../../pubsub/protocol/status.js'
+import { bitsToName } from '../../replication/repair/sketch-round.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { BenchWrites, type BenchWrite } from '../engine/records.js'
 import { atMost } from '../measure.js'
 import { untilInSync, withProxiedCluster, type Proxied,

@@ -1,7 +1,7 @@
 /** A node or a client of the repair benchmark, in a process of its own. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { chunksOf } from '../../engine/base/pieces.js'
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { chunksOf } from '../../engine/base/collections.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { connect, openNode, type Cache, type ClientConfig, type Fields, type MillpondNode,
   type NodeConfig } from '../../index.js'
 import { BenchWrites } from '../engine/records.js'

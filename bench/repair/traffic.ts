@@ -52,7 +52,7 @@ export class Traffic {
   }
 }
 
-/** By the subjects of replication/messages/subjects.ts. Answers are known by their requests. */
+/** By the subjects of replication/transport/subjects.ts. Answers are known by their requests. */
 export function kindOfSubject (subject: string): TrafficKind {
   if (/^mp\.[^.]+\.hb\.[^.]+$/.test(subject)) return 'heartbeats'
   if (/^mp\.[^.]+\.ae\.[^.]+\.[^.]+$/.test(subject)) return 'questions'

@@ -2,8 +2,8 @@
  * From observations to unit costs. The simulated clusters say what other nodes, regions and
  * placement groups cost a node. The real ones say all the rest, once that part is taken off.
  */
-import { amountsOf, costOf, type CostsByUnit, type CostUnit } from '../../cli/sizing/amounts.js'
-import type { UnitCosts } from '../../cli/sizing/unit-costs.js'
+import { amountsOf, costOf, type CostsByUnit, type CostUnit,
+  type UnitCosts } from '../../cli/commands/size.js'
 import { leastSquares } from './least-squares.js'
 import type { Observation } from './scenes.js'
 

@@ -2,10 +2,10 @@
  * The clusters that unit costs are fitted on, and the three that the model is held against. No
  * checked cluster has the shape, records or load of a fitted one.
  */
-import { SIZED_STEP_MS, type CacheDemand, type NodeSituation } from '../../cli/sizing/amounts.js'
-import type { NodeResources } from '../../cli/sizing/unit-costs.js'
+import { SIZED_STEP_MS, type CacheDemand, type NodeSituation,
+  type NodeResources } from '../../cli/commands/size.js'
 import { intervals } from '../../engine/timing.js'
-import type { CacheShape } from '../../replication/membership/cache-shape.js'
+import type { CacheShape } from '../../replication/membership/cache-config.js'
 
 export const SIZING_CACHE = 'offers'
 /** The default of flushIntervalMs. */

@@ -6,11 +6,11 @@
  * So during the start a node does that work once for all changes of a short time. The nodes are
  * as they were before anything is measured.
  */
-import { GroupMoves } from '../../replication/moves/group-moves.js'
-import { MemberWatch } from '../../replication/moves/member-watch.js'
-import { RosterWatch } from '../../replication/moves/roster-watch.js'
-import { patch } from '../../sim/patch.js'
-import type { Scheduler } from '../../sim/world/scheduler.js'
+import { GroupMoves } from '../../replication/rebalance/group-moves.js'
+import { MemberWatch } from '../../replication/rebalance/member-watch.js'
+import { RosterWatch } from '../../replication/rebalance/roster-watch.js'
+import { patch } from '../../verification/sim/patch.js'
+import type { Scheduler } from '../../verification/sim/world-time.js'
 
 /** Longer than the nodes take to begin one after the other. */
 const GATHER_MS = 600

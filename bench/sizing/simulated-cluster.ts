@@ -8,7 +8,7 @@
  */
 import { Topology } from '../../engine/topology/topology.js'
 import { connect, openNode, type Cache, type MillpondNode } from '../../index.js'
-import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
+import { groupsThatDiffer } from '../../pubsub/protocol/status.js'
 import { heapBytes } from '../measure.js'
 import { FLUSH_STEP_MS, NO_LOAD, othersOf, regionNames, SIZING_CACHE, type Observation,
   type SimulatedScene } from './scenes.js'

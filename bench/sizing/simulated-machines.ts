@@ -1,10 +1,9 @@
 /** The network and the clock of the simulation, without its faults, and with a count of bytes. */
 import { limits as usualLimits, limitsWith } from '../../engine/limits.js'
 import type { Wiring } from '../../index.js'
-import { SimNetwork } from '../../sim/network/network.js'
-import { SimRandom } from '../../sim/random.js'
-import { MachineClock, SimProcess } from '../../sim/world/process.js'
-import { Scheduler } from '../../sim/world/scheduler.js'
+import { SimNetwork } from '../../verification/sim/world-network.js'
+import { SimRandom } from '../../verification/sim/random.js'
+import { MachineClock, SimProcess, Scheduler } from '../../verification/sim/world-time.js'
 
 /** The first node gives nearly all placement groups away, in one step of the short start. */
 const limits = limitsWith({ maxHandOversPerStep: usualLimits.maxGroups })

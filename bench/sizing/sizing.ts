@@ -10,7 +10,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { resourcesOf, UNIT_COSTS, type NodeResources,
-  type UnitCosts } from '../../cli/sizing/unit-costs.js'
+  type UnitCosts } from '../../cli/commands/size.js'
 import { BenchProcess } from '../engine/engine-rounds.js'
 import { ensureServer } from '../ensure-server.js'
 import { atMost, short, table, targetsTable, type Target } from '../measure.js'

@@ -7,11 +7,10 @@
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { groupedBy } from '../../engine/base/grouped.js'
-import { chunksOf } from '../../engine/base/pieces.js'
+import { groupedBy, chunksOf } from '../../engine/base/collections.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { Cache, Fields } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import type { RealScene, SceneLoad } from './scenes.js'
 

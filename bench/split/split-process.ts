@@ -1,8 +1,8 @@
 /** A node of the benchmark of a split. It meters its turns, and may write at a steady rate. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode, type NodeConfig } from '../../index.js'
-import { patch } from '../../sim/patch.js'
-import { Materializer } from '../../storage/splitting/births.js'
+import { patch } from '../../verification/sim/patch.js'
+import { Materializer } from '../../storage/split-materializer.js'
 import { exitTraced } from '../turns/collector-trace.js'
 import { now, TurnMeter, type Turn } from '../turns/turn-meter.js'
 

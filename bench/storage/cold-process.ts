@@ -1,13 +1,13 @@
 /** The node of the benchmark of cold shards (cold-shards.ts), in a process that can be killed. */
 import { readFileSync } from 'node:fs'
 import { now, TurnMeter, lengthMs } from '../turns/turn-meter.js'
-import { ColdNode, itemKey, type ColdSetup } from '../../cli/demo/cold/cold-node.js'
+import { ColdNode, itemKey, type ColdSetup } from '../../cli/demo/cold-node.js'
 import type { Fields } from '../../engine/base/values.js'
 import { heapBytes, quantile } from '../measure.js'
-import { keepHeapTight } from '../../node/tight-heap.js'
+import { keepHeapTight } from '../../node/system.js'
 import { seededRandom } from '../engine/records.js'
 import { ANY_BUDGET } from './storage-run.js'
-import { serveTasks } from '../../cli/demo/cold/task-process.js'
+import { serveTasks } from '../../cli/demo/task-process.js'
 
 const LONG_TURN_MS = 10
 

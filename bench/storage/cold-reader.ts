@@ -1,9 +1,8 @@
 /** Gets and pages of changes from partial shards of a stored shard, without a node around them. */
-import type { BlockSource } from '../../engine/cold/block-reads.js'
+import { type BlockSource, SnapshotReader,
+  type Selection } from '../../engine/cold/partial-shard.js'
 import type { Fields } from '../../engine/base/values.js'
-import type { Horizon } from '../../engine/garbage/floor.js'
-import { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
-import type { Selection } from '../../engine/cold/excerpt.js'
+import type { Horizon } from '../../engine/tombstones/horizon.js'
 import { Shard } from '../../engine/shard.js'
 import type { Snapshot } from '../../engine/blocks/snapshot.js'
 import type { StateVector } from '../../engine/base/state-vector.js'

@@ -4,13 +4,13 @@
  */
 import { cpSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { itemKey, type ColdSetup } from '../../cli/demo/cold/cold-node.js'
+import { itemKey, type ColdSetup } from '../../cli/demo/cold-node.js'
 import type { ColdTasks } from './cold-process.js'
 import { ANY_BUDGET, withFile, type StorageRun } from './storage-run.js'
-import { TaskProcess, programBeside } from '../../cli/demo/cold/task-process.js'
+import { TaskProcess, programBeside } from '../../cli/demo/task-process.js'
 import { atMost, median, quantile } from '../measure.js'
 import { connect } from '../../node/client.js'
-import { startNatsServer } from '../../chaos/network/nats-server.js'
+import { startNatsServer } from '../../verification/chaos/network-nats.js'
 
 const MB = 1e6
 const NO_BUDGET = 1024
@@ -101,7 +101,10 @@ export function coldRestart (run: StorageRun): Promise<void> {
     // No work on rows can get below these.
     const small = { ...setup, dataDir: `${setup.dataDir}-small`, records: FEW_RECORDS }
     await incarnation(small, node => node.ask('load'))
-    figures['restart, few records: first read, ms'] = await incarnation(small, async (_, s) => s.readMs)
+    figures['restart, few records: first read, ms'] = await incarnation(
+      small,
+      async (_, s) => s.readMs
+    )
     figures['restart, few records: a client reads, ms'] = await seenByClientMs(small)
     const heapOf = (of: ColdSetup) =>
       incarnation({ ...of, budgetBytes: NO_BUDGET }, node => node.ask('heapBytes'))

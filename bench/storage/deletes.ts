@@ -6,7 +6,7 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { itemKey, ColdNode } from '../../cli/demo/cold/cold-node.js'
+import { itemKey, ColdNode } from '../../cli/demo/cold-node.js'
 import { atMost, heapBytes } from '../measure.js'
 import { ANY_BUDGET, withFile, type StorageRun } from './storage-run.js'
 

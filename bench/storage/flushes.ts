@@ -4,8 +4,8 @@ import { keyOf, seededRandom } from '../engine/records.js'
 import type { Row } from '../../engine/row/row.js'
 import { StoredShards } from './stored-shards.js'
 import { limits } from '../../engine/limits.js'
-import { openFile } from '../../node/replica/open-file.js'
-import { systemPorts } from '../../node/system-ports.js'
+import { openFile } from '../../node/replica/open-store.js'
+import { systemPorts } from '../../node/system.js'
 
 const RECORDS_PER_COMMIT = 400
 const LIVE_RECORDS = 100_000

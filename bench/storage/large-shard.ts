@@ -3,13 +3,12 @@
  * a get and a page of changes take from its blocks. The system has the file in its cache.
  */
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { compactWhole } from '../../engine/blocks/fold.js'
+import { compactWhole } from '../../engine/blocks/compaction.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
 import { limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
 import type { Store } from '../../storage/store.js'
-import { sharedStoreThread } from '../../storage/stores/thread/store-thread.js'
-import { ThreadedStore } from '../../storage/stores/thread/threaded-store.js'
+import { sharedStoreThread, ThreadedStore } from '../../storage/stores/threaded-store.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import { pause } from '../measure.js'
 import { StoredShards } from './stored-shards.js'

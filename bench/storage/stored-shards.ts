@@ -6,11 +6,11 @@ import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Row } from '../../engine/row/row.js'
 import { intervals } from '../../engine/timing.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { timeSlicerOf } from '../../engine/turns.js'
-import { systemPorts } from '../../node/system-ports.js'
+import { timeSlicerOf } from '../../engine/time-slices.js'
+import { systemPorts } from '../../node/system.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import type { Store } from '../../storage/store.js'
-import { Persister } from '../../storage/write-behind/persister.js'
+import { Persister } from '../../storage/write-behind.js'
 
 /** All that this process has handed to `write` calls, as Linux counts it. */
 export function writtenBytes (): number {

@@ -1,6 +1,6 @@
 /** A Redis server on loopback, without snapshots. */
 import { spawn } from 'node:child_process'
-import { freePort } from '../../chaos/network/free-port.js'
+import { freePort } from '../../verification/chaos/network-nats.js'
 
 /** @param more arguments of the server */
 export async function startRedis (

@@ -5,24 +5,24 @@
  */
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { faultOf } from '../../chaos/faults/faults.js'
-import { natsServerPath } from '../../chaos/network/nats-server.js'
-import { chartOf } from '../../chaos/report/chart.js'
-import { pageOf } from '../../chaos/report/page.js'
-import { summaryOf } from '../../chaos/report/summary.js'
-import { outcomeOf, reportText } from '../../chaos/report/text.js'
-import { runScenario, type ScenarioContext, type Scenario, type Verdict } from '../../chaos/scenario.js'
-import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
-import { singleFault, storm, type ChaosSettings } from '../../chaos/scenarios/storm.js'
-import { DEFAULT_STORM_NODES, DEFAULT_STORM_RATE } from '../../chaos/scenarios/storm-size.js'
-import { RunScope } from '../../chaos/scope.js'
-import { prepareReportFolder } from '../../chaos/report/evidence.js'
+import { faultOf, singleFault, storm,
+  type ChaosSettings } from '../../verification/chaos/scenarios-storm.js'
+import { natsServerPath } from '../../verification/chaos/network-nats.js'
+import { chartOf, pageOf, summaryOf, outcomeOf,
+  reportText } from '../../verification/chaos/report-output.js'
+import { runScenario, type ScenarioContext, type Scenario,
+  type Verdict } from '../../verification/chaos/runner.js'
+import { scenarioOf, SCENARIOS } from '../../verification/chaos/scenarios.js'
+import { DEFAULT_STORM_NODES,
+  DEFAULT_STORM_RATE } from '../../verification/chaos/scenarios-storm-size.js'
+import { RunScope } from '../../verification/chaos/scope.js'
+import { prepareReportFolder } from '../../verification/chaos/report-recording.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { defaultSettings } from '../../node/config.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
-import { onInterrupt } from '../signals.js'
-import { startProgress, type Progress } from '../terminal/progress.js'
+import { onInterrupt } from '../terminal.js'
+import { startProgress, type Progress } from '../progress.js'
 
 const STATUS = {
   held: EXIT.ok,
@@ -111,7 +111,8 @@ function scenarioFor (flags: ChaosFlags): Scenario {
 }
 
 function settingsOf (flags: ChaosFlags): ChaosSettings {
-  const { nodes = DEFAULT_STORM_NODES, rate, replicas, shards, groups, durability, memoryMib } = flags
+  const { nodes = DEFAULT_STORM_NODES, rate, replicas, shards, groups, durability, memoryMib } =
+    flags
   if (replicas !== undefined && replicas > nodes) {
     throw new CommandError(
       EXIT.unusable,
@@ -182,7 +183,10 @@ async function runAndReport (
   }
 }
 
-async function writeReport (verdict: Verdict, { report, json, ...flags }: ChaosFlags): Promise<void> {
+async function writeReport (
+  verdict: Verdict,
+  { report, json, ...flags }: ChaosFlags
+): Promise<void> {
   const summary = { outcome: outcomeOf(verdict), flags, ...summaryOf(verdict) }
   const text = reportText(summary)
   try {

@@ -1,26 +1,79 @@
 /**
- * `millpond node`: runs a node until SIGINT or SIGTERM. The node then says goodbye and makes
- * everything durable, and the command ends with status 0. It ends with 1 where the node had its
- * data in memory, and could not hand all of it over.
+ * `millpond node`: runs a node until SIGINT or SIGTERM. The node then leaves the cluster and makes
+ * everything durable, and the command exits with status 0. The status is 1 if the node kept its
+ * data in memory and could not hand all of it over.
  *
- * Standard output gets one line when the node has all that it should hold, for a script that waits
- * for that before it stops the next one; everything else is logged.
+ * Standard output gets one line when the node is ready, so that a script can wait for it before it
+ * stops the next node. Everything else goes to the log.
  */
-import { defaultSettings } from '../../node/config.js'
-import { runAllStepsInOrder } from '../../engine/base/every-step.js'
+import { runAllStepsInOrder } from '../../engine/async/concurrency.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { AbortedError, ClosedError, TimeoutError } from '../../engine/errors.js'
+import { AbortedError, ClosedError, PermissionError, TimeoutError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import type { MillpondNode } from '../../node/life/local-node.js'
+import { defaultSettings } from '../../node/config.js'
+import type { MillpondEvent, OnMillpondEvent } from '../../node/events.js'
+import type { MillpondNode } from '../../node/lifecycle/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import { openNode } from '../../node/open-node.js'
+import { keepHeapTight } from '../../node/system.js'
 import { CommandError, EXIT, starting } from '../failure.js'
-import { StartupDenials } from '../denials.js'
 import { observe } from '../observation.js'
-import type { NodeFlags } from '../settings/commands.js'
-import { aborted, onInterrupt } from '../signals.js'
-import { keepHeapTight } from '../../node/tight-heap.js'
-import { logReadinessChanges } from './node-waits.js'
+import { aborted, onInterrupt } from '../terminal.js'
+import type { NodeFlags } from './settings.js'
+
+/*
+ * Holds back permission errors until the node has started. NATS denies each subject separately, so
+ * a node with the login of another role would log a warning for each, and hide the one line that
+ * says why its start failed.
+ */
+
+class StartupDenials {
+  /** Keyed by message; undefined once the node has started. */
+  #held: Map<string, MillpondEvent> | undefined = new Map()
+
+  constructor (private readonly onEvent: OnMillpondEvent, private readonly limits: Limits) {}
+
+  hear (event: MillpondEvent): void {
+    const error = event.type === 'connection-problem' ? event.error : undefined
+    const held = this.#held
+    if (!(error instanceof PermissionError) || !held || held.size >= this.limits.maxStatusItems) {
+      return this.onEvent(event)
+    }
+    held.set(error.message, event)
+  }
+
+  /** Passes on the denials that have not kept the node from starting. */
+  started (): void {
+    const held = this.#held?.values() ?? []
+    this.#held = undefined
+    for (const event of held) this.onEvent(event)
+  }
+}
+
+/**
+ * Logs when a node stops being ready, for example because the only replicas of a placement group
+ * were killed (SPEC H9). Otherwise only /readyz would show it. Each new reason is logged, and so is
+ * the return to readiness.
+ *
+ * The node must be waiting at two checks in a row, because every ordinary move of a placement group
+ * causes a short wait.
+ * @returns a function that stops the checks
+ */
+function logReadinessChanges (node: Pick<MillpondNode, 'waitsFor'>, logger: Logger): () => void {
+  let hasWaited = false
+  let loggedReason: string | undefined
+  const timer = setInterval(() => {
+    const reason = node.waitsFor
+    if (hasWaited && reason !== loggedReason) {
+      if (reason === undefined) logger.warn({}, 'ready again')
+      else logger.warn({ reason }, 'no longer ready')
+      loggedReason = reason
+    }
+    hasWaited = reason !== undefined
+  }, intervals.readyReportMs)
+  return () => clearInterval(timer)
+}
 
 export async function runNode (flags: NodeFlags): Promise<number> {
   const interrupt = onInterrupt()

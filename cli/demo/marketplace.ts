@@ -18,7 +18,7 @@
  * Memory: nine bytes per item, plus the events on their way.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { SimRandom } from '../../sim/random.js'
+import { SimRandom } from '../../verification/sim/random.js'
 
 /** Average distance of two events in event time. A stream covers about `events * eventGapMs`. */
 export const eventGapMs = 5

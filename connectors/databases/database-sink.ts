@@ -1,29 +1,84 @@
 /**
- * A Writable that stores the items between two marks with the cursors of the second one, in one
- * transaction (SPEC P7). So each change has its effect once, however its process ends.
+ * A Writable that stores the items between two marks, and the cursors of the second mark, in one
+ * transaction (SPEC P7). Each change therefore takes effect exactly once, however the process ends.
  *
- *   items --a mark--> transaction --> commit of the mark --> the next items
+ *   items --mark--> transaction --> commit of the mark --> next items
  *
- *   invariants   one transaction at a time, so each shard is written in its order
- *                no item is stored for a shard that another process has claimed since
- *                a transaction that has committed is not repeated, even if its answer was lost
+ * Invariants:
+ * - One transaction runs at a time, so each shard is written in order.
+ * - No item is stored for a shard that another process has claimed since.
+ * - A committed transaction is not repeated, even if its reply was lost.
  */
 import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
-import { Semaphore } from '../../engine/calls/semaphore.js'
-import { assertMethods } from '../../engine/checks/has-calls.js'
-import { describe } from '../../engine/checks/plain.js'
+import { Semaphore } from '../../engine/async/concurrency.js'
+import { assertMethods, describe } from '../../engine/checks/arguments.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import { resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
-import { Mark } from '../common/mark.js'
-import { assertCounts, knownOptions } from '../common/options.js'
-import { isTemporary, Retries } from '../common/retries.js'
-import { callBackAfter, type StreamCallback } from '../common/stage.js'
-import { Transactions, transactionsOf } from '../common/transactions.js'
-import type { CursorDatabase, CursorOwner, StoredCursors } from './database.js'
-import { ClaimedShards } from './claimed-shards.js'
+import { resetNoticeOf } from '../../pubsub/consumer/resets.js'
+import { ancestorsBy } from '../../pubsub/cursors.js'
+import { assertCounts, callBackAfter, isTemporary, knownOptions, Retries,
+  type StreamCallback } from '../common.js'
+import { Mark, Transactions, transactionsOf } from '../mark.js'
+import type { CursorDatabase, CursorOwner, StoredCursors } from './cursor-database.js'
+
+/*
+ * Tracks the shards that one sink has claimed. After a split, a running Source continues in the
+ * child shards without requesting their cursors, so the sink claims them itself (SPEC R68).
+ *
+ * The sink owns a child shard only if it owned the parents both before and after claiming it, and
+ * no other process has stored a cursor for it.
+ */
+
+/** Thrown to roll back a transaction that has only read. */
+class ReadOnlyRollback extends Error {}
+
+export class ClaimedShards<Tx> {
+  readonly #claimed = new Set<number>()
+
+  constructor (private readonly database: CursorDatabase<Tx>, private readonly by: CursorOwner) {}
+
+  async claim (shards: readonly number[]): Promise<string[]> {
+    const cursors = await this.database.claim(this.by, shards)
+    for (const shard of shards) this.#claimed.add(shard)
+    return cursors
+  }
+
+  /**
+   * Claims the child shards among these shards.
+   * @returns a shard that another process has taken meanwhile, if any
+   */
+  async inherit (cursors: ReadonlyMap<number, string>): Promise<number | undefined> {
+    const parents = new Map<number, number[]>()
+    for (const [shard, text] of cursors) {
+      if (this.#claimed.has(shard)) continue
+      const claimed = ancestorsBy(text, shard).filter(it => this.#claimed.has(it))
+      if (claimed.length > 0) parents.set(shard, claimed)
+    }
+    if (parents.size === 0) return undefined
+    const before = await this.#owned([...parents.values()].flat())
+    const children = [...parents].filter(([, its]) => its.every(it => before.has(it)))
+    const stored = await this.database.claim(this.by, children.map(([child]) => child))
+    const after = await this.#owned([...parents.values()].flat())
+    const lost = children.find(([, its]) => stored.length > 0 || !its.every(it => after.has(it)))
+    for (const [child] of lost === undefined ? children : []) this.#claimed.add(child)
+    return lost?.[0]
+  }
+
+  async #owned (shards: Iterable<number>): Promise<ReadonlySet<number>> {
+    let found: ReadonlySet<number> = new Set()
+    const readOwned = (_: Tx, owned: ReadonlySet<number>): Promise<void> => {
+      found = owned
+      return Promise.reject(new ReadOnlyRollback())
+    }
+    await this.database.store(this.by, new Map([...shards].map(shard => [shard, ''])), readOwned)
+      .catch((error: unknown) => {
+        if (!(error instanceof ReadOnlyRollback)) throw error
+      })
+    return found
+  }
+}
 
 export interface DatabaseSinkOptions<T, Tx> {
   /**

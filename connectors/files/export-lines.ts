@@ -8,11 +8,10 @@
  */
 import { hash32 } from '../../engine/base/hash.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { isPlainObject } from '../../engine/checks/plain.js'
+import { isPlainObject } from '../../engine/checks/arguments.js'
 import { limits } from '../../engine/limits.js'
-import type { Exported } from '../../pubsub/portable/exported.js'
-import { InputError, inputName, readBytes } from './input.js'
-import { readLines } from './lines.js'
+import type { Exported } from '../../pubsub/admin/export-format.js'
+import { InputError, inputName, readBytes, readLines } from './io.js'
 
 const MARK = '$'
 const BYTES = '$bytes'

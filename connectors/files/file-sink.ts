@@ -1,29 +1,94 @@
 /**
- * A Writable of items into a CSV or NDJSON file (SPEC P10). csv-stringify is imported here and
- * nowhere else. The file is appended to, because a restart goes on behind the last mark.
- *
- *   invariants   a mark is committed once the lines before it are on the disk
+ * A Writable that writes items to a CSV or NDJSON file (SPEC P10). It appends, because a restart
+ * continues after the last mark. A mark is committed only once the lines before it are on disk.
+ * Only this file imports csv-stringify.
  */
+import { createReadStream } from 'node:fs'
+import { open, type FileHandle } from 'node:fs/promises'
 import { Writable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { stringify } from 'csv-stringify/sync'
+import { Semaphore } from '../../engine/async/concurrency.js'
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import type { Fields, Value } from '../../engine/base/values.js'
-import { Semaphore } from '../../engine/calls/semaphore.js'
-import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { describe, isPlainObject } from '../../engine/checks/arguments.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { Mark } from '../common/mark.js'
-import { knownOptions } from '../common/options.js'
-import { callBackAfter, type StreamCallback } from '../common/stage.js'
-import { openToAppend, type AppendedFile } from './appending.js'
-import { jsonFields } from './json-fields.js'
-import { textOfNumber } from './numbers.js'
-import { OutputError } from './output-error.js'
+import { systemPorts } from '../../node/system.js'
+import { callBackAfter, knownOptions, type StreamCallback } from '../common.js'
+import { Mark } from '../mark.js'
+import { OutputError } from './io.js'
 import type { ColumnType, RowFormat } from './row-types.js'
 import { assertTypes, formatOf } from './rows.js'
+import { jsonFields, textOfNumber } from './values.js'
+
+/* Opens a file for appending lines. A crash may have truncated its last line. */
+
+const [NEWLINE, QUOTE] = [0x0a, 0x22]
+const CUT_CHARACTER = /(?:[\xc0-\xff]|[\xe0-\xff][\x80-\xbf]|[\xf0-\xff][\x80-\xbf]{2})$/
+
+interface AppendedFile {
+  readonly file: FileHandle
+  /** False for a pipe or a device, which cannot be synced. */
+  readonly isRegular: boolean
+  /** To be written first: the header of an empty file, or the end of a line that was cut. */
+  readonly opening: string
+}
+
+/** @param header the first line of a CSV. @throws Error if the file has another header */
+async function openToAppend (
+  path: string,
+  header: string | undefined
+): Promise<AppendedFile> {
+  // A handle that could read would keep a pipe open. The mode applies only to a new file.
+  const file = await open(path, 'a', 0o600)
+  try {
+    const stats = await file.stat()
+    const isRegular = stats.isFile()
+    const size = isRegular && stats.size > 0 ? await wholeBytesOf(path, stats.size) : 0
+    const opening = size > 0 ? await endOf(path, size, header) : header ?? ''
+    if (isRegular && size < stats.size) await file.truncate(size)
+    return { file, isRegular, opening }
+  } catch (error) {
+    await file.close()
+    throw error
+  }
+}
+
+/** The size without a truncated UTF-8 character at the end, which readers could not get past. */
+async function wholeBytesOf (path: string, size: number): Promise<number> {
+  const end = await buffer(createReadStream(path, { start: Math.max(0, size - 3) }))
+  return size - (CUT_CHARACTER.exec(end.toString('latin1'))?.[0].length ?? 0)
+}
+
+/**
+ * Returns the text that completes the last line. A CSV is read in full, because only the count of
+ * all its quotes shows whether it ends inside a cell.
+ */
+async function endOf (path: string, size: number, header: string | undefined): Promise<string> {
+  const expected = Buffer.from(header ?? '')
+  const chunks = createReadStream(path, {
+    start: header === undefined ? size - 1 : 0,
+    end: size - 1
+  })
+  let [read, isQuoted, last] = [0, false, NEWLINE]
+  for await (const chunk of chunks as AsyncIterable<Buffer>) {
+    const part = expected.subarray(read, read + chunk.length)
+    if (!chunk.subarray(0, part.length).equals(part)) {
+      throw new Error(
+        `its first line is not ${JSON.stringify(header)}: use another file`
+      )
+    }
+    read += chunk.length
+    last = chunk.at(-1) ?? last
+    for (let at = -1; (at = chunk.indexOf(QUOTE, at + 1)) !== -1;) isQuoted = !isQuoted
+  }
+  if (read < expected.length) return expected.subarray(read).toString()
+  if (isQuoted && header !== undefined) return '"\n'
+  return last === NEWLINE ? '' : '\n'
+}
 
 export interface FileSinkOptions {
   /** Default: by the name of the file. */

@@ -1,13 +1,11 @@
 /** A Readable of the rows of a CSV or NDJSON file, as `millpond ingest` reads them. */
 import { Readable } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
-import { assertFunctions, knownOptions } from '../common/options.js'
-import { callBackAfter, type StreamCallback } from '../common/stage.js'
-import { warnOnStream } from '../common/warnings.js'
-import { InputError, inputName } from './input.js'
-import { eventReader } from './row-events.js'
+import { assertFunctions, knownOptions, callBackAfter, type StreamCallback,
+  warnOnStream } from '../common.js'
+import { InputError, inputName } from './io.js'
+import { eventReader, CSV_OPTIONS, readRows } from './rows.js'
 import type { BadRow, FileRow, ReadOptions } from './row-types.js'
-import { CSV_OPTIONS, readRows } from './rows.js'
 
 /** With `key`, a FileSource emits events for a Sink. Without it, it emits plain rows. */
 export interface FileSourceOptions extends ReadOptions {
@@ -45,7 +43,8 @@ export class FileSource extends Readable {
     }
     assertFunctions({ onBadRow })
     this.#eventOf = key === undefined ? undefined : eventReader({ ...given, key })
-    const onWarning = (message: string): void => warnOnStream(this, `${inputName(file)}: ${message}`)
+    const onWarning = (message: string): void =>
+      warnOnStream(this, `${inputName(file)}: ${message}`)
     this.#rows = readRows({ ...given, file, onWarning })[Symbol.asyncIterator]()
     this.#onBadRow = onBadRow ?? (({ line, problem }) => {
       throw new InputError(`line ${line} of ${inputName(file)}: ${problem}`)

@@ -1,9 +1,9 @@
 /** Event times in a format and zone that the user names. Only this file imports luxon. */
 import { DateTime, FixedOffsetZone } from 'luxon'
 import { messageOf } from '../../engine/base/thrown.js'
-import { describe } from '../../engine/checks/plain.js'
+import { describe } from '../../engine/checks/arguments.js'
 import { ConfigError } from '../../engine/errors.js'
-import { countOf, parseEventTime } from './event-time.js'
+import { countOf, parseEventTime } from './values.js'
 
 export interface TimeOptions {
   /**

@@ -1,40 +1,260 @@
 /**
- * A Writable that puts events into a cache (SPEC K11).
+ * A Writable that writes events to a cache (SPEC K11).
  *
- *   event --room--> in flight, with its retries (sent-events.ts) --> written, or failed
- *         --no room--> dropped ('sample'), or waiting --room--> in flight
- *                                                     --a later event of its fields--> coalesced
+ *   event --capacity--> in flight, with retries --> written, or failed
+ *         --no capacity--> dropped ('sample'), or queued --capacity--> in flight
+ *                                                 --a later event of its fields--> coalesced
  *
- *   taking --end(), or a refusal that nobody handles--> ending --nothing is left--> finish, error
+ *   open --end(), or an unhandled failure--> ending --nothing is left--> finish, or error
  *
- *   invariants   each event that was written to the stream is in exactly one of its counts
- *                no event is put before an earlier one of its key
- *                a mark is committed once all events before it have ended, and none ended the sink
+ * Invariants:
+ * - Each event that was written to the stream is in exactly one of the counts.
+ * - No event is written before an earlier event of its key.
+ * - A mark is committed once all events before it have finished, unless one of them ended the sink.
  */
+import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
 import { finished } from 'node:stream/promises'
-import { asError } from '../../engine/base/thrown.js'
-import type { Fields } from '../../engine/base/values.js'
-import { describe } from '../../engine/checks/plain.js'
-import { ClosedError, MillpondError } from '../../engine/errors.js'
+import { asError, errorCodeOf, messageOf } from '../../engine/base/thrown.js'
+import { checkName, type Fields } from '../../engine/base/values.js'
+import { assertMethods, describe, isPlainObject } from '../../engine/checks/arguments.js'
+import { ClosedError, ConfigError, MillpondError, ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { fieldsIn } from '../../engine/row/row.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { Schema } from '../../node/cache/cache-schema.js'
-import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
-import { IS_RETRIED, type IsRetried, type PutOptions,
-  type RetriedOptions } from '../../node/cache/write-options.js'
-import { Mark } from '../common/mark.js'
-import { partsOfCache } from '../common/options.js'
-import { Retries } from '../common/retries.js'
-import type { StreamCallback } from '../common/stage.js'
-import { CopyTimes } from './copy-times.js'
-import { SentEvents } from './sent-events.js'
-import { checkEvent, sendOther, type CheckedEvent, type SinkEvent } from './sink-events.js'
-import { checkSinkOptions, type SinkOptions } from './sink-options.js'
-import { WaitingEvents } from './waiting-events.js'
+import { putPartsOf, type PutParts } from '../../node/cache/internals.js'
+import type { Schema } from '../../node/cache/schema.js'
+import { checkPosition, IS_RETRIED, type IsRetried, type PutOptions,
+  type RetriedOptions } from '../../node/cache/write-arguments.js'
+import type { DeadLetters } from '../../pubsub/consumer/handle.js'
+import { assertOneOf, knownOptions, partsOfCache, Retries, type StreamCallback } from '../common.js'
+import { timeReader, type TimeOptions } from '../files/time-formats.js'
+import { Mark } from '../mark.js'
+import { checkEvent, CopyTimes, sendOther, SentEvents, WaitingEvents, type CheckedEvent,
+  type SinkEvent } from './sink-events.js'
+
+/* The options that are converted to functions: `columns` and `onFailed`. */
+
+const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
+  'EVENT_TOO_OLD'])
+
+/** How a plain row becomes an event. */
+export interface SinkColumns extends TimeOptions {
+  /** The column of the key, which is a string or a safe integer. It is not stored as a field. */
+  readonly key: string
+  /**
+   * The column of the event time: a Date, or a time as `millpond ingest --at` reads it. A Date is
+   * not stored as a field.
+   */
+  readonly at?: string
+  /**
+   * The column of the sequence number, which makes all fields sequenced. It is not stored as a
+   * field.
+   */
+  readonly sequence?: string
+  /** The name of a counter. Each row then adds to it, and none of its columns is stored. */
+  readonly increment?: string
+  /** The column of the amount to add. Default: each row adds 1. */
+  readonly by?: string
+  /** The column of the id of an increment, which is a string or a safe integer. */
+  readonly id?: string
+  /** The source position of an increment, or of a put with `at`. */
+  readonly position?: PositionColumns
+}
+
+interface PositionColumns {
+  /** The name of the log, such as a topic. It is no column. */
+  readonly source: string
+  /** The column of the partition, which is not stored as a field. Default: partition 0. */
+  readonly partition?: string
+  /** The column of the offset, which is not stored as a field. */
+  readonly offset: string
+}
+
+const EXCLUSIVE = [['id', 'position'], ['sequence', 'increment'], ['sequence', 'position']] as const
+
+type OnFailedEvent = (error: Error & { readonly code?: string }, event: SinkEvent) => unknown
+
+/**
+ * @returns a function that converts a row to an event, and may throw TypeError or ValueError
+ * @throws TypeError
+ */
+function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEvent {
+  const columns = checkColumns(given)
+  const { increment, by, id, position } = columns
+  const timeOf = timeReader(columns)
+  const unstored = [columns.key, columns.sequence, position?.partition, position?.offset]
+    .filter(column => column !== undefined)
+  return row => {
+    if (!isPlainObject(row)) throw new TypeError(`this Sink takes rows, got ${describe(row)}`)
+    // The checks of an event refuse null. They would take undefined as a request for a default.
+    const cell = (column: string): unknown => row[column] ?? null
+    let fields = unstored.reduce<object>(without, row)
+    const event: Record<string, unknown> = { key: textOf(row[columns.key]) }
+    if (columns.at !== undefined) {
+      const time = cell(columns.at)
+      const at = time instanceof Date ? time : timeOf(time)
+      if (typeof at === 'string') {
+        throw new ValueError(`column ${columns.at} is not an event time: ${at}`)
+      }
+      if (time instanceof Date) fields = without(fields, columns.at)
+      event['at'] = at
+    }
+    if (increment === undefined) event['fields'] = fields
+    else event['increment'] = increment
+    if (columns.sequence !== undefined) event['sequence'] = cell(columns.sequence)
+    if (by !== undefined) event['by'] = cell(by)
+    if (id !== undefined) event['id'] = textOf(cell(id))
+    if (position !== undefined) {
+      const { source, partition, offset } = position
+      event['position'] = {
+        source,
+        partition: partition === undefined ? 0 : cell(partition),
+        offset: cell(offset)
+      }
+    }
+    return event as unknown as SinkEvent
+  }
+}
+
+function without (row: object, column: string): object {
+  const { [column]: _, ...others } = row as Record<string, unknown>
+  return others
+}
+
+function textOf (id: unknown): unknown {
+  return Number.isSafeInteger(id) ? `${id as number}` : id
+}
+
+/** @returns a copy. @throws TypeError, ValueError, LimitError */
+function checkColumns (given: SinkColumns): SinkColumns {
+  const columns = knownOptions(given, ['key', 'at', 'atFormat', 'atZone', 'sequence', 'increment',
+    'by', 'id', 'position'], 'columns')
+  const { position: positionGiven, ...named } = columns
+  assertStrings({ key: undefined, ...named as object }, 'columns')
+  for (const [a, b] of EXCLUSIVE) {
+    if (columns[a] === undefined || columns[b] === undefined) continue
+    throw new TypeError(`columns has both \`${a}\` and \`${b}\`. Set only one of them`)
+  }
+  if (columns.increment !== undefined) checkName(columns.increment, limits)
+  for (const name of columns.increment === undefined ? ['by', 'id'] as const : []) {
+    if (columns[name] !== undefined) throw new TypeError(`columns.${name} needs columns.increment`)
+  }
+  if (positionGiven === undefined) return columns
+  if (columns.increment === undefined && columns.at === undefined) {
+    throw new TypeError('columns.position needs columns.increment or columns.at')
+  }
+  const where = 'columns.position'
+  const position = knownOptions(positionGiven, ['source', 'partition', 'offset'], where)
+  assertStrings({ source: undefined, offset: undefined, ...position as object }, where)
+  checkPosition({ source: position.source, offset: 0 }, limits)
+  return { ...columns, position }
+}
+
+function assertStrings (options: object, where: string): void {
+  for (const [name, given] of Object.entries(options)) {
+    if (typeof given === 'string') continue
+    throw new TypeError(`${where}.${name} must be a string, got ${describe(given)}`)
+  }
+}
+
+/** Only an event that can never be written is skipped. @throws TypeError, ConfigError */
+function onFailedOf (
+  given: OnFailedEvent | 'fail' | 'skip' | DeadLetters
+): OnFailedEvent | undefined {
+  if (typeof given === 'function') return given
+  if (typeof given === 'string') assertOneOf('onFailed', given, ['fail', 'skip'])
+  else assertMethods('onFailed', given, ['replace'])
+  if (given === 'fail') return undefined
+  return (error, event) => {
+    if (error instanceof MillpondError && !NEVER_WRITTEN.has(error.code)) throw error
+    if (given === 'skip') return undefined
+    const reason = messageOf(error).toWellFormed()
+    const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }
+    // Use a random key: the event may have none, and two events of one key need two dead letters.
+    return given.replace(randomUUID(), letter)
+  }
+}
+
+/** The event as truncated JSON, or a description if it cannot be serialized. */
+function textOfEvent (event: unknown): string {
+  try {
+    return JSON.stringify(event).slice(0, limits.maxEntryBytes / 4).toWellFormed()
+  } catch {
+    return describe(event)
+  }
+}
+
+const OVERLOADS = ['wait', 'coalesce', 'sample'] as const
+export type Overload = typeof OVERLOADS[number]
+
+export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
+  /**
+   * What to do with an event when `maxInFlight` is reached.
+   *
+   * - 'wait' (default): apply backpressure.
+   * - 'coalesce': queue it, and keep only the latest of the events with the same key and field
+   *   names. Backpressure starts at `maxWaiting` events or 64 MiB.
+   * - 'sample': drop it, even if it is the last event of its key. Nothing waits.
+   *
+   * If the source ignores backpressure, the stream buffers without limit.
+   */
+  readonly overload?: Overload
+  /** The most unacknowledged events, from 1 up. Default: 8,192, or 2 MiB of keys and values. */
+  readonly maxInFlight?: number
+  /** The most events that 'coalesce' queues, from 1 up. Default: 131,072. */
+  readonly maxWaiting?: number
+  /**
+   * Attempts for an event that fails with a `retryable` error, from 1 up. Each has `timeoutMs`.
+   * Default: no limit.
+   */
+  readonly attempts?: number
+  /**
+   * What to do with an event that is refused, or fails and is not retried.
+   *
+   * - 'fail' (default): end the sink with the error. Events that it has already accepted are
+   *   written first, unless the error is `retryable`.
+   * - 'skip': count and skip an event that can never be written (TypeError, VALUE_REFUSED,
+   *   LIMIT_EXCEEDED, FIELD_KIND or EVENT_TOO_OLD). Other errors act as with 'fail'.
+   * - A cache: as 'skip', and write `{ reason, code, event }` to that cache under a new key.
+   * - A function: call it. The error's `changed` says whether the event may have been written. A
+   *   returned promise is awaited, and counts toward `maxInFlight`. If it throws, the sink acts as
+   *   with 'fail'. It must not await `flush`, which waits for it.
+   */
+  readonly onFailed?: OnFailedEvent | 'fail' | 'skip' | DeadLetters
+  /** Makes the sink accept plain rows instead of events. */
+  readonly columns?: SinkColumns
+}
+
+/** The options of `put` are validated by the cache. @throws TypeError, ConfigError */
+function checkSinkOptions (options: SinkOptions) {
+  const given = knownOptions(options, ['ack', 'timeoutMs', 'ttlMs', 'ifForgotten', 'overload',
+    'maxInFlight', 'maxWaiting', 'attempts', 'onFailed', 'columns'], 'Sink')
+  const {
+    overload = 'wait',
+    maxInFlight = limits.maxUnconfirmedRows,
+    maxWaiting = overload === 'coalesce' ? limits.maxWaitingEvents : 1,
+    onFailed: choice = 'fail',
+    columns,
+    attempts,
+    ...ofPut
+  } = given
+  assertOneOf('overload', overload, OVERLOADS)
+  if (maxWaiting !== 1 && overload !== 'coalesce') {
+    throw new ConfigError(
+      `maxWaiting applies only to overload: 'coalesce', but overload is '${overload}'`
+    )
+  }
+  for (const [name, count] of Object.entries({ maxInFlight, maxWaiting })) {
+    if (Number.isSafeInteger(count) && count >= 1) continue
+    throw new ConfigError(`${name} must be an integer from 1 up, got ${describe(count)}`)
+  }
+  const [onFailed, eventOf] = [onFailedOf(choice), columns && eventsByColumns(columns)]
+  const maxBytesInFlight = given.maxInFlight === undefined ? limits.maxEventBytesInFlight : Infinity
+  return { overload, maxInFlight, maxBytesInFlight, maxWaiting, attempts, onFailed, eventOf, ofPut }
+}
 
 /**
  * Counts of events by outcome. `waiting` includes the stream's buffer and the marks in it.
@@ -167,7 +387,8 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   get #isFull (): boolean {
     const { maxWaiting, maxInFlight } = this.#options
-    return this.#end !== undefined || this.#barrier !== undefined || this.#openFailureHandlers >= maxInFlight ||
+    return this.#end !== undefined || this.#barrier !== undefined ||
+      this.#openFailureHandlers >= maxInFlight ||
       this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
   }
 
@@ -181,7 +402,9 @@ export class Sink<S extends Schema = Schema> extends Writable {
   #put (event: CheckedEvent): boolean {
     const { maxInFlight, maxBytesInFlight } = this.#options
     const sent = this.#sent
-    if (sent.bytes >= maxBytesInFlight || sent.size + this.#openFailureHandlers >= maxInFlight) return false
+    if (sent.bytes >= maxBytesInFlight || sent.size + this.#openFailureHandlers >= maxInFlight) {
+      return false
+    }
     if (!sent.accepts(event)) return false
     if (this.#parts.isWindowFull()) {
       // poll, because other writers may fill the whole window
@@ -232,7 +455,9 @@ export class Sink<S extends Schema = Schema> extends Writable {
   }
 
   #checkAfter (delayMs: number): void {
-    if (!this.destroyed) this.#checkTimer ??= this.#parts.ports.timers.after(delayMs, () => this.#proceed())
+    if (!this.destroyed) {
+      this.#checkTimer ??= this.#parts.ports.timers.after(delayMs, () => this.#proceed())
+    }
   }
 
   /** Sends queued events for one time slice, and resumes the stream if possible. */

@@ -1,37 +1,316 @@
 /**
- * A Readable of the changes that a consumer group is given, with marks between them (SPEC P2).
+ * A Readable of the changes that a consumer group receives, with marks (checkpoint barriers)
+ * between them (SPEC P2).
  *
- *   new --the first read--> reading <--> pushed back --stop(), or the consumer ends--> ended
+ *   new --first read--> reading <--> backpressure --stop(), or the consumer ends--> ended
  *
- *   invariants   nothing is committed but by the commit of a mark
- *                a member gives a shard up behind the commit of a mark that follows its records
- *                for a DatabaseSink, no key is given twice between two marks
+ * Invariants:
+ * - Cursors are committed only by committing a mark.
+ * - A member releases a shard only after committing a mark that follows the shard's records.
+ * - A DatabaseSink receives no key twice between two marks.
  */
 import { errorMonitor } from 'node:events'
 import { Readable } from 'node:stream'
+import { onAbort } from '../../engine/async/call.js'
+import { settledWithin } from '../../engine/async/timers.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { settledWithin } from '../../engine/base/settled-within.js'
 import { asError } from '../../engine/base/thrown.js'
-import { onAbort } from '../../engine/calls/on-abort.js'
 import type { Change } from '../../engine/changes.js'
 import { ClosedError, TimeoutError, UnavailableError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { copyToChildren, type Topology } from '../../engine/topology/topology.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { Schema } from '../../node/cache/cache-schema.js'
-import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
-import type { CheckedOptions, ConsumedBatch } from '../../pubsub/consumer/options.js'
-import type { From } from '../../pubsub/cursors/from.js'
-import { joinChanges } from '../../pubsub/handling/keyed-work.js'
-import type { GroupMember } from '../../pubsub/member/group-member.js'
-import type { Mark } from '../common/mark.js'
-import { partsOfCache } from '../common/options.js'
-import { Retries } from '../common/retries.js'
-import type { StreamCallback } from '../common/stage.js'
-import { transactionsOf, type Transactions } from '../common/transactions.js'
-import { Marks } from './marks.js'
-import { checkSourceOptions, type SourceOptions } from './source-options.js'
-import { strayWritesEnded } from './stray-writes.js'
-import { Watermark } from './watermark.js'
+import type { ConsumerParts } from '../../node/cache/internals.js'
+import type { Schema } from '../../node/cache/schema.js'
+import { isRetryable } from '../../pubsub/client/request-client.js'
+import { attemptCommit } from '../../pubsub/consumer/consumer.js'
+import { joinChanges } from '../../pubsub/consumer/handle.js'
+import type { GroupMember } from '../../pubsub/consumer/member.js'
+import { CONSUME_OPTIONS, type CheckedOptions, type ConsumedBatch,
+  type ConsumeOptions } from '../../pubsub/consumer/options.js'
+import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/resets.js'
+import type { From } from '../../pubsub/cursors.js'
+import { assertCounts, knownOptions, partsOfCache, Retries,
+  type StreamCallback } from '../common.js'
+import { Mark, transactionsOf, type MarkFacts, type Transactions } from '../mark.js'
+
+/*
+ * The marks of one Source: what has happened since the last one, and which are not committed yet. A
+ * mark is open until its own commit or that of a later mark has finished. A mark always comes at
+ * the end of a batch, because only a batch has a cursor.
+ */
+
+type EventTime = Pick<MarkFacts, 'watermarkMs' | 'isIdle'>
+
+class Marks {
+  made = 0
+  /** The number of the last mark whose commit succeeded. */
+  committed = 0
+  failedCommits = 0
+  lastFailure: Error | undefined
+  /** The records since the last mark. */
+  records = 0
+  #done = 0
+  #batch: ConsumedBatch | undefined
+  #last: Mark | undefined
+  #needsMark = false
+  #shardCursors = new Map<number, string>()
+  #shards = new Set<number>()
+  #notice: ResetNotice | undefined
+  /** By the number of their mark, until a commit covers it. */
+  readonly #openNotices = new Map<number, ResetNotice>()
+  /** The shard numbering of the batch that reported the resets. */
+  #numbering: ConsumedBatch['numbering'] | undefined
+  /** Each with the number of the mark that it waits for. */
+  readonly #waits = new Map<() => void, number>()
+
+  /** @param onError receives a commit failure that no later commit can make up for */
+  constructor (private readonly onError: (error: unknown) => void) {}
+
+  get open (): number {
+    return this.made - this.#done
+  }
+
+  get isCaughtUp (): boolean {
+    return this.#batch?.isCaughtUp === true
+  }
+
+  /** Call it after the records of a batch were emitted. */
+  note (batch: ConsumedBatch): void {
+    this.#batch = batch
+    this.#needsMark = true
+    const notice = resetNoticeOf.get(batch)
+    if (notice !== undefined) {
+      // The mark takes over the check that the program handles these resets.
+      const { shards = [], missed = [] } = this.#notice ?? {}
+      this.#notice = new ResetNotice(
+        notice.consumerGroup,
+        shards.concat(notice.read()),
+        missed.concat(notice.missed)
+      )
+      this.#numbering = batch.numbering
+    }
+    this.records += batch.changes.length
+    for (const { shard } of batch.changes) this.#shards.add(shard)
+    for (const [shard, cursor] of batch.shardCursors) this.#shardCursors.set(shard, cursor)
+  }
+
+  /** Whether a new mark would differ from the last one. */
+  hasChanges ({ watermarkMs, isIdle }: EventTime): boolean {
+    const last = this.#last
+    return this.#needsMark || watermarkMs !== last?.watermarkMs || isIdle !== last?.isIdle
+  }
+
+  /** @returns undefined before the first batch */
+  make (time: EventTime): Mark | undefined {
+    const [batch, shardCursors, shards] = [this.#batch, this.#shardCursors, this.#shards]
+    if (batch === undefined) return undefined
+    const [number, notice] = [++this.made, this.#notice]
+    const facts = {
+      ...time,
+      isCaughtUp: batch.isCaughtUp,
+      shardCursors,
+      shards,
+      resets: notice?.shards ?? [],
+      numbering: this.#numbering ?? batch.numbering
+    }
+    this.#numbering = undefined
+    this.#notice = undefined
+    this.#shardCursors = new Map()
+    this.#shards = new Set()
+    this.#needsMark = false
+    this.records = 0
+    let commit: Promise<boolean> | undefined
+    const commitOnce = (): Promise<boolean> => commit ??= this.#commit(batch, number)
+    const mark = this.#last = new Mark(facts, () => batch.cursor, commitOnce)
+    if (notice !== undefined) {
+      resetNoticeOf.set(mark, notice)
+      this.#openNotices.set(number, notice)
+    }
+    return mark
+  }
+
+  /** Resolves once all marks so far are done. */
+  allDone (): Promise<void> {
+    return new Promise(resolve => this.open === 0 ? resolve() : this.#waits.set(resolve, this.made))
+  }
+
+  /** Call it if none of the open marks will be committed. */
+  giveUp (): void {
+    this.#doneUpTo(this.made)
+  }
+
+  /** Call it when the consumer restarts. Its earlier batches are no longer marked or committed. */
+  restart (): void {
+    this.#batch = undefined
+    this.#openNotices.clear()
+    this.giveUp()
+  }
+
+  async #commit (batch: ConsumedBatch, number: number): Promise<boolean> {
+    try {
+      for (const [of, notice] of this.#openNotices) {
+        if (of > number) break
+        notice.assertHandled()
+        this.#openNotices.delete(of)
+      }
+      await attemptCommit(batch)
+      this.committed = Math.max(this.committed, number)
+      this.lastFailure = undefined
+      return true
+    } catch (error) {
+      this.failedCommits++
+      this.lastFailure = asError(error)
+      this.#needsMark = true
+      if (!isRetryable(error)) this.onError(error)
+      return false
+    } finally {
+      this.#doneUpTo(number)
+    }
+  }
+
+  #doneUpTo (number: number): void {
+    this.#done = Math.max(this.#done, number)
+    for (const [resolve, awaited] of this.#waits) {
+      if (awaited <= this.#done && this.#waits.delete(resolve)) resolve()
+    }
+  }
+}
+
+export interface SourceRecord extends Change {
+  /**
+   * The record's event time in milliseconds since 1970: the latest `at` or write time in it.
+   * Undefined for a delete that comes from `knownKeys`.
+   */
+  readonly at: number | undefined
+}
+
+export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
+  /** The longest time between a record and the next mark, in milliseconds. Default: 1,000. */
+  readonly markEveryMs?: number
+  /** Also sends a mark after the batch that reaches this many records. Default: 10,000. */
+  readonly markEveryRecords?: number
+  /** A shard counts as idle after this many milliseconds without a record. Default: 5,000. */
+  readonly idleAfterMs?: number
+  /** How far the watermark is held back, in milliseconds from 0 up. Default: 0. */
+  readonly latenessMs?: number
+  /**
+   * How long to wait for all marks to be committed, which must happen before the functions of
+   * `restore` and `knownKeys` are called. After that time the Source fails with TimeoutError, and
+   * so does a `checkpoint`. Default: 600,000.
+   */
+  readonly markTimeoutMs?: number
+  /**
+   * Attempts for a call of the `restore` or `knownKeys` function that fails with a temporary error,
+   * from 1 up. Default: no limit.
+   */
+  readonly attempts?: number
+}
+
+/** The options of `consume` are validated by the cache. @throws TypeError, ConfigError */
+function checkSourceOptions (options: SourceOptions) {
+  const {
+    markEveryMs = intervals.markEveryMs,
+    markEveryRecords = limits.maxRecordsPerMark,
+    idleAfterMs = intervals.shardQuietMs,
+    latenessMs = 0,
+    markTimeoutMs = intervals.markTimeoutMs,
+    attempts,
+    ...consuming
+  } = knownOptions(
+    options,
+    [...CONSUME_OPTIONS.filter(name => name !== 'tellsCaughtUp'), 'markEveryMs', 'markEveryRecords',
+      'idleAfterMs', 'latenessMs', 'markTimeoutMs', 'attempts'],
+    'Source'
+  )
+  const own = { markEveryMs, markEveryRecords, idleAfterMs, markTimeoutMs }
+  assertCounts(own)
+  assertCounts({ latenessMs }, 0)
+  return { ...own, latenessMs, attempts, consuming: { ...consuming, tellsCaughtUp: true } }
+}
+
+/*
+ * A destroyed stream cannot tell when the writes of later steps in its pipeline end. They have
+ * surely ended once the process has nothing left to do.
+ */
+
+const waiting = new Set<() => void>()
+
+function endAll (): void {
+  for (const end of waiting) end()
+}
+
+/** Resolves before the process exits, or after `mostMs`. It does not keep the process alive. */
+function strayWritesEnded (mostMs: number): Promise<void> {
+  return new Promise(resolve => {
+    const end = (): void => {
+      clearTimeout(timer)
+      waiting.delete(end)
+      if (waiting.size === 0) process.off('beforeExit', endAll)
+      resolve()
+    }
+    const timer = setTimeout(end, mostMs).unref()
+    if (waiting.size === 0) process.on('beforeExit', endAll)
+    waiting.add(end)
+  })
+}
+
+/*
+ * The event time that the shards of a Source have reached (SPEC P3). A shard that has had no record
+ * for a while is idle, and does not hold the watermark back. Idle time does not count during
+ * backpressure, because the shards are not polled then.
+ */
+
+export class Watermark {
+  /** By shard that is not idle: its greatest event time, and when it last had a record. */
+  readonly #active = new Map<number, { atMs: number, heardMs: number }>()
+  #greatestMs = -Infinity
+  #reachedMs = -Infinity
+  #firstMs: number | undefined
+
+  constructor (private readonly idleAfterMs: number, private readonly latenessMs: number) {}
+
+  note (shard: number, atMs: number, nowMs: number): void {
+    const known = this.#active.get(shard)
+    if (known === undefined) this.#active.set(shard, { atMs, heardMs: nowMs })
+    else [known.atMs, known.heardMs] = [Math.max(known.atMs, atMs), nowMs]
+    this.#greatestMs = Math.max(this.#greatestMs, atMs)
+    this.#firstMs ??= nowMs
+  }
+
+  /**
+   * Moves the state of parent shards to their children. A parent gets no more records, and would
+   * hold the watermark back until it is idle.
+   */
+  follow (topology: Topology): void {
+    copyToChildren(topology, this.#active, (a, b) => ({
+      atMs: Math.min(a.atMs, b.atMs),
+      heardMs: Math.max(a.heardMs, b.heardMs)
+    }))
+    // Copy the entries, because siblings share their parent's object and `note` changes it in
+    // place.
+    for (const [shard, known] of this.#active) this.#active.set(shard, { ...known })
+  }
+
+  /**
+   * @param isCaughtUp whether every shard has been read. If not, the watermark first advances after
+   *   `idleAfterMs`
+   */
+  at (nowMs: number, isCaughtUp: boolean): { watermarkMs: number | undefined, isIdle: boolean } {
+    let leastMs = this.#greatestMs
+    for (const [shard, { atMs, heardMs }] of this.#active) {
+      if (nowMs - heardMs >= this.idleAfterMs) this.#active.delete(shard)
+      else leastMs = Math.min(leastMs, atMs)
+    }
+    if (isCaughtUp || nowMs - (this.#firstMs ?? nowMs) >= this.idleAfterMs) {
+      this.#reachedMs = Math.max(this.#reachedMs, leastMs - this.latenessMs)
+    }
+    const watermarkMs = this.#reachedMs === -Infinity ? undefined : this.#reachedMs
+    return { watermarkMs, isIdle: this.#active.size === 0 }
+  }
+}
 
 export type SourceCounts = Readonly<
   Record<'read' | 'marks' | 'openMarks' | 'failedCommits' | 'retries', number>

@@ -1,10 +1,10 @@
 /** What a provider and a mirror share: the events and states that Yjs bindings expect. */
 import { EventEmitter } from 'node:events'
 import { asError } from '../../engine/base/thrown.js'
-import { describe } from '../../engine/checks/plain.js'
+import { describe } from '../../engine/checks/arguments.js'
 import { ClosedError } from '../../engine/errors.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
-import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import { consumerPartsOf, type ConsumerParts } from '../../node/cache/internals.js'
 
 interface BindingEvents {
   /** `synced` has changed. y-websocket emits both names. */

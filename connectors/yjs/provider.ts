@@ -9,20 +9,19 @@
  * replicas, and a write that was under way at the start may escape both.
  */
 import { retryableOf } from '../../engine/base/thrown.js'
-import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
-import { assertKnown } from '../../engine/checks/known.js'
+import { pauseUnlessAborted } from '../../engine/async/call.js'
+import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
-import { describe } from '../../engine/checks/plain.js'
 import { ClosedError } from '../../engine/errors.js'
 import { handlerBackoffMs, intervals } from '../../engine/timing.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { NameOf, Schema } from '../../node/cache/cache-schema.js'
-import { documentPartsOf, type DocumentParts } from '../../node/cache/document-parts.js'
-import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
-import { IS_RETRIED } from '../../node/cache/write-options.js'
-import type { DocumentReader } from '../../pubsub/views/document-reader.js'
-import { asWatch, watchChanges } from '../../pubsub/views/watch.js'
+import type { NameOf, Schema } from '../../node/cache/schema.js'
+import { documentPartsOf, type DocumentParts,
+  type ConsumerParts } from '../../node/cache/internals.js'
+import { IS_RETRIED } from '../../node/cache/write-arguments.js'
+import type { DocumentReader } from '../../pubsub/client/key-reads.js'
+import { asWatch, watchChanges } from '../../pubsub/consumer/watch.js'
 import { assertYjs, Binding, partsOfCache } from './binding.js'
 
 export interface ProviderOptions {

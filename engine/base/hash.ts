@@ -4,7 +4,7 @@
  * xxHash is fast enough to run on every key and every message. It is also stable across platforms
  * and releases, which placement needs: a key must never move because a library was updated.
  */
-import { SHORT_TEXT } from '../bytes/byte-writer.js'
+import { SHORT_TEXT } from './bytes.js'
 import { mem, xxh32, xxh64 } from './xxhash-module.js'
 
 const PAGE_BYTES = 65_536

@@ -14,11 +14,12 @@
  *
  * Unlike the clock in the paper, this one does not advance to the versions of other writers. One
  * future version would otherwise put the writes to every record ahead of newer events. Versions are
- * compared only within a record, so they are tracked per key (replication/writes/record-clock.ts).
+ * compared only within a record, so they are tracked per key
+ * (replication/writes/write-versions.ts).
  *
  * Source: Kulkarni, Demirbas et al., "Logical Physical Clocks" (2014).
  */
-import { describe } from '../checks/plain.js'
+import { describe } from '../checks/arguments.js'
 import { elapsedWithSuspendMs, type Clock } from '../ports.js'
 import { FutureVersionError } from '../errors.js'
 import type { Limits } from '../limits.js'

@@ -4,8 +4,7 @@
  * so equal vectors mean equal logical state. A vector therefore serves both as the digest that
  * replicas compare and as the position of a consumer.
  */
-import { ByteReader } from '../bytes/byte-reader.js'
-import { ByteWriter } from '../bytes/byte-writer.js'
+import { ByteReader, ByteWriter } from './bytes.js'
 import { digest64 } from './hash.js'
 import type { Limits } from '../limits.js'
 
@@ -15,7 +14,7 @@ export const EMPTY_VECTOR: StateVector = new Map()
 
 /**
  * Ids from this one up denote writer summaries, each of which stands for many retired incarnations
- * (garbage/eras.ts).
+ * (engine/tombstones/writer-summaries.ts).
  */
 export const FIRST_WRITER_SUMMARY = 2 ** 32
 

@@ -2,7 +2,7 @@
  * Helpers for inspecting thrown values. The application's adapters, listeners and callbacks may
  * throw anything, including values that are not Errors and cannot be converted to strings.
  */
-import { describe, shortened } from '../checks/plain.js'
+import { describe, shortened } from '../checks/arguments.js'
 
 /** An application's error message may quote its whole input. */
 const MAX_MESSAGE = 1000

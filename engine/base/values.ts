@@ -1,19 +1,53 @@
 /**
- * Keys, field names and values, and the checks on them where a write enters. A checked value reads
- * back the same on every replica, on disk and over the wire.
+ * Keys, field names and values, and their validation where a write enters. A validated value reads
+ * back the same on every replica, from disk and over the network.
  *
  * A value is null, a boolean, a finite number, a string, bytes, or an array or plain object of
- * values. A value that cannot travel unchanged (NaN, a lone surrogate, a class instance, a
- * `__proto__` field) is refused by name instead of being bent silently. The checked copy shares
- * nothing mutable with the caller.
+ * values. Anything that would not survive encoding (NaN, a lone surrogate, a class instance, a
+ * `__proto__` field) is rejected with an error that names the field, and never silently altered.
+ * The validated copy shares nothing mutable with the caller.
  */
-import { MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
-import { encodeCbor } from '../bytes/cbor.js'
-import { objectWithCapacity } from './copying.js'
-import { describe, isBytes, isPlainObject } from '../checks/plain.js'
+import { describe, isBytes, isPlainObject, maxOverheadBytes } from '../checks/arguments.js'
 import { LimitError, ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
-import { maxOverheadBytes } from './entry-overhead.js'
+import { MOST_BYTES_PER_UNIT } from './bytes.js'
+import { encodeCbor } from './cbor.js'
+
+/**
+ * Objects for the fields of a record that are as small as possible and cheap to freeze.
+ *
+ * V8 gives an object another hidden class when the object is frozen. Copies with the same fields
+ * should get the same class, because that decides how fast records are read. `Object.assign({},
+ * fields)` yields one class, but the object has slots for four fields, and a second object holds
+ * the others. Filling the result of `objectWithCapacity` yields one class with exactly the slots
+ * needed.
+ *
+ * V8 learns from the first few objects of a constructor how many slots to allocate. This works for
+ * up to eight fields.
+ */
+const MAX_FIELDS = 8
+/** More objects than V8 watches before it settles on a size. */
+const WARMUP_OBJECTS = 16
+
+type Fresh = new() => Record<string, unknown>
+
+/** Constructors by the number of fields. Their objects are plain objects in every respect. */
+const constructors: readonly Fresh[] = Array.from({ length: MAX_FIELDS + 1 }, (_, count) => {
+  const Fresh = function () {} as unknown as Fresh
+  Fresh.prototype = Object.prototype
+  const names = Array.from({ length: count }, (_name, i) => `field${i}`)
+  for (let round = 0; round < WARMUP_OBJECTS; round++) {
+    const fresh = new Fresh()
+    for (const name of names) fresh[name] = round
+  }
+  return Fresh
+})
+
+/** Returns an empty plain object with slots for `count` fields. */
+export function objectWithCapacity (count: number): Record<string, unknown> {
+  const Fresh = constructors[count]
+  return Fresh === undefined ? {} : new Fresh()
+}
 
 export type Value = null | boolean | number | string | Uint8Array | readonly Value[] | {
   readonly [name: string]: Value
@@ -308,4 +342,52 @@ export function checkText (text: string, what: string, maxBytes: number): void {
         'UTF-8 form'
     )
   }
+}
+
+/*
+ * Values that arrive from a peer or from disk. They were validated when they were written, so the
+ * check here only rejects data that no writer could have produced.
+ */
+
+/** Returns a frozen copy of a decoded value, or undefined if no writer could have sent it. */
+export function adoptValue (value: unknown, limits: Limits): Value | undefined {
+  return value !== undefined && isValue(value, 0, limits) ? frozenCopy(value as Value) : undefined
+}
+
+/**
+ * Returns a frozen deep copy. Byte arrays are copied too.
+ * @param describeConcern transforms each string value. Default: strings are unchanged
+ */
+export function frozenCopy (value: Value, textOf?: (text: string) => string): Value {
+  if (typeof value === 'string') return textOf === undefined ? value : textOf(value)
+  if (typeof value !== 'object' || value === null) return value
+  if (value instanceof Uint8Array) return Uint8Array.from(value)
+  if (Array.isArray(value)) {
+    return Object.freeze((value as readonly Value[]).map(item => frozenCopy(item, textOf)))
+  }
+  return Object.freeze(
+    Object.fromEntries(
+      Object.entries(value).map(([name, item]) => [name, frozenCopy(item, textOf)])
+    )
+  )
+}
+
+function isValue (value: unknown, depth: number, limits: Limits): boolean {
+  switch (typeof value) {
+    case 'string':
+    case 'boolean':
+      return true
+    case 'number':
+      // Writers send 0 for -0, which would not read back the same everywhere.
+      return Number.isFinite(value) && !Object.is(value, -0)
+    case 'object':
+      break
+    default:
+      return false
+  }
+  if (value === null || value instanceof Uint8Array) return true
+  if (depth >= limits.maxValueDepth) return false
+  if (Array.isArray(value)) return value.every(item => isValue(item, depth + 1, limits))
+  return isPlainObject(value) &&
+    Object.keys(value).every(name => isValue(value[name], depth + 1, limits))
 }

@@ -8,23 +8,20 @@
  * Entries keep their dots, because a counter distinguishes its totals by them. The diff has no
  * entry that any blob marks as superseded or retired.
  */
-import { archiveOf, EMPTY_ARCHIVE, joinArchives } from '../archive/archive.js'
-import { readTable, type TombstoneTable } from '../archive/table.js'
-import { groupedBy } from '../base/grouped.js'
+import { archiveOf, EMPTY_ARCHIVE, joinArchives, readTable,
+  type TombstoneTable } from '../tombstones/archive.js'
+import { groupedBy } from '../base/collections.js'
 import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
-import { isAggregate, rowsOf as operationsOf } from '../fields/aggregate-claims.js'
-import type { FieldState } from '../fields/kinds.js'
+import { isAggregate, rowsOf as operationsOf } from '../fields/aggregates.js'
+import type { FieldState } from '../fields/registry.js'
 import type { Limits } from '../limits.js'
-import { decodeImported } from '../log/imported-tombstones.js'
-import { partsOfDelta, isDelta } from '../log/premise.js'
-import { runFrom, runsOf, type Run } from '../log/run.js'
-import { decodeUpdate } from '../log/update.js'
-import { ANY_SIZE } from '../merge/merging.js'
+import { decodeImported, partsOfDelta, isDelta, runFrom, runsOf, type Run,
+  decodeUpdate } from '../log/update.js'
+import { ANY_SIZE } from '../merge.js'
 import { Entry } from '../record/entry.js'
 import { fieldStatesOf } from '../record/record.js'
-import { decodeBlock } from './block.js'
-import { mayBeKeyPage } from './key-pages.js'
+import { decodeBlock, mayBeKeyPage } from './snapshot.js'
 
 interface SalvagedIncarnation {
   /**
@@ -84,7 +81,10 @@ export class ShardSalvage {
       this.archive = joinArchives(this.archive, archiveOf(imported.table))
       return
     }
-    const { dependency, update } = partsOfDelta(converter?.delta(delta, this.#limits) ?? delta, this.#limits)
+    const { dependency, update } = partsOfDelta(
+      converter?.delta(delta, this.#limits) ?? delta,
+      this.#limits
+    )
     if (update === null) this.#retired = join(this.#retired, dependency)
     for (const whole of update === null ? [] : decodeUpdate(update, this.#limits)) {
       const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)
@@ -131,7 +131,9 @@ function tombstonesIn (block: Uint8Array): TombstoneTable | undefined {
  */
 function partsOf (entry: Entry): number {
   const partsIn = (fieldState: FieldState): number =>
-    isAggregate(fieldState) ? fieldState.count + operationsOf(fieldState).filter(row => !row.isEnded).length : 1
+    isAggregate(fieldState)
+      ? fieldState.count + operationsOf(fieldState).filter(row => !row.isEnded).length
+      : 1
   return entry.shape.names.length + entry.shape.set + Number(entry.clears) +
     fieldStatesOf(entry).reduce((sum, fieldState) => sum + partsIn(fieldState), 0)
 }

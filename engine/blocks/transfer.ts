@@ -15,19 +15,18 @@
  * - If the sender has since superseded an entry that the receiver keeps, the superseding entry is
  *   kept too, or is still to come.
  */
-import { mostRows } from '../archive/archive.js'
+import { mostRows } from '../tombstones/archive.js'
 import { covers, join, meet, sameVector, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
-import { expandWriterSummaries } from '../garbage/eras.js'
-import { canPatch, type HorizonBounds } from '../garbage/floor.js'
+import { expandWriterSummaries } from '../tombstones/writer-summaries.js'
+import { canPatch, type HorizonBounds } from '../tombstones/horizon.js'
 import type { Limits } from '../limits.js'
 import type { ShardLog } from '../log/log.js'
-import { entriesIn, type Run } from '../log/run.js'
-import { decodeUpdate, encodeUpdate } from '../log/update.js'
+import { entriesIn, type Run, decodeUpdate, encodeUpdate } from '../log/update.js'
 import type { Entry } from '../record/entry.js'
 import { fieldStatesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
-import { cutBlock } from './block.js'
+import { cutBlock } from './snapshot.js'
 
 /** The fewest bytes for the numbers of an entry or a field state. */
 const LEAST_HEAD_BYTES = 3
@@ -107,7 +106,8 @@ function sampledBytes (log: ShardLog, since: StateVector): number {
 }
 
 function leastBytesOf (entry: Entry): number {
-  return entry.key.length + entry.bytes.length + (1 + fieldStatesOf(entry).length) * LEAST_HEAD_BYTES
+  return entry.key.length + entry.bytes.length +
+    (1 + fieldStatesOf(entry).length) * LEAST_HEAD_BYTES
 }
 
 /**
@@ -122,7 +122,10 @@ export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): 
 
 /** Where the next reply begins, and whether it must hold everything that is left. */
 export function startOfBlocks (
-  { stateVector: end, horizon }: { readonly stateVector: StateVector, readonly horizon: HorizonBounds },
+  { stateVector: end, horizon }: {
+    readonly stateVector: StateVector,
+    readonly horizon: HorizonBounds
+  },
   { since, reached, until, cutsRest = false }: TransferPosition
 ) {
   const from = new Map(canPatch(horizon, since) ? join(since, reached) : reached)
@@ -227,7 +230,9 @@ export class IncomingDiff implements TransferPosition {
    * Checks a reply before its blocks are kept.
    * @returns null if they may be kept, and otherwise why the transfer has to restart
    */
-  checkReply ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferRestartReason | null {
+  checkReply (
+    { sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>
+  ): TransferRestartReason | null {
     const [first, last] = [this.#first, this.#last]
     this.#last = sender
     if (first === undefined || last === undefined) {
@@ -243,7 +248,9 @@ export class IncomingDiff implements TransferPosition {
     if (!isRest || isLast) return null
     if (!this.cutsRest) return 'accepted more writes than fit into one reply'
     const passBytes = this.#blockBytes - this.#passFrom
-    this.#stalledPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE ? this.#stalledPasses + 1 : 0
+    this.#stalledPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE
+      ? this.#stalledPasses + 1
+      : 0
     if (this.#stalledPasses >= this.#limits.maxVainPasses) {
       return 'accepts writes as fast as it sends them'
     }

@@ -3,7 +3,7 @@
  * nowhere else.
  */
 import * as v from 'valibot'
-import { isBytes } from './plain.js'
+import { isBytes } from './arguments.js'
 
 export * from 'valibot'
 

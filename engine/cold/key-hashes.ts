@@ -6,7 +6,7 @@ import { hash32 } from '../base/hash.js'
 import type { Limits } from '../limits.js'
 import { UpdateRefusedError } from '../errors.js'
 import { decodeEntries } from '../log/update.js'
-import { limitsOfStored } from '../merge/merging.js'
+import { limitsOfStored } from '../merge.js'
 
 /** Differs from the routing seed, because the keys of one shard share much of that hash. */
 const SEED = 0x7461696c

@@ -1,18 +1,362 @@
 /**
- * The field kinds counter, maximum and minimum. They differ only in how the values of their
- * operations combine (aggregate-claims.ts), and in that an increment has an identity.
+ * The field kinds counter, maximum and minimum: their state, their merge rules, their encoding and
+ * their compaction. They differ only in how the values of their operations combine, and in that an
+ * increment has an identity, so that it counts once.
  */
-import { bufferOf } from '../bytes/byte-reader.js'
+import { bufferOf } from '../base/bytes.js'
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { LimitError, MillpondError } from '../errors.js'
-import { afterExpiry, afterMerge, aggregateOf, combine, findRow, FORMS, headOf, valueAt,
-  WITHOUT_OPERATIONS, type AggregateState, type AggregateName, type CoveredRange,
-  type ExpiryState } from './aggregate-claims.js'
-import { copyCounts, numberOf } from './arguments.js'
-import type { OperationOrigin, FieldStateRest, FieldStateTuple, Dot, FieldKindDefinition } from './kind.js'
-import { isRemembered, plainRow, readRows, type Identity,
-  type OperationRow } from './operation-rows.js'
-import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import type { Limits } from '../limits.js'
+import { copyCounts, decideWinner, numberOf, type Dot, type DottedFieldState,
+  type FieldKindDefinition, type FieldStateRest, type FieldStateTuple,
+  type OperationOrigin } from './kind.js'
+import { hashOfIdentity, isRemembered, isSameIdentity, MAX_ROW_BYTES, packRows, plainRow, readRows,
+  unpackRows, type Identity, type OperationRow } from './operation-rows.js'
+
+/*
+ * The state of a counter, maximum or minimum is a set of timestamped operations. They are stored as
+ * rows in field states of three forms:
+ *
+ *   batch     the operations that a replica accepted between two flushes
+ *   summary   replaces the batches of one incarnation within a range of its clock
+ *   ids       the identities of summarized increments. It has no value, so it is purged like a
+ *             tombstone, and the identities move to the archive on disk
+ *
+ * A field state loses rows as an entry loses fields. Each replica removes them on its own, when it
+ * merges the state with a field clear, an expiry, a summary or a duplicate of an increment.
+ *
+ * Invariants:
+ * - The remaining rows depend only on the set of admitted entries.
+ * - No two rows of a counter have the same identity.
+ * - Only a summary that starts at clock 0 has spans (rows that combine several operations), so
+ *   overlapping summaries can be separated.
+ */
+
+export type AggregateName = 'counter' | 'max' | 'min'
+
+const FORMS = ['batch', 'summary', 'ids'] as const
+
+/** The batches that an incarnation logged from clock `from` up to, and not including, `to`. */
+interface CoveredRange {
+  readonly of: number
+  readonly from: number
+  readonly to: number
+  /** Greater than that of each summary that this one was made from. */
+  readonly revision: number
+}
+
+/** The properties of a field state that cannot be derived from its rows. */
+export interface AggregateHead<K extends AggregateName = AggregateName> {
+  readonly kind: K
+  readonly field: string
+  readonly form: typeof FORMS[number]
+  of: number
+  clock: number
+  /** Only a summary has this. */
+  readonly covers: CoveredRange | undefined
+  /** Before this time, a batch is not compacted, and compacting a summary would not shrink it. */
+  readonly keepUntil: number
+}
+
+export interface AggregateState<K extends AggregateName = AggregateName>
+  extends AggregateHead<K>, DottedFieldState
+{
+  readonly kind: K
+  /** A field clear with a greater version ends at least one row. 0 if all rows have ended. */
+  readonly epoch: number
+  readonly rows: string
+  readonly count: number
+  /** The combined value of the rows that have not ended, or undefined if there are none. */
+  readonly value: number | undefined
+  /** The timestamp of the latest operation in those rows. */
+  readonly last: number
+  /** The earliest expiry among those rows, or Infinity. */
+  readonly nextExpiry: number
+  /** The number of rows with an identity. `identityBits` is a 30-bit Bloom filter of them. */
+  readonly identities: number
+  readonly identityBits: number
+  /** The hash of the last identity, so that a single row need not be unpacked to get it. */
+  readonly lastHash: number
+}
+
+/**
+ * Ends the increments that expire up to its epoch, so that consumers see the expiry as a change.
+ */
+interface ExpiryState {
+  readonly kind: 'expiry'
+  readonly field: string
+  readonly epoch: number
+}
+
+function combine (kind: AggregateName, a: number | undefined, b: number): number {
+  if (a === undefined) return b
+  return kind === 'counter' ? a + b : kind === 'max' ? Math.max(a, b) : Math.min(a, b)
+}
+
+export function isAggregate (fieldState: { readonly kind: string }): fieldState is AggregateState {
+  return fieldState.kind === 'counter' || fieldState.kind === 'max' || fieldState.kind === 'min'
+}
+
+/** An import adds this offset to the incarnation ids in summaries, to keep them apart. */
+export const IMPORTED = 2 ** 32
+
+/** The range of a value that came without its operations, from schema 10 or an export of it. */
+export const WITHOUT_OPERATIONS: CoveredRange = { of: IMPORTED, from: 0, to: 0, revision: 0 }
+
+export function isImported ({ covers }: AggregateState): boolean {
+  return covers !== undefined && covers.of >= IMPORTED
+}
+
+export function aggregateOf<K extends AggregateName> (
+  { kind, field, form, of, clock, covers, keepUntil }: AggregateHead<K>,
+  unpacked: readonly OperationRow[],
+  rows = packRows(unpacked)
+): AggregateState<K> {
+  let value: number | undefined
+  let epoch = Infinity
+  let last = 0
+  let nextExpiry = Infinity
+  let identities = 0
+  let identityBits = 0
+  let lastHash = 0
+  for (const row of unpacked) {
+    if (row.identity !== 'none') {
+      identities++
+      identityBits |= bitOf(lastHash = hashOfIdentity(row))
+    }
+    if (row.isEnded) continue
+    value = combine(kind, value, row.value)
+    epoch = Math.min(epoch, row.last)
+    last = Math.max(last, row.last)
+    if (row.expires > 0) nextExpiry = Math.min(nextExpiry, row.expires)
+  }
+  return {
+    kind,
+    field,
+    form,
+    of,
+    clock,
+    covers,
+    keepUntil,
+    epoch: value === undefined ? 0 : epoch,
+    rows,
+    count: unpacked.length,
+    value,
+    last,
+    nextExpiry,
+    identities,
+    identityBits,
+    lastHash
+  }
+}
+
+/** Builds the field state that remembers these identities. It gets its dot when it is logged. */
+export function idsOf (
+  field: string,
+  incarnation: number,
+  rows: readonly Identity[]
+): AggregateState<'counter'> {
+  return aggregateOf(
+    { ...headOf('counter', field, incarnation), form: 'ids' },
+    rows.map(({ identity, writer, sequence }) => ({
+      first: 0,
+      last: 0,
+      value: 0,
+      expires: 0,
+      isEvent: false,
+      isEnded: true,
+      clock: 0,
+      identity,
+      writer,
+      sequence
+    }))
+  )
+}
+
+/** The head of a new batch that is about to enter the write buffer. */
+export function headOf<K extends AggregateName> (
+  kind: K,
+  field: string,
+  of: number,
+  keepUntil = 0
+): AggregateHead<K> {
+  return { kind, field, form: 'batch', of, clock: Infinity, covers: undefined, keepUntil }
+}
+
+function bitOf (hash: number): number {
+  return 1 << (hash >>> 8) % 30
+}
+
+export function rowsOf ({ rows }: AggregateState): OperationRow[] {
+  return unpackRows(rows)
+}
+
+function findRow (fieldState: AggregateState, identity: Identity): OperationRow | undefined {
+  if ((fieldState.identityBits & bitOf(hashOfIdentity(identity))) === 0) return undefined
+  return rowsOf(fieldState).find(row => isSameIdentity(row, identity))
+}
+
+/** Concatenates two states of the same entry, field and form, without unpacking the rows of `a`. */
+export function joinAggregates (a: AggregateState, b: AggregateState): AggregateState {
+  let { value } = a
+  // Add row by row, as a decoder does, because a floating-point sum depends on the order.
+  if (b.count === 1) value = b.value === undefined ? value : combine(a.kind, value, b.value)
+  else for (const row of rowsOf(b)) if (!row.isEnded) value = combine(a.kind, value, row.value)
+  const bothHaveValues = a.value !== undefined && b.value !== undefined
+  return {
+    kind: a.kind,
+    field: a.field,
+    form: a.form,
+    of: a.of,
+    clock: a.clock,
+    covers: undefined,
+    keepUntil: Math.max(a.keepUntil, b.keepUntil),
+    epoch: bothHaveValues ? Math.min(a.epoch, b.epoch) : a.epoch + b.epoch,
+    rows: a.rows + b.rows,
+    count: a.count + b.count,
+    value,
+    last: Math.max(a.last, b.last),
+    nextExpiry: Math.min(a.nextExpiry, b.nextExpiry),
+    identities: a.identities + b.identities,
+    identityBits: a.identityBits | b.identityBits,
+    lastHash: b.identities > 0 ? b.lastHash : a.lastHash
+  }
+}
+
+/** @param now the time for deciding which increments have expired. With 0, none has */
+function valueAt (fieldState: AggregateState, now: number): number | undefined {
+  if (fieldState.nextExpiry > now) return fieldState.value
+  let value: number | undefined
+  for (const row of rowsOf(fieldState)) {
+    if (!row.isEnded && !hasExpired(row, now)) value = combine(fieldState.kind, value, row.value)
+  }
+  return value
+}
+
+export function hasExpired ({ expires }: OperationRow, now: number): boolean {
+  return expires > 0 && expires <= now
+}
+
+/** Finds a span that a field clear with this version would cut in two. */
+export function spanAround (fieldState: AggregateState, version: number): OperationRow | undefined {
+  if (fieldState.covers?.from !== 0 || fieldState.last < version) return undefined
+  return rowsOf(fieldState).find(({ first, last }) => first < version && version <= last)
+}
+
+/**
+ * What remains of a field state: the same object if it loses nothing, and undefined if it loses
+ * everything.
+ */
+type Remainder = AggregateState | undefined
+
+export function afterFieldClear (fieldState: AggregateState, version: number): Remainder {
+  if (fieldState.value === undefined || fieldState.epoch >= version) return fieldState
+  return mapRows(fieldState, row => row.last < version ? endedRow(row) : row)
+}
+
+function afterExpiry (fieldState: AggregateState, until: number): Remainder {
+  if (fieldState.nextExpiry > until) return fieldState
+  return mapRows(fieldState, row => hasExpired(row, until) ? endedRow(row) : row)
+}
+
+/** @param isLater whether the entry of `fieldState` is later than that of `other` */
+function afterMerge (
+  fieldState: AggregateState,
+  other: AggregateState,
+  isLater: boolean
+): Remainder {
+  if (isLegacyExtreme(fieldState) && isLegacyExtreme(other)) {
+    const lead = (fieldState.value as number) - (other.value as number)
+    const better = fieldState.kind === 'max' ? lead : -lead
+    return decideWinner(better, fieldState.epoch - other.epoch, isLater) < 0
+      ? undefined
+      : fieldState
+  }
+  if (other.covers !== undefined) return afterSummary(fieldState, other.covers, isLater)
+  if (fieldState.form === 'summary') return fieldState
+  if (
+    fieldState.of === other.of && fieldState.clock === other.clock && fieldState.form === other.form
+  ) {
+    // One is a copy made by writer compaction, unless both are pending and about to be joined.
+    if (fieldState.clock !== Infinity) return isLater ? fieldState : undefined
+  }
+  if ((fieldState.identityBits & other.identityBits) === 0) return fieldState
+  const theirs = Map.groupBy(rowsOf(other), ({ sequence }) => sequence)
+  // Among duplicates of an increment the earliest wins, so a delete that ends one ends all. At
+  // equal times, a remembered identity wins, because an absent replica may have only the other.
+  const wins = (row: OperationRow, copy: OperationRow): boolean =>
+    (Number(fieldState.form === 'ids') - Number(other.form === 'ids') || copy.first - row.first ||
+      Number(isRemembered(row)) - Number(isRemembered(copy)) ||
+      fieldState.of - other.of ||
+      (fieldState.clock === other.clock ? 0 : fieldState.clock - other.clock) ||
+      (isLater ? 1 : -1)) > 0
+  return mapRows(fieldState, row => {
+    const copy = theirs.get(row.sequence)?.find(each => isSameIdentity(each, row))
+    return copy === undefined || wins(row, copy) ? row : undefined
+  })
+}
+
+/** These states supersede each other as in schema 10. Otherwise migrated replicas would diverge. */
+function isLegacyExtreme ({ kind, covers }: AggregateState): boolean {
+  return kind !== 'counter' && covers?.of === IMPORTED && covers.revision === 0
+}
+
+function afterSummary (
+  fieldState: AggregateState,
+  theirs: CoveredRange,
+  isLater: boolean
+): Remainder {
+  const { covers: own } = fieldState
+  const isCovered = (clock: number): boolean => theirs.from <= clock && clock < theirs.to
+  if (own === undefined) {
+    const isSummarized = fieldState.form === 'batch' && fieldState.of === theirs.of &&
+      isCovered(fieldState.clock)
+    return isSummarized ? undefined : fieldState
+  }
+  if (own.of !== theirs.of) return fieldState
+  const reachOf = ({ from, to }: CoveredRange): number => from === 0 ? to : -1
+  const lead = reachOf(own) - reachOf(theirs) || own.revision - theirs.revision
+  if (lead > 0 || (lead === 0 && isLater)) return fieldState
+  if (theirs.from <= own.from && own.to <= theirs.to) return undefined
+  if (own.to <= theirs.from || theirs.to <= own.from) return fieldState
+  return mapRows(fieldState, row => isCovered(row.clock) ? undefined : row)
+}
+
+/**
+ * Keeps only the rows that `other` has too, and ends those that have ended there.
+ * @param other the same field state on another replica, or in another copy of its entry
+ */
+export function intersectAggregates (fieldState: AggregateState, other: AggregateState): Remainder {
+  if (fieldState.rows === other.rows) return fieldState
+  const nameOf = (
+    { identity, writer, sequence, first, last, value, expires, clock }: OperationRow
+  ) => (identity === 'none' ? [first, last, value, expires, clock] : [writer, sequence]).join()
+  const theirs = new Map(rowsOf(other).map(row => [nameOf(row), row]))
+  return mapRows(fieldState, row => {
+    const same = theirs.get(nameOf(row))
+    return same?.isEnded === true ? endedRow(row) : same && row
+  })
+}
+
+function endedRow (row: OperationRow): OperationRow | undefined {
+  if (row.isEnded) return row
+  return isRemembered(row) ? { ...row, value: 0, expires: 0, isEnded: true } : undefined
+}
+
+function mapRows (
+  fieldState: AggregateState,
+  change: (row: OperationRow) => OperationRow | undefined
+): Remainder {
+  const left: OperationRow[] = []
+  let isSame = true
+  for (const row of rowsOf(fieldState)) {
+    const rest = change(row)
+    if (rest !== undefined) left.push(rest)
+    isSame &&= rest === row
+  }
+  return isSame ? fieldState : left.length === 0 ? undefined : aggregateOf(fieldState, left)
+}
 
 export interface Increment {
   readonly kind: 'increment'
@@ -62,7 +406,9 @@ const sharedMethods = {
   isMute,
   staysUntil: () => 0,
   isThere: (fieldStates: ReadonlyArray<AggregateState | ExpiryState>, now: number) =>
-    fieldStates.some(fieldState => fieldState.kind !== 'expiry' && valueAt(fieldState, now) !== undefined),
+    fieldStates.some(fieldState =>
+      fieldState.kind !== 'expiry' && valueAt(fieldState, now) !== undefined
+    ),
   partOf: () => undefined,
   nameOf: (fieldState: AggregateState | ExpiryState) =>
     fieldState.kind === 'expiry' ? '' : `${fieldState.form} ${fieldState.covers?.of ?? ''}`,
@@ -114,7 +460,8 @@ export const counter: FieldKindDefinition<CounterKind> = {
       if (fieldState.kind === 'expiry' || known === undefined) continue
       // Replicas can confirm only entries, so log a copy. All of them already have what is
       // summarized.
-      const needsCopy = origin.needsConfirming && fieldState.form === 'batch' && fieldState.clock !== Infinity
+      const needsCopy = origin.needsConfirming && fieldState.form === 'batch' &&
+        fieldState.clock !== Infinity
       return needsCopy
         ? [aggregateOf(head, [isRemembered(known) ? known : { ...known, ...identity }])]
         : []
@@ -301,4 +648,232 @@ function decodeSchema10<K extends AggregateName> (
   return rest.length === 3 && isIncarnation(writer) && isCount(sequence) && isCount(at)
     ? aggregateOf(head, [{ ...row, identity: 'id', writer, sequence }])
     : null
+}
+
+/*
+ * Compaction of the operations that one incarnation accepted on one field (SPEC E32).
+ *
+ *   batch --all replicas have it--> rows of a summary --no delete can fall between--> one span
+ *
+ * The first step strips the identities. A row stays separate while a delete with a timestamp just
+ * before or after it may still arrive, or until it expires. Summaries of similar size are merged,
+ * so a row is rewritten O(log n) times.
+ */
+
+/** All times and durations are in microseconds. */
+export interface CompactionTimes {
+  readonly now: number
+  /** How long an operation with an event time stays separate after it has arrived. */
+  readonly replayWindow: number
+  /** How long an operation without an event time stays separate. */
+  readonly minAge: number
+  /**
+   * Calls that ended up to this time may have been retried on a node that has since been given up,
+   * but may still return. Their identities are remembered like ids. Default: none.
+   */
+  readonly inDoubtUntil?: number
+}
+
+/** Field states that become one summary. */
+export interface CompactionGroup {
+  readonly fieldStates: AggregateState[]
+  readonly from: number
+  to: number
+  /** An upper bound on the number of rows in the summary. */
+  rows: number
+}
+
+interface BatchChecks {
+  /** Whether every replica has the batch, and no retry of it is under way. */
+  readonly isReady: (batch: AggregateState) => boolean
+  /** Whether the batch must be compacted even if it is the only one. */
+  readonly isUrgent: (batch: AggregateState) => boolean
+}
+
+/** A summary with at most this many rows is merged with any new rows. */
+const SMALL_ROWS = 64
+/** A field state with its entry takes about as much memory as this many rows. */
+const ROWS_PER_FIELD_STATE = 32
+/** The space that is reserved in an entry for its key and the head of its field state. */
+const HEAD_BYTES = 1024
+
+/** The range of clocks that a batch or summary covers. */
+export function coveredBy ({ covers, of, clock }: AggregateState): CoveredRange {
+  return covers ?? { of, from: clock, to: clock + 1, revision: 0 }
+}
+
+/**
+ * Selects the groups that are worth summarizing. Consumers see each summary as a change, so a small
+ * number of states is left alone.
+ * @param fieldStates all batches and summaries of one incarnation and field
+ */
+export function groupsToCompact (
+  fieldStates: readonly AggregateState[],
+  { isReady, isUrgent }: BatchChecks,
+  { now }: CompactionTimes,
+  limits: Limits
+): CompactionGroup[] {
+  const { maxRowsPerSummary, maxEntryBytes, maxClaimsPerEntry } = limits
+  const most = Math.min(maxRowsPerSummary, (maxEntryBytes - HEAD_BYTES) / MAX_ROW_BYTES)
+  const groups: CompactionGroup[] = []
+  let isAllDue = true
+  for (let group of groupOverlapping(fieldStates)) {
+    if (
+      !group.fieldStates.every(fieldState => fieldState.form === 'summary' || isReady(fieldState))
+    ) break
+    // The leading summaries that are due become one span, however many rows they have.
+    isAllDue &&= group.fieldStates.every(fieldState => isDue(fieldState, now)) &&
+      (groups[0]?.fieldStates.length ?? 0) < most
+    if (isAllDue) group.rows = groups.length === 0 ? 1 : 0
+    for (let last = groups.at(-1); last !== undefined; last = groups.at(-1)) {
+      if (last.rows + group.rows > most || last.rows > Math.max(SMALL_ROWS, group.rows * 2)) break
+      for (const fieldState of group.fieldStates) last.fieldStates.push(fieldState)
+      last.to = group.to
+      last.rows += group.rows
+      group = groups.pop() as CompactionGroup
+    }
+    groups.push(group)
+  }
+  return groups.map((group, i) => i === 0 ? { ...group, from: 0 } : group).filter((group, i) => {
+    const shrinking = group.fieldStates.filter(fieldState =>
+      fieldState.form === 'batch' || (group.from === 0 && isDue(fieldState, now))
+    )
+    // A batch between summaries would keep the later ones from becoming a span.
+    const isBetween = i < groups.length - 1 && shrinking.some(({ form }) => form === 'batch')
+    return group.rows <= Math.max(most, maxClaimsPerEntry) &&
+      (isBetween || shrinking.some(isUrgent) ||
+        isWorthCompacting(group.fieldStates.length, countRows(shrinking), limits))
+  })
+}
+
+/** @param rows the number of rows in the states that compaction would shrink */
+export function isWorthCompacting (
+  fieldStates: number,
+  rows: number,
+  { minClaimsToCompact }: Limits
+): boolean {
+  return fieldStates + Math.max(0, rows - 1) / ROWS_PER_FIELD_STATE >= minClaimsToCompact
+}
+
+/** Whether this is a summary in which no row has to stay separate. */
+function isDue ({ form, keepUntil, nextExpiry }: AggregateState, now: number): boolean {
+  return form === 'summary' && keepUntil <= now && nextExpiry === Infinity
+}
+
+function countRows (fieldStates: readonly AggregateState[]): number {
+  return fieldStates.reduce((sum, { count }) => sum + count, 0)
+}
+
+/** Groups overlapping states, in clock order. Summaries made by two nodes at once may overlap. */
+function groupOverlapping (fieldStates: readonly AggregateState[]): CompactionGroup[] {
+  const groups: CompactionGroup[] = []
+  const sorted = fieldStates.map(claim => ({ claim, ...coveredBy(claim) }))
+    .sort((a, b) => a.from - b.from)
+  for (const { claim, from, to } of sorted) {
+    const last = groups.at(-1)
+    if (last === undefined || (last.to <= from && from > 0)) {
+      groups.push({ fieldStates: [claim], from, to, rows: claim.count })
+      continue
+    }
+    last.fieldStates.push(claim)
+    last.to = Math.max(last.to, to)
+    last.rows += claim.count
+  }
+  return groups
+}
+
+/**
+ * Returns the states that replace a group: its summary and its identities, unless they are empty.
+ * @param incarnation the incarnation of the replica that logs them
+ */
+export function summarize (
+  { fieldStates, from, to }: Omit<CompactionGroup, 'rows'>,
+  incarnation: number,
+  times: CompactionTimes
+): AggregateState[] {
+  const [first] = fieldStates as [AggregateState]
+  const { kind, field } = first
+  const remembered: OperationRow[] = []
+  let kept: Array<{ row: OperationRow, until: number }> = []
+  for (const fieldState of fieldStates) {
+    const { epoch, last, value = 0, covers } = fieldState
+    const isInDoubt = fieldState.keepUntil <= (times.inDoubtUntil ?? -1)
+    const isOneSpan = from === 0 && covers?.from !== 0 && isDue(fieldState, times.now)
+    for (const row of isOneSpan ? [{ ...plainRow(epoch, value), last }] : rowsOf(fieldState)) {
+      if (isRemembered(row)) remembered.push(row)
+      else if (isInDoubt && row.identity === 'retry') remembered.push({ ...row, identity: 'id' })
+      if (row.isEnded) continue
+      const clock = from === 0 ? 0 : fieldState.form === 'batch' ? fieldState.clock : row.clock
+      kept.push({
+        row: { ...row, identity: 'none', writer: 0, sequence: 0, clock },
+        until: separateUntil(row, fieldState, times)
+      })
+    }
+  }
+  kept.sort((a, b) => a.row.clock - b.row.clock || a.row.last - b.row.last)
+  if (kind !== 'counter' && from === 0) kept = withoutDominated(kind, kept)
+  const isInSpan = ({ until }: { until: number }): boolean => from === 0 && until <= times.now
+  const separate = kept.filter(each => !isInSpan(each))
+  const rows = [
+    ...spanOf(kind, kept.filter(isInSpan).map(({ row }) => row)),
+    ...joinEqualTimestamps(kind, separate.map(({ row }) => row))
+  ]
+  const revision = fieldStates.reduce((most, it) => Math.max(most, it.covers?.revision ?? 0), 0) + 1
+  const covers = { of: coveredBy(first).of, from, to, revision }
+  const keepUntil = separate.reduce((latest, { until }) => Math.max(latest, until), 0)
+  const head = { ...headOf(kind, field, incarnation, keepUntil), form: 'summary', covers } as const
+  return [
+    ...rows.length > 0 ? [aggregateOf(head, rows)] : [],
+    ...remembered.length > 0 ? [idsOf(field, incarnation, remembered)] : []
+  ]
+}
+
+function separateUntil (
+  { first, last, expires, isEvent }: OperationRow,
+  { form, keepUntil }: AggregateState,
+  { now, replayWindow, minAge }: CompactionTimes
+): number {
+  if (expires > 0) return Math.max(expires, now + 1)
+  if (first < last) return 0
+  if (!isEvent) return form === 'batch' ? last + minAge : Math.min(last + minAge, keepUntil)
+  return form === 'batch' ? keepUntil + replayWindow : keepUntil
+}
+
+/**
+ * Drops the rows that a later row matches or beats. No field clear can end the later one and spare
+ * them.
+ * @param rows sorted by `last`
+ */
+function withoutDominated<T extends { row: OperationRow }> (kind: 'max' | 'min', rows: T[]): T[] {
+  let best: number | undefined
+  return rows.toReversed().filter(({ row: { value } }) => {
+    const before = best
+    return (best = combine(kind, best, value)) !== before
+  }).toReversed()
+}
+
+function spanOf (kind: AggregateState['kind'], rows: readonly OperationRow[]): OperationRow[] {
+  const [first, ...others] = rows
+  if (first === undefined) return []
+  return [others.reduce((span, row) => ({
+    ...span,
+    first: Math.min(span.first, row.first),
+    last: Math.max(span.last, row.last),
+    value: combine(kind, span.value, row.value)
+  }), { ...plainRow(first.first, first.value), last: first.last })]
+}
+
+function joinEqualTimestamps (
+  kind: AggregateState['kind'],
+  rows: readonly OperationRow[]
+): OperationRow[] {
+  const left: OperationRow[] = []
+  for (const row of rows) {
+    const last = left.at(-1)
+    const isEqual = last?.last === row.last && last.clock === row.clock &&
+      last.expires === row.expires && last.isEvent === row.isEvent
+    if (!isEqual) left.push(row)
+    else left[left.length - 1] = { ...row, value: combine(kind, last.value, row.value) }
+  }
+  return left
 }

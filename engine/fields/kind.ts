@@ -1,14 +1,19 @@
 /**
- * The cells of a field kind: everything the engine has to know about a field that is more than a
- * register. Each kind is one file that fills every cell (aggregates.ts, set.ts,
- * sequenced.ts), and one line in the registry (kinds.ts). A kind with an empty cell does not
- * compile, so a kind cannot be forgotten in one of the places that work on field states.
+ * The interface of a field kind, and the helpers that its implementations share. A field kind is a
+ * CRDT other than a plain register, such as a counter or a set. What an entry stores about such a
+ * field is called a field state.
  *
- * The rules that field states of all kinds have in common are in claims.ts.
+ * Each kind is one file that implements FieldKindDefinition (aggregates.ts, set.ts, sequenced.ts,
+ * document.ts), and is listed in the registry (registry.ts). An incomplete definition does not
+ * compile, so no code that handles field states can miss a kind. The rules that apply to all kinds
+ * are in the registry's file too.
  */
+import type { Value } from '../base/values.js'
+import { describe } from '../checks/arguments.js'
+import { isCount } from '../checks/decoded-values.js'
+import { ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import type { OperationRow } from './operation-rows.js'
-import type { Value } from '../base/values.js'
 
 export interface FieldStateBase {
   readonly kind: string
@@ -168,4 +173,70 @@ export interface FieldKindDefinition<T extends KindTypes> {
    * element. The sum for one entry is at most limits.maxSequencedBytes.
    */
   sizeOf(of: T['claim'] | T['operation']): number
+}
+
+/* Conflict resolution that several field kinds share. */
+
+/**
+ * Decides between two field states, `a` and `b`. The better one supersedes the other only if no
+ * field clear can end it and spare the other. Otherwise both stay live, and the better one is read.
+ * @param better positive if `a` has the better value, negative if `b` has
+ * @param epoch the epoch of `a` minus that of `b`
+ * @returns 1 if `a` supersedes `b`, -1 if `b` supersedes `a`, and 0 if both stay
+ */
+export function decideWinner (better: number, epoch: number, aIsLater: boolean): number {
+  if (better === 0) return epoch === 0 ? (aIsLater ? 1 : -1) : Math.sign(epoch)
+  return better > 0 === epoch >= 0 || epoch === 0 ? Math.sign(better) : 0
+}
+
+/**
+ * Keeps the last field state of each name.
+ * @param order positive if its first argument comes after its second
+ */
+export function latestOf<T> (
+  fieldStates: readonly T[],
+  nameOf: (fieldState: T) => string,
+  order: (a: T, b: T) => number
+): T[] {
+  const latest = new Map<string, T>()
+  for (const fieldState of fieldStates) {
+    const name = nameOf(fieldState)
+    const known = latest.get(name)
+    if (known === undefined || order(fieldState, known) > 0) latest.set(name, fieldState)
+  }
+  return [...latest.values()]
+}
+
+/* Argument checks that several field kinds share. */
+
+/** @throws TypeError when it is not a number, ValueError when it is not finite */
+export function numberOf (value: unknown, field: string): number {
+  if (typeof value !== 'number') {
+    throw new TypeError(`field ${field} needs a number, got ${describe(value)}`)
+  }
+  if (!Number.isFinite(value)) {
+    throw new ValueError(`field ${field} cannot take ${value}; only finite numbers can be stored`)
+  }
+  return value === 0 ? 0 : value // -0 would read back as 0
+}
+
+/**
+ * Copies the named optional integers from a raw operation to the validated one.
+ * @throws TypeError if one is not a non-negative safe integer
+ */
+export function copyCounts<Name extends string, T extends object> (
+  raw: { readonly [name: string]: unknown },
+  names: readonly Name[],
+  checked: T
+): T & { [name in Name]?: number } {
+  const to: { [name in Name]?: number } = checked
+  for (const name of names) {
+    const given = raw[name]
+    if (given === undefined) continue
+    if (!isCount(given)) {
+      throw new TypeError(`${name} of an operation is invalid: ${describe(given)}`)
+    }
+    to[name] = given
+  }
+  return checked
 }

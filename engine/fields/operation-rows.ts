@@ -7,8 +7,7 @@
  * `first` and `clock` are deltas from the previous row, except in the first row of each `packRows`.
  * Two packed lists can therefore be concatenated.
  */
-import { ByteReader } from '../bytes/byte-reader.js'
-import { ByteWriter } from '../bytes/byte-writer.js'
+import { ByteReader, ByteWriter } from '../base/bytes.js'
 import { isCount } from '../checks/decoded-values.js'
 
 /**

@@ -4,7 +4,7 @@
  *
  * A value with a smaller number and a later timestamp stays, hidden behind the winner, because a
  * field clear with a timestamp between the two may still arrive. Compaction removes it
- * (write/compacting.ts).
+ * (engine/write/operation-compaction.ts).
  *
  * In stores of schema 1 and 10, the epoch is the last known field clear. It is used as the
  * timestamp, so the same field clears end those states as before.
@@ -13,14 +13,11 @@
  * distinguishes a late event from a new one, so its compacted tombstone keeps that number (SPEC
  * E31).
  */
-import { detachedText } from '../base/own-text.js'
+import { detachedText } from '../base/bytes.js'
 import { isCount } from '../checks/decoded-values.js'
-import { adoptValue, frozenCopy } from '../base/adopting.js'
-import { describe } from '../checks/plain.js'
-import { measuredBytes, checkOneValue, type Value } from '../base/values.js'
-import { copyCounts } from './arguments.js'
-import { decideWinner } from './deciding.js'
-import type { FieldStateBase, FieldKindDefinition } from './kind.js'
+import { adoptValue, frozenCopy, measuredBytes, checkOneValue, type Value } from '../base/values.js'
+import { describe } from '../checks/arguments.js'
+import { copyCounts, decideWinner, type FieldStateBase, type FieldKindDefinition } from './kind.js'
 import { plainRow } from './operation-rows.js'
 
 export interface SequencedState extends FieldStateBase {
@@ -47,7 +44,8 @@ export const sequenced: FieldKindDefinition<SequencedKind> = {
   codes: { sequenced: [5] },
   operations: ['sequenced'],
 
-  meet: (fieldState, other, isLater) => decide(fieldState, other, isLater) < 0 ? undefined : fieldState,
+  meet: (fieldState, other, isLater) =>
+    decide(fieldState, other, isLater) < 0 ? undefined : fieldState,
 
   encode: ({ sequence, value }) => value === undefined ? [sequence] : [sequence, value],
 
@@ -108,7 +106,9 @@ function read (fieldStates: readonly SequencedState[]): Value | undefined {
 }
 
 function winnerOf (fieldStates: readonly SequencedState[]): SequencedState {
-  return fieldStates.reduce((best, fieldState) => fieldState.sequence > best.sequence ? fieldState : best)
+  return fieldStates.reduce((best, fieldState) =>
+    fieldState.sequence > best.sequence ? fieldState : best
+  )
 }
 
 /** Returns one state that has the same value as these and supersedes them all. */

@@ -29,16 +29,15 @@
  *
  * Source: Bieniusa et al., "An Optimized Conflict-free Replicated Set" (2012).
  */
-import { detachedText } from '../base/own-text.js'
+import { detachedText } from '../base/bytes.js'
 import { ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
-import { describe } from '../checks/plain.js'
+import { describe } from '../checks/arguments.js'
 import { intervals } from '../timing.js'
-import { decideWinner, latestOf } from './deciding.js'
-import { copyCounts } from './arguments.js'
-import type { FieldStateBase, OperationOrigin, FieldKindDefinition } from './kind.js'
+import { decideWinner, latestOf, copyCounts, type FieldStateBase, type OperationOrigin,
+  type FieldKindDefinition } from './kind.js'
 import { plainRow } from './operation-rows.js'
 
 /** An element of a set. */
@@ -81,7 +80,8 @@ export const set: FieldKindDefinition<SetKind> = {
 
   meet: (fieldState, other, isLater) =>
     fieldState.writer === other.writer && fieldState.element === other.element &&
-      decideWinner(comparePrecedence(fieldState, other), fieldState.epoch - other.epoch, isLater) < 0
+      decideWinner(comparePrecedence(fieldState, other), fieldState.epoch - other.epoch, isLater) <
+        0
       ? undefined
       : fieldState,
 
@@ -97,7 +97,11 @@ export const set: FieldKindDefinition<SetKind> = {
 
   check: (kind, field, raw, limits) => {
     const { element, follows } = raw
-    const options = copyCounts(raw, ['at'], kind === 'remove' && follows === true ? { follows } : {})
+    const options = copyCounts(
+      raw,
+      ['at'],
+      kind === 'remove' && follows === true ? { follows } : {}
+    )
     if (Object.is(element, -0)) return { kind, field, element: 0, ...options }
     if (!isElement(element, limits) || (typeof element === 'string' && !element.isWellFormed())) {
       throw new ValueError(
@@ -133,7 +137,8 @@ export const set: FieldKindDefinition<SetKind> = {
     const add = { kind, field, epoch: version, element, writer, sequence }
     // The application may have repeated an add with an id, which was removed in between.
     const isRemoved = before.some(fieldState =>
-      fieldState.writer === writer && fieldState.kind === 'remove' && comparePrecedence(fieldState, add) > 0
+      fieldState.writer === writer && fieldState.kind === 'remove' &&
+      comparePrecedence(fieldState, add) > 0
     )
     return isRemoved ? [] : [add]
   },
@@ -152,7 +157,8 @@ export const set: FieldKindDefinition<SetKind> = {
   staysUntil: ({ kind, epoch, sequence }) =>
     kind === 'remove' && sequence >= MIN_ID_SEQUENCE ? epoch + REMOVAL_MEMORY + REMOVAL_MARGIN : 0,
   // A removal may hide a duplicate of its add that has a later timestamp and is still live.
-  isThere: fieldStates => fieldStates.every(({ kind }) => kind === 'add') || elementsOf(fieldStates).size > 0,
+  isThere: fieldStates =>
+    fieldStates.every(({ kind }) => kind === 'add') || elementsOf(fieldStates).size > 0,
   partOf: ({ element }) => element,
   nameOf,
   sizeOf: () => 0
@@ -165,7 +171,9 @@ function fieldStatesOfEvent (
   origin: OperationOrigin
 ): SetState[] {
   if (origin.isPurged(field, { ...plainRow(at, 0), isEvent: true })) return []
-  if (kind === 'add') return [{ kind, field, epoch: at, element, writer: EVENT_WRITER, sequence: at }]
+  if (kind === 'add') {
+    return [{ kind, field, epoch: at, element, writer: EVENT_WRITER, sequence: at }]
+  }
   const seen = before.filter(it => it.kind === 'add' && it.writer !== EVENT_WRITER && it.epoch < at)
     .map((fieldState): SetState => ({ ...fieldState, kind, epoch: at }))
   const own = { kind, field, epoch: at, element, writer: EVENT_WRITER, sequence: at - 1 }

@@ -1,21 +1,367 @@
 /**
  * The log of a shard: its state vector, and the live entries of each incarnation in clock order.
- * Superseded entries leave it, so it is never larger than the data.
+ * Superseded entries are removed, so the log is never larger than the data.
  *
- * The log holds references in typed arrays (slots.ts). A reference above 0 is the id of a packed
- * record, and a walk gets a copy of the entry. One below 0 is the negated handle of an object.
+ * The log holds references in typed arrays. A positive reference is the id of a packed record, and
+ * a walk gets a copy of its entry. A negative one is the negated handle of an entry object.
  *
- *   invariants   the clocks of an incarnation are contiguous from 0; an entry of the log is live
+ * The clocks of an incarnation are contiguous from 0, and every entry in the log is live.
  */
-import { Handles } from '../base/handles.js'
+import { Handles } from '../base/collections.js'
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { StateVector } from '../base/state-vector.js'
-import { nextExpiryIn } from '../fields/claims.js'
+import { nextExpiryIn } from '../fields/registry.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
-import type { RecordTable } from '../table/record-table.js'
-import { runsOf, type Run } from './run.js'
-import { Slots } from './slots.js'
-import { encodeUpdate } from './update.js'
+import type { RecordTable } from '../record/record-table.js'
+import { weightOfFieldState } from '../record/wide-record.js'
+import type { Steps } from '../time-slices.js'
+import { encodeUpdate, runsOf, type Run } from './update.js'
+
+/*
+ * A chunk of one incarnation's log: pairs of a clock and a reference, in clock order. A reference
+ * of 0 is a hole, left by a superseded entry. Clocks are stored as offsets from the start of the
+ * chunk.
+ *
+ * A chunk also indexes expiry. It stores the second in which each entry expires, and the earliest
+ * of these.
+ */
+
+const MAX_OFFSET = 2 ** 31 - 1
+const LAST_SECOND = 2 ** 32 - 1
+/** At most 64 bytes, which V8 allocates cheaply on its heap. */
+const MIN_SLOTS = 8
+/** The heap size of a chunk's own objects. */
+const OVERHEAD_BYTES = 270
+
+/** @returns false to end the walk */
+type VisitSlot = (reference: number, clock: number) => boolean
+
+/** Converts a time in version units to seconds, counted from 1. */
+function secondOf (time: number): number {
+  return Math.min(LAST_SECOND, Math.floor(time / (1000 * VERSION_UNITS_PER_MS)) + 1)
+}
+
+class Chunk {
+  holes = 0
+  #length = 0
+  #pairs: Int32Array
+  /** The second of expiry by slot, or 0 for never. */
+  #expiries: Uint32Array | undefined
+  #firstExpiry = Infinity
+
+  /** @param slots the initial capacity */
+  constructor (readonly start: number, slots = MIN_SLOTS) {
+    this.#pairs = new Int32Array(slots * 2)
+  }
+
+  get live (): number {
+    return this.#length - this.holes
+  }
+
+  get bytes (): number {
+    return OVERHEAD_BYTES + this.#pairs.byteLength + (this.#expiries?.byteLength ?? 0)
+  }
+
+  /** Whether there are enough holes to be worth packing. */
+  isLoose ({ minHolesToPack, maxHoleShare }: Limits): boolean {
+    return this.holes >= minHolesToPack && this.holes > this.#length * maxHoleShare
+  }
+
+  /** Whether there is room for an entry at this clock. */
+  takes (clock: number, { maxSlotsPerChunk }: Limits): boolean {
+    return this.#length < maxSlotsPerChunk && clock - this.start <= MAX_OFFSET
+  }
+
+  /** @param expires a time in version units, or 0 for never */
+  push (clock: number, reference: number, expires: number): void {
+    this.#push(clock, reference, expires === 0 ? 0 : secondOf(expires))
+  }
+
+  #push (clock: number, reference: number, second: number): void {
+    if (this.#length * 2 === this.#pairs.length) this.#resize(this.#length * 2)
+    const slot = this.#length++
+    this.#pairs[slot * 2] = clock - this.start
+    this.#pairs[slot * 2 + 1] = reference
+    if (second > 0) this.#firstExpiry = Math.min(this.#firstExpiry, second)
+    if (second > 0) this.#expiries ??= new Uint32Array(this.#pairs.length / 2)
+    if (this.#expiries !== undefined) this.#expiries[slot] = second
+  }
+
+  #resize (wanted: number): void {
+    const [slots, pairs, expiries] = [Math.max(MIN_SLOTS, wanted), this.#pairs, this.#expiries]
+    this.#pairs = new Int32Array(slots * 2)
+    this.#pairs.set(pairs.length > slots * 2 ? pairs.subarray(0, slots * 2) : pairs)
+    if (expiries === undefined) return
+    this.#expiries = new Uint32Array(slots)
+    this.#expiries.set(expiries.subarray(0, slots))
+  }
+
+  /**
+   * Changes the reference of a live entry. A reference of 0 leaves a hole.
+   * @returns the old reference, or 0 if no live entry has this clock
+   */
+  exchange (clock: number, reference: number): number {
+    const slot = this.#slotFrom(clock)
+    if (slot === this.#length || this.#clockAt(slot) !== clock) return 0
+    const old = this.#referenceAt(slot)
+    if (old === 0) return 0
+    this.#pairs[slot * 2 + 1] = reference
+    if (reference === 0) this.holes++
+    return old
+  }
+
+  /**
+   * Visits the live entries from `clock` on.
+   * @returns false if the visitor ended the walk
+   */
+  each (clock: number, visit: VisitSlot): boolean {
+    for (let slot = this.#slotFrom(clock); slot < this.#length; slot++) {
+      const reference = this.#referenceAt(slot)
+      if (reference !== 0 && !visit(reference, this.#clockAt(slot))) return false
+    }
+    return true
+  }
+
+  /** Like `each`, for the entries that expire in the second of `now` or earlier. */
+  eachExpiring (now: number, visit: VisitSlot): boolean {
+    const [expiries, due] = [this.#expiries, secondOf(now)]
+    if (expiries === undefined || this.#firstExpiry > due) return true
+    let first = Infinity
+    for (let slot = 0; slot < this.#length; slot++) {
+      const [reference, second] = [this.#referenceAt(slot), expiries[slot] as number]
+      if (reference === 0 || second === 0) continue
+      if (second <= due && !visit(reference, this.#clockAt(slot))) return false
+      first = Math.min(first, second)
+    }
+    this.#firstExpiry = first
+    return true
+  }
+
+  *newestFirst (): Generator<[reference: number, clock: number], void> {
+    for (let slot = this.#length - 1; slot >= 0; slot--) {
+      if (this.#referenceAt(slot) !== 0) yield [this.#referenceAt(slot), this.#clockAt(slot)]
+    }
+  }
+
+  /**
+   * Removes the holes, and shrinks the arrays if they are mostly unused.
+   * @returns the number of holes removed
+   */
+  pack (): number {
+    const [{ holes }, pairs, expiries] = [this, this.#pairs, this.#expiries]
+    let kept = 0
+    for (let slot = 0; slot < this.#length; slot++) {
+      if (pairs[slot * 2 + 1] === 0) continue
+      pairs[kept * 2] = pairs[slot * 2] as number
+      pairs[kept * 2 + 1] = pairs[slot * 2 + 1] as number
+      if (expiries !== undefined) expiries[kept] = expiries[slot] as number
+      kept++
+    }
+    this.#length = kept
+    this.holes = 0
+    if (pairs.length > (kept * 2 + MIN_SLOTS) * 2) this.#resize(kept + (kept >>> 3))
+    return holes
+  }
+
+  /** Whether both together fill at most half a chunk. */
+  canJoin (right: Chunk, { maxSlotsPerChunk }: Limits): boolean {
+    return this.live + right.live <= maxSlotsPerChunk / 2 &&
+      right.#clockAt(right.#length - 1) - this.start <= MAX_OFFSET
+  }
+
+  /** Takes over the live entries of another chunk. @returns how many holes were in both */
+  join (right: Chunk): number {
+    const holes = this.pack() + right.holes
+    this.#resize(this.live + right.live)
+    this.#pushFrom(right, 0)
+    return holes
+  }
+
+  /** Moves the live entries from a clock on into a new chunk that starts there. */
+  splitAt (clock: number): Chunk {
+    const [right, from] = [new Chunk(clock), this.#slotFrom(clock)]
+    right.#pushFrom(this, from)
+    this.holes -= this.#length - from - right.live
+    this.#length = from
+    return right
+  }
+
+  #pushFrom (other: Chunk, from: number): void {
+    for (let slot = from; slot < other.#length; slot++) {
+      const reference = other.#referenceAt(slot)
+      if (reference !== 0) this.#push(other.#clockAt(slot), reference, other.#expiries?.[slot] ?? 0)
+    }
+  }
+
+  #clockAt (slot: number): number {
+    return this.start + (this.#pairs[slot * 2] as number)
+  }
+
+  #referenceAt (slot: number): number {
+    return this.#pairs[slot * 2 + 1] as number
+  }
+
+  /**
+   * The first slot at or above a clock. Entries usually die evenly, so the search starts from an
+   * interpolated guess. A binary search would miss the CPU cache at most of its steps.
+   */
+  #slotFrom (clock: number): number {
+    const [pairs, offset, last] = [this.#pairs, clock - this.start, this.#length - 1]
+    if (offset <= 0 || last < 0) return 0
+    const lastOffset = pairs[last * 2] as number
+    if (offset > lastOffset) return last + 1
+    let slot = offset / lastOffset * last | 0
+    while ((pairs[slot * 2] as number) < offset) slot++
+    while (slot > 0 && (pairs[slot * 2 - 2] as number) >= offset) slot--
+    return slot
+  }
+}
+
+/*
+ * The live entries of one incarnation, in clock order and divided into chunks.
+ *
+ * A superseded entry is found by its clock and leaves a hole. A chunk with too many holes is
+ * packed, and is joined with a neighbour if both have become small. So there are never many holes,
+ * at most one chunk is copied at a time, and the total copying is bounded by the number of entries
+ * that died.
+ *
+ * Every chunk has a live entry. Chunks are in clock order and do not overlap.
+ */
+
+export class Slots {
+  readonly #limits: Limits
+  #chunks: Chunk[] = []
+
+  constructor (readonly incarnation: number, limits: Limits) {
+    this.#limits = limits
+  }
+
+  /** The number of superseded entries that still have their slot. */
+  get holes (): number {
+    return this.#chunks.reduce((sum, { holes }) => sum + holes, 0)
+  }
+
+  get live (): number {
+    return this.#chunks.reduce((sum, { live }) => sum + live, 0)
+  }
+
+  get bytes (): number {
+    return this.#chunks.reduce((sum, { bytes }) => sum + bytes, 0)
+  }
+
+  get isEmpty (): boolean {
+    return this.#chunks.length === 0
+  }
+
+  /**
+   * Appends an entry above all others.
+   * @param expires a time in version units, or 0 for never
+   */
+  push (clock: number, reference: number, expires: number): void {
+    let last = this.#chunks[this.#chunks.length - 1]
+    // A push would allocate 17 elements.
+    if (last === undefined) this.#chunks = [last = new Chunk(clock)]
+    else if (!last.takes(clock, this.#limits)) {
+      this.#chunks.push(last = new Chunk(clock, this.#limits.maxSlotsPerChunk))
+    }
+    last.push(clock, reference, expires)
+  }
+
+  /**
+   * Like `push`, at any clock that has no live entry.
+   * @returns how many holes were removed as a result
+   */
+  insert (clock: number, reference: number, expires: number): number {
+    const at = this.#chunkAt(clock)
+    const [old, single] = [this.#chunks[at], new Chunk(clock)]
+    const holes = old?.pack() ?? 0
+    single.push(clock, reference, expires)
+    const made = old === undefined ? [single] : [old, single, old.splitAt(clock + 1)]
+    this.#chunks.splice(Math.max(0, at), Number(at >= 0), ...made.filter(({ live }) => live > 0))
+    return holes
+  }
+
+  /**
+   * Changes the reference of a live entry, and returns the old one. Call `tidy` after leaving a
+   * hole.
+   * @throws if no live entry has the clock
+   */
+  exchange (clock: number, reference: number): number {
+    const old = this.#chunks[this.#exchangedAt = this.#chunkAt(clock)]?.exchange(clock, reference)
+    if (old === undefined || old === 0) throw new Error(`no live entry stands at clock ${clock}`)
+    return old
+  }
+
+  #exchangedAt = 0
+
+  /** Packs the chunk of the last exchange if it is due. @returns how many holes were taken out */
+  tidy (): number {
+    const chunk = this.#chunks[this.#exchangedAt] as Chunk
+    return chunk.live === 0 || chunk.isLoose(this.#limits) ? this.#pack(this.#exchangedAt) : 0
+  }
+
+  /** Takes all holes out. @returns how many */
+  pack (): number {
+    let taken = 0
+    for (let at = this.#chunks.length - 1; at >= 0; at--) taken += this.#pack(at)
+    return taken
+  }
+
+  /** Visits the live entries from `clock` on, in order. */
+  each (clock: number, visit: VisitSlot): void {
+    for (let i = Math.max(0, this.#chunkAt(clock)); i < this.#chunks.length; i++) {
+      if (!(this.#chunks[i] as Chunk).each(clock, visit)) return
+    }
+  }
+
+  /** Visits the entries that expire in the second of `now` or earlier. */
+  eachExpiring (now: number, visit: VisitSlot): boolean {
+    return this.#chunks.every(chunk => chunk.eachExpiring(now, visit))
+  }
+
+  /** The live entries, from the last one down to `clock`. */
+  *newestFirst (clock: number): Generator<[reference: number, clock: number], void> {
+    for (let i = this.#chunks.length - 1; i >= 0; i--) {
+      for (const slot of (this.#chunks[i] as Chunk).newestFirst()) {
+        if (slot[1] < clock) return
+        yield slot
+      }
+    }
+  }
+
+  /** The last chunk that begins at or below a clock; -1 if none does. */
+  #chunkAt (clock: number): number {
+    let high = this.#chunks.length
+    // New entries are in the last chunk, so try that first.
+    let low = high > 0 && (this.#chunks[high - 1] as Chunk).start <= clock ? high : 0
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if ((this.#chunks[middle] as Chunk).start <= clock) low = middle + 1
+      else high = middle
+    }
+    return low - 1
+  }
+
+  /**
+   * Packs a chunk, and joins it with its neighbours if they are small.
+   * @returns how many holes were removed
+   */
+  #pack (at: number): number {
+    const chunk = this.#chunks[at] as Chunk
+    if (chunk.live > 0) return chunk.pack() + this.#tryToJoin(at) + this.#tryToJoin(at - 1)
+    this.#chunks.splice(at, 1)
+    return chunk.holes
+  }
+
+  #tryToJoin (at: number): number {
+    const left = this.#chunks[at]
+    const right = this.#chunks[at + 1]
+    if (left === undefined || right === undefined || !left.canJoin(right, this.#limits)) return 0
+    this.#chunks.splice(at + 1, 1)
+    return left.join(right)
+  }
+}
 
 /** A visitor must not add or remove entries. It returns false to end the walk. */
 export type VisitEntry = (entry: Entry) => boolean
@@ -222,4 +568,43 @@ function expiryOf ({ extra, shape }: Entry): number {
   if (shape.set > 0) return extra.expires
   const next = nextExpiryIn(extra.fieldStates)
   return next === Infinity ? 0 : next
+}
+
+/* Walking the log in steps. The log may change between two steps. */
+
+/**
+ * How many items of a step an entry counts as. A tombstone counts once more for each field, because
+ * each leaves a compacted tombstone.
+ */
+export function weightOfEntry ({ extra, shape }: Entry): number {
+  const fieldStates =
+    extra?.fieldStates.reduce((sum, fieldState) => sum + weightOfFieldState(fieldState), 0) ?? 0
+  return 1 + fieldStates + shape.names.length - shape.set
+}
+
+/**
+ * Visits the live entries that were logged before the walk began.
+ * @param which 'objects' leaves out packed records, which have no tombstones
+ */
+export function* eachLogged (
+  log: ShardLog,
+  { maxItemsPerStep }: Limits,
+  visit: VisitEntry,
+  which: 'all' | 'objects' = 'all'
+): Steps {
+  const walk = { left: maxItemsPerStep, goesOn: true }
+  for (const [incarnation, end] of [...log.stateVector]) {
+    for (let next = 0; next < end && walk.goesOn;) {
+      log[which === 'all' ? 'eachLive' : 'eachObject'](incarnation, next, entry => {
+        if (entry.clock >= end) return false
+        next = entry.clock + 1
+        walk.left -= weightOfEntry(entry)
+        walk.goesOn = visit(entry)
+        return walk.goesOn && walk.left > 0
+      })
+      if (walk.left > 0) break
+      walk.left = maxItemsPerStep
+      yield
+    }
+  }
 }

@@ -5,7 +5,7 @@
  *
  * Any byte string splits into a head, which may be empty, and a remainder.
  */
-import { ByteReader } from '../bytes/byte-reader.js'
+import { ByteReader } from '../base/bytes.js'
 
 /**
  * Increase this with every change of the format. It is defined here so that a store need not load

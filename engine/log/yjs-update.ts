@@ -6,7 +6,7 @@
  * are ContentAny and superseded ones ContentDeleted. The origin of each struct is the previous
  * clock of the same incarnation, everything lies below one root named `log`, and the delete set is
  * empty. Any Yjs document can apply such an update, and then has an array with the bytes of each
- * live entry (record/entry-bytes.ts).
+ * live entry (engine/record/entry-codec.ts).
  *
  * The decoder accepts only this subset. Untrusted bytes never reach Yjs's own decoder, where a few
  * forged bytes can block a client id forever, delete other content or cost seconds. Here a
@@ -17,13 +17,12 @@ import { messageOf } from '../base/thrown.js'
 import { createDecoder, hasContent, readUint8, readVarString, readVarUint, readVarUint8Array,
   writeUint8, writeVarString, writeVarUint, writeVarUint8Array, written, type Decoder,
   type Encoder } from './yjs-bytes.js'
-import { groupedBy } from '../base/grouped.js'
+import { groupedBy } from '../base/collections.js'
 import { isIncarnation } from '../checks/decoded-values.js'
 import type { Entry } from '../record/entry.js'
-import { decodeEntry, encodeEntry } from '../record/entry-bytes.js'
+import { decodeEntry, encodeEntry } from '../record/entry-codec.js'
 import { UpdateRefusedError } from '../errors.js'
-import type { Run } from './run.js'
-import { decodeUpdate, encodeUpdate, MAX_CLOCK } from './update.js'
+import { type Run, decodeUpdate, encodeUpdate, MAX_CLOCK } from './update.js'
 import type { Limits } from '../limits.js'
 
 /** The name of the array. */

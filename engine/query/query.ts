@@ -17,10 +17,10 @@
  * and fatal in production.
  */
 import { LimitError, NotIndexedError, QueryError } from '../errors.js'
-import type { FieldKind } from '../fields/kinds.js'
+import type { FieldKind } from '../fields/registry.js'
 import type { Limits } from '../limits.js'
 import { isWithin, type RangeBound, type Ordered, type Range } from '../base/ordered-map.js'
-import { describe, isPlainObject, shortened } from '../checks/plain.js'
+import { describe, isPlainObject, shortened } from '../checks/arguments.js'
 import { approximateBytes, checkName, type Fields } from '../base/values.js'
 
 export type Scalar = string | number | boolean | null

@@ -1,20 +1,23 @@
 /**
- * An entry: one write as it stands in a shard's log. Its dot (incarnation, clock) is its identity;
- * its version decides which fields it wins.
+ * An entry is one write in a shard's log. Its dot (incarnation, clock) identifies it, and two
+ * timestamps decide which fields it wins:
  *
- *   version   the time of the write: its event time, or the writer's clock
- *   stamp     when the write entered, by the writer's clock. It orders writes of equal version, so
- *             that of two events with the same event time the one written later wins. Version and
- *             stamp travel with every retry. Only a write without event time that something newer
- *             has overtaken gets later ones, until a replica may have taken it (restamping.ts)
+ *   version   the event time of the write, or else the writer's clock
+ *   stamp     the write time, by the writer's clock. It orders writes of equal version, so of
+ *             two events with the same event time, the one written later wins
  *
- * An entry holds exactly the fields it wins, or field states about fields that are more than
- * registers (claims.ts). When a later entry wins a field, the field leaves the older entry at once.
- * An entry that has lost all its fields, and hides nothing, is dead. Each replica does this by
- * itself and comes to the same result, so superseding is never sent.
+ * Every retry carries the same version and stamp. The exception is a write without an event time
+ * that was rejected as stale. It is restamped, unless a replica may already have accepted it
+ * (replication/writes/write-versions.ts).
+ *
+ * An entry holds exactly the registers that it wins, or else field states
+ * (engine/fields/registry.ts). When a later entry wins a field, the field leaves the older entry at
+ * once. An entry that has lost all its fields, and hides nothing, is dead. Each replica does this
+ * on its own and gets the same result, so superseding is never replicated.
  */
+import { measuredBytes } from '../base/values.js'
 import type { Dot, DottedFieldState } from '../fields/kind.js'
-import type { FieldState } from '../fields/kinds.js'
+import type { FieldState, Operation } from '../fields/registry.js'
 import { fieldsIn, NO_ROW, type EntryFields, type Row } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 
@@ -24,7 +27,7 @@ export interface Extra {
   readonly expires: number
   /**
    * The original event time, if the entry's version was raised above purged tombstones
-   * (late-writes.ts). Otherwise 0.
+   * (engine/write/registers.ts). Otherwise 0.
    */
   readonly late: number
   /** The write time of a put whose stamp holds its source position instead (write.ts). */
@@ -82,7 +85,7 @@ export class Entry {
   declare bytes: string
   /** All entries of a record share one string object, which admit() assigns. */
   declare key: string
-  /** In a copy of a packed record (table/record-table.ts), the first entry. Otherwise null. */
+  /** In a copy of a packed record (record-table.ts), the first entry. Otherwise null. */
   declare first: Entry | null
   declare clock: number
   declare private dotIncarnation: number
@@ -259,7 +262,9 @@ export class Entry {
     const { extra } = this
     if (extra === null) return
     for (const fieldState of extra.fieldStates) {
-      if ('clock' in fieldState && fieldState.clock === Infinity) (fieldState as DottedFieldState).clock = clock
+      if ('clock' in fieldState && fieldState.clock === Infinity) {
+        ;(fieldState as DottedFieldState).clock = clock
+      }
     }
   }
 
@@ -323,4 +328,43 @@ export function cloneEntry (entry: Entry): Entry {
   )
   if (copied !== null) clone.copied = copied
   return clone
+}
+
+/*
+ * An approximate upper bound on what an entry adds to a change of its record, in bytes. Each name
+ * counts twice, because a change has it both in its values and in its list of changed fields.
+ * Tombstones therefore count too.
+ */
+
+export function bytesOfEntry (entry: Entry): number {
+  return entry.hasFieldStates
+    ? bytesOfFieldStates(entry.extra?.fieldStates ?? [])
+    : bytesOfRow(entry)
+}
+
+export function bytesOfRow ({ shape, bytes }: Row): number {
+  return shape.nameBytes * 2 + bytes.length
+}
+
+export function bytesOfFieldStates (fieldStates: readonly FieldState[]): number {
+  return fieldStates.reduce((sum, fieldState) => sum + bytesOfFieldChange(fieldState), 0)
+}
+
+export function bytesOfFieldChange (use: FieldState | Operation): number {
+  const name = measuredBytes(use.field) * 2 + 8 // at least its size in a row that unsets it
+  if ('rows' in use) return name
+  if ('bytes' in use) return name + use.bytes.length
+  if ('update' in use) return name + use.update.length
+  if ('element' in use) return use.kind === 'add' ? name + measuredBytes(use.element) : name
+  return name + ('value' in use && use.value !== undefined ? measuredBytes(use.value) : 0)
+}
+
+/**
+ * The size of the operations that a record keeps for its aggregates. Readers never receive them.
+ */
+export function bytesOfOperations (fieldStates: readonly FieldState[]): number {
+  return fieldStates.reduce(
+    (sum, fieldState) => sum + ('rows' in fieldState ? fieldState.rows.length : 0),
+    0
+  )
 }

@@ -1,21 +1,20 @@
 /**
- * How a record is read: as the fields of all its entries together, without those that have expired.
+ * Reading a record: its fields are those of all its entries together, without the expired ones.
  *
- * Which entry wins a field was decided when the entries were admitted (record.ts). Where a record
- * has a register and field states of one name, the field states count. Nearly every record is one
+ * Which entry wins a field was decided when the entries were admitted (record.ts). If a record has
+ * both a register and field states of one name, the field states win. Nearly every record is one
  * plain entry, whose fields are the fields of the record.
  */
-import { isAggregate } from '../fields/aggregate-claims.js'
-import { visibleKindOf, valuesOf } from '../fields/claims.js'
-import type { FieldState, FieldKind } from '../fields/kinds.js'
+import type { Fields, Value } from '../base/values.js'
+import { isAggregate } from '../fields/aggregates.js'
+import { kindOf, kindOfOperation, valuesOf, visibleKindOf, type FieldKind,
+  type FieldState } from '../fields/registry.js'
+import type { Element } from '../fields/set.js'
 import { eachValue, fieldsIn, NO_ROW, rowOf, someFieldsIn, type Row } from '../row/row.js'
 import { NO_NAMES, shapeOf } from '../row/shape.js'
-import { lastOf, wideRecordOf } from './crowds.js'
-import type { Entry } from './entry.js'
-import { statesOfField, fieldStatesOf, plainEntriesOf, statesOfPart } from './record.js'
-import type { Fields, Value } from '../base/values.js'
-import { kindOf, kindOfOperation } from '../fields/lookup.js'
-import type { Element } from '../fields/set.js'
+import { bytesOfEntry, type Entry } from './entry.js'
+import { fieldStatesOf, plainEntriesOf, statesOfField, statesOfPart } from './record.js'
+import { lastOf, wideRecordOf } from './wide-record.js'
 
 /**
  * The most entries that joinedRow joins. Each order of entries is a layout, so more yield too many.
@@ -169,4 +168,23 @@ export function isDeleted (head: Entry, now = 0): boolean {
     }
   }
   return true
+}
+
+/* The size of a whole record, measured as in bytesOfEntry. */
+
+/** An upper bound. For a wide record it needs no scan, but may be far too high. */
+export function mostBytesOfRecord (head: Entry): number {
+  const wideRecord = wideRecordOf(head)
+  if (wideRecord !== undefined) return wideRecord.mostBytes
+  let bytes = 0
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    bytes += bytesOfEntry(entry)
+  }
+  return bytes
+}
+
+/** Always false for a record with a single entry. */
+export function isLargerThan (head: Entry, bytes: number): boolean {
+  return head.next !== null && mostBytesOfRecord(head) > bytes &&
+    (wideRecordOf(head)?.countBytes() ?? Infinity) > bytes
 }

@@ -1,29 +1,197 @@
 /**
- * A record: the live entries of one key, and how a new entry takes its place among them.
+ * The merge rules of a record. A record is the live entries of one key, and `admit` merges a new
+ * entry into them.
  *
- * The index maps a key to its first live entry; the others hang behind it in ascending order.
+ * The index maps a key to its first live entry, and the others are linked to it in ascending order.
  * Nearly every record is one entry, so the common case, a later write of the same fields, has a
- * short way.
+ * fast path.
  *
- *   entry with fields    takes each field from older entries; when it clears, everything older
- *   entry with field states    is held against the field states, registers and clears of the others (claims.ts)
+ * An entry with registers takes each of its fields from older entries. If it clears, it takes
+ * everything older. An entry with field states is merged with the field states, registers and
+ * clears of the others (engine/fields/registry.ts).
  *
- *   invariants   entries of a record share no register name, and at most one clears, except that a
- *                tombstone stays below an expiring entry (meeting.ts); an entry is live iff it has
- *                a name, a field state or a clear; the outcome depends only on the set of entries
- *                admitted
+ * Invariants:
+ * - The entries of a record share no register name, and at most one clears. The exception is a
+ *   tombstone, which stays below an expiring entry.
+ * - An entry is live exactly if it has a name, a field state or a clear.
+ * - The outcome depends only on the set of admitted entries.
  */
-import { detachedText } from '../base/own-text.js'
-import type { FieldState, Operation } from '../fields/kinds.js'
-import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
+import { detachedText } from '../base/bytes.js'
+import { groupedBy } from '../base/collections.js'
 import { hashOfIdentity, type Identity } from '../fields/operation-rows.js'
-import { NO_ROW } from '../row/row.js'
-import { NO_NAMES, type Shape } from '../row/shape.js'
-import { fieldStatesOf, WideRecord, wideRecordOf, lastOf, WIDE_RECORD_SIZE } from './crowds.js'
+import { changeFieldStates, kindOf, kindOfOperation, NO_FIELD_STATES, remainderAfterClear,
+  type FieldState, type Kind, type Operation } from '../fields/registry.js'
+import { filterRow, NO_ROW } from '../row/row.js'
+import { NO_NAMES, shapeOf, type Shape } from '../row/shape.js'
 import type { Entry, Extra } from './entry.js'
-import { mergeEntries, outlasts, type ConflictSink } from './meeting.js'
+import { fieldStatesOf, lastOf, WIDE_RECORD_SIZE, WideRecord, wideRecordOf } from './wide-record.js'
 
-export { fieldStatesOf } from './crowds.js'
+/*
+ * Narrows down which states of an entry another state must be compared with. An entry that adds 128
+ * existing elements may meet 128 entries of the same size. Comparing all pairs would take two
+ * million comparisons.
+ */
+
+/** Up to this many states are scanned without grouping. */
+const FEW = 8
+
+interface StatesOfField {
+  readonly all: readonly FieldState[]
+  /** Undefined if the states are of several kinds. */
+  readonly kind: Kind | undefined
+  readonly byPart: ReadonlyMap<unknown, readonly FieldState[]>
+}
+
+/**
+ * Caches the last grouping, because a new entry is merged with many others in turn. Lists of field
+ * states are immutable, so their identity is a valid key.
+ */
+let lastGrouping = { fieldStates: NO_FIELD_STATES, byField: new Map<string, StatesOfField>() }
+
+/** A superset of the states in `among` that share its field, and have its part or another kind. */
+export function competitorsOf (
+  fieldState: FieldState,
+  among: readonly FieldState[]
+): readonly FieldState[] {
+  if (among.length <= FEW) return among
+  if (lastGrouping.fieldStates !== among) {
+    lastGrouping = { fieldStates: among, byField: byFieldOf(among) }
+  }
+  const ofField = lastGrouping.byField.get(fieldState.field)
+  const kind = kindOf(fieldState)
+  if (ofField?.kind !== kind) return ofField?.all ?? NO_FIELD_STATES
+  return ofField.byPart.get(kind.partOf(fieldState)) ?? NO_FIELD_STATES
+}
+
+function byFieldOf (fieldStates: readonly FieldState[]): Map<string, StatesOfField> {
+  return new Map([...groupedBy(fieldStates, ({ field }) => field)].map(([field, all]) => {
+    const first = kindOf(all[0] as FieldState)
+    const kind = all.every(fieldState => kindOf(fieldState) === first) ? first : undefined
+    return [field, { all, kind, byPart: groupedBy(all, it => kindOf(it).partOf(it)) }]
+  }))
+}
+
+/*
+ * Merging two entries of a record: each loses the fields and field states that the other wins.
+ *
+ * The tombstone of an expiry is eventually forgotten, so it cannot stand in for a delete. An entry
+ * without an expiry therefore loses only its values to an expiring one. It keeps its clear flag,
+ * and its names as unsets, and so leaves a permanent tombstone (SPEC E28).
+ */
+
+interface ConflictSink {
+  /** Reports that a field was used as more than one kind. Every replica resolves this alike. */
+  onKindConflict(key: string, field: string): void
+}
+
+/** Removes from each of two entries what the other wins. */
+function mergeEntries (entry: Entry, other: Entry, sinks: ConflictSink): void {
+  if (entry.hasFieldStates) {
+    if (other.hasFieldStates) mergeFieldStates(entry, other, sinks)
+    else endFieldStates(entry, other, sinks)
+  } else if (other.hasFieldStates) endFieldStates(other, entry, sinks)
+  else if (!entry.isLaterThan(other)) removeOverwritten(entry, other)
+  else removeOverwritten(other, entry)
+}
+
+/** Whether an entry remains as a tombstone where a later one wins its fields. */
+function outlasts (older: Entry, later: Pick<Entry, 'isExpiring'>): boolean {
+  return later.isExpiring && !older.isExpiring
+}
+
+function mergeFieldStates (a: Entry, b: Entry, sinks: ConflictSink): void {
+  const aIsLater = a.isLaterThan(b)
+  let lossesOfA: Losses | undefined
+  let lossesOfB: Losses | undefined
+  for (const theirs of fieldStatesOf(b)) {
+    const kind = kindOf(theirs)
+    for (const mine of competitorsOf(theirs, fieldStatesOf(a))) {
+      if (mine.field !== theirs.field) continue
+      if (mine.kind !== theirs.kind && kindOf(mine) !== kind) {
+        if (isVisible(mine) && isVisible(theirs)) sinks.onKindConflict(a.key, mine.field)
+        continue
+      }
+      lossesOfA = recordLoss(lossesOfA, mine, theirs, aIsLater)
+      lossesOfB = recordLoss(lossesOfB, theirs, mine, !aIsLater)
+    }
+  }
+  if (lossesOfA !== undefined) {
+    updateFieldStates(
+      a,
+      fieldState => lossesOfA.has(fieldState) ? lossesOfA.get(fieldState) : fieldState
+    )
+  }
+  if (lossesOfB !== undefined) {
+    updateFieldStates(
+      b,
+      fieldState => lossesOfB.has(fieldState) ? lossesOfB.get(fieldState) : fieldState
+    )
+  }
+}
+
+/** Maps each field state that has lost something to what remains of it. */
+type Losses = Map<FieldState, FieldState | undefined>
+
+function recordLoss (
+  losses: Losses | undefined,
+  fieldState: FieldState,
+  other: FieldState,
+  isLater: boolean
+): Losses | undefined {
+  const before = losses?.has(fieldState) === true ? losses.get(fieldState) : fieldState
+  const rest = before && kindOf(fieldState).meet(before, other, isLater)
+  return rest === before
+    ? losses
+    : (losses ?? new Map<FieldState, FieldState | undefined>()).set(fieldState, rest)
+}
+
+function isVisible (fieldState: FieldState): boolean {
+  return !kindOf(fieldState).isMute(fieldState)
+}
+
+/** Removes the field states that a clear, or a register of the same field, ends. */
+function endFieldStates (withFieldStates: Entry, register: Entry, sinks: ConflictSink): void {
+  const { version, clears, shape } = register
+  updateFieldStates(withFieldStates, fieldState => {
+    if (shape.sets(fieldState.field) && isVisible(fieldState)) {
+      sinks.onKindConflict(withFieldStates.key, fieldState.field)
+    }
+    return clears || shape.has(fieldState.field)
+      ? remainderAfterClear(fieldState, version)
+      : fieldState
+  })
+}
+
+function updateFieldStates (
+  { extra }: Entry,
+  leftOf: (fieldState: FieldState) => FieldState | undefined
+): void {
+  if (extra !== null) extra.fieldStates = changeFieldStates(extra.fieldStates, leftOf)
+}
+
+function removeOverwritten (loser: Entry, winner: Entry): void {
+  const { clears, shape: won } = winner
+  const remains = outlasts(loser, winner)
+  if (remains && !loser.clears) unsetValues(loser, name => clears || won.has(name))
+  else if (clears) {
+    loser.row = NO_ROW
+    loser.clears &&= remains
+  } else if (loser.shape === won) loser.row = NO_ROW
+  else if (won.meets(loser.shape)) loser.row = filterRow(loser.row, name => !won.has(name))
+}
+
+/** Turns some values of an entry into unsets. */
+export function unsetValues (entry: Entry, isLost: (name: string) => boolean): void {
+  const { names, set } = entry.shape
+  if (!names.some((name, i) => i < set && isLost(name))) return
+  const { shape, bytes } = filterRow(entry.row, name => entry.shape.sets(name) && !isLost(name))
+  // Sorted, because replicas lose the values in different orders and must encode the same bytes.
+  const unset = names.filter(name => !shape.has(name)).sort()
+  entry.row = { shape: shapeOf([...shape.names, ...unset], shape.set), bytes }
+  entry.extra ??= { expires: 0, late: 0, fieldStates: NO_FIELD_STATES }
+}
+
+export { fieldStatesOf } from './wide-record.js'
 
 /** The first entry of each record, by key. */
 export interface Index {
@@ -50,7 +218,8 @@ export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
   }
   entry.key = head.key // lets the entry's own, equal string be collected while it is young
   if (
-    !entry.hasFieldStates && entry.isLaterThan(head) && replacesAll(head, entry.shape, entry.clears) &&
+    !entry.hasFieldStates && entry.isLaterThan(head) &&
+    replacesAll(head, entry.shape, entry.clears) &&
     !outlasts(head, entry)
   ) {
     index.set(entry.key, entry)
@@ -192,7 +361,11 @@ function asWideRecord (head: Entry): WideRecord {
   return wideRecordOf(head) ?? new WideRecord(entriesOf(head))
 }
 
-function supersedeEmpty (wideRecord: WideRecord, entries: readonly Entry[], sinks: AdmitSinks): void {
+function supersedeEmpty (
+  wideRecord: WideRecord,
+  entries: readonly Entry[],
+  sinks: AdmitSinks
+): void {
   const empty = entries.filter(each => !hasContent(each))
   wideRecord.delete(empty)
   for (const entry of empty) markSuperseded(entry, sinks)
@@ -267,7 +440,9 @@ export function statesMetBy (
   }
   if (identity === undefined) return []
   return (wideRecordOf(head)?.withIdentity(hashOfIdentity(identity)) ?? entriesOf(head))
-    .flatMap(fieldStatesOf).filter(fieldState => fieldState.field === field && kindOf(fieldState) === kind)
+    .flatMap(fieldStatesOf).filter(fieldState =>
+      fieldState.field === field && kindOf(fieldState) === kind
+    )
 }
 
 /**
@@ -280,7 +455,8 @@ export function statesOfPart (
   where: unknown
 ): FieldState[] {
   const found: FieldState[] = []
-  const entries = wideRecordOf(head)?.withFieldStates(field, each => each === kind, where) ?? entriesOf(head)
+  const entries = wideRecordOf(head)?.withFieldStates(field, each => each === kind, where) ??
+    entriesOf(head)
   for (const entry of entries) {
     for (const fieldState of fieldStatesOf(entry)) {
       if (where !== undefined && kind.partOf(fieldState) !== where) continue
@@ -321,4 +497,31 @@ function markSuperseded (entry: Entry, sinks: AdmitSinks): void {
   entry.row = NO_ROW // frees the values, even if the entry is still referred to
   entry.next = null
   sinks.onDead(entry)
+}
+
+/*
+ * A snapshot of the fields and field states that entries hold, taken before a merge removes any.
+ */
+
+export interface EntryContent {
+  readonly fields: ReadonlySet<string>
+  /** Those of the fields that are not unset. */
+  readonly values: ReadonlySet<string>
+  /** Keyed by nameOfFieldState. */
+  readonly fieldStates: ReadonlyMap<string, FieldState>
+}
+
+export function contentOf (entries: readonly Entry[]): EntryContent {
+  return {
+    fields: new Set(entries.flatMap(({ shape }) => shape.names)),
+    values: new Set(entries.flatMap(({ shape }) => shape.names.slice(0, shape.set))),
+    fieldStates: new Map(
+      entries.flatMap(fieldStatesOf).map(fieldState => [nameOfFieldState(fieldState), fieldState])
+    )
+  }
+}
+
+/** A name that distinguishes the field states of one entry. */
+export function nameOfFieldState (fieldState: FieldState): string {
+  return JSON.stringify([fieldState.kind, fieldState.field, kindOf(fieldState).nameOf(fieldState)])
 }

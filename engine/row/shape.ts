@@ -1,14 +1,14 @@
 /**
- * The names of a row's fields, in the order of their values, and the names that its entry unsets.
+ * Field layouts. A Shape lists the names of a row's fields in the order of their values, followed
+ * by the names that its entry unsets.
  *
- * Records of one feed have the same few shapes, so that a shape is one object for all of them. It
- * is found by walking from name to name. That is only a saving: equal shapes may be two objects,
- * once more than MAX_TRIE_NODES names were walked and the walk was begun again, or where one was
- * cut.
+ * The records of one feed have the same few layouts, so layouts are interned in a trie of names.
+ * That is only an optimization. Equal layouts may be different objects if the trie was reset after
+ * MAX_TRIE_NODES nodes, or if one of them was cut from a wide layout.
  */
 import type { Fields, Value } from '../base/values.js'
 
-export type RecordConstructor = (values: { next(): Value }) => Fields
+type RecordConstructor = (values: { next(): Value }) => Fields
 
 /**
  * The most trie nodes that are kept, typically of 60 bytes each. Without a limit, names that are
@@ -143,7 +143,9 @@ class TrieNode {
   constructor (readonly name = '') {}
 
   to (name: string): TrieNode {
-    const known = this.#firstChild?.name === name ? this.#firstChild : this.#otherChildren?.get(name)
+    const known = this.#firstChild?.name === name
+      ? this.#firstChild
+      : this.#otherChildren?.get(name)
     if (known !== undefined) return known
     const next = new TrieNode(name)
     if (this.#firstChild === undefined) this.#firstChild = next
@@ -203,4 +205,36 @@ export function cutOf (loser: Shape, winner: Shape): Cut {
   const cut = { shape, keeps, loser: loser.id, winner: winner.id }
   // Caching wide layouts would keep too much memory alive.
   return keeps.length > WIDE_NAMES * 4 ? cut : cuts[at] = cut
+}
+
+/*
+ * Generated constructors. A field layout that is read often gets a function that builds its records
+ * as object literals. With one loop for all layouts, V8 would look up each name of each record.
+ *
+ * Field names are untrusted, so they enter the code only as JSON string literals. A process that
+ * forbids code generation from strings falls back to the loop, with the same results.
+ */
+
+/** A constructor is slower than the loop until V8 has optimized it, which takes milliseconds. */
+export const READS_BEFORE_CONSTRUCTOR = 4096
+/** V8 stores a larger literal as a dictionary. */
+const MOST_NAMES = 120
+
+/** Counts a read, and returns the layout's constructor once it has one. */
+export function constructorOf (shape: Shape): RecordConstructor | undefined {
+  if (shape.reads < READS_BEFORE_CONSTRUCTOR && ++shape.reads === READS_BEFORE_CONSTRUCTOR) {
+    shape.construct = compiled(shape)
+  }
+  return shape.construct
+}
+
+function compiled ({ names, set }: Shape): RecordConstructor | undefined {
+  if (set < names.length || set > MOST_NAMES) return undefined
+  const cells = names.map(name => `${JSON.stringify(name)}: values.next()`)
+  try {
+    // oxlint-disable-next-line typescript/no-implied-eval
+    return new Function('values', `return { ${cells.join(', ')} }`) as RecordConstructor
+  } catch {
+    return undefined
+  }
 }

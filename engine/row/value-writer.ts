@@ -6,12 +6,13 @@
  * The result is a string with one character for each byte, which V8 moves and frees on its heap.
  * The string is made directly from the buffer, whereas a ByteWriter would first make a copy.
  */
-import { Buffer } from 'node:buffer' // the global Buffer is behind a getter
-import { latin1Of } from '../bytes/byte-reader.js'
-import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT,
-  type WrittenBuffer } from '../bytes/byte-writer.js'
-import { encodeCbor } from '../bytes/cbor.js'
+import { Buffer } from 'node:buffer'
+import { latin1Of, MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT,
+  type WrittenBuffer } from '../base/bytes.js'
+import { encodeCbor } from '../base/cbor.js'
 import type { Value } from '../base/values.js'
+
+// the global Buffer is behind a getter
 
 const TEXT = 3
 const BYTES = 2
@@ -49,7 +50,9 @@ export function encodeValues (values: readonly Value[]): string {
 
 /** Returns the buffer, grown to hold this many bytes plus a CBOR head. */
 function spaceFor (bytes: number): Buffer {
-  if (bytes + MOST_HEAD_BYTES > scratchBuffer.length) scratchBuffer = Buffer.concat([scratchBuffer], bytes * 2)
+  if (bytes + MOST_HEAD_BYTES > scratchBuffer.length) {
+    scratchBuffer = Buffer.concat([scratchBuffer], bytes * 2)
+  }
   return scratchBuffer
 }
 

@@ -1,17 +1,20 @@
 /**
- * Writes, and the checks on them. A write is checked where it enters the system and once more where
- * it enters its replica, because a network lies in between.
+ * A write: its type, its validation and its wire format. A write is validated where it enters the
+ * system, and again on its replica, because a network lies in between.
  */
-import { rowOf, NO_ROW, type Row } from '../row/row.js'
-import { NO_NAMES, shapeOf } from '../row/shape.js'
+import { ByteReader, ByteWriter } from '../base/bytes.js'
+import { decodePlain, encodeCbor } from '../base/cbor.js'
+import { listOf } from '../base/collections.js'
 import { hash32, hash53 } from '../base/hash.js'
-import { LimitError } from '../errors.js'
-import type { Limits } from '../limits.js'
-import type { RawOperation } from '../fields/kind.js'
-import type { Operation } from '../fields/kinds.js'
-import { findKindOfOperation, kindOfOperation } from '../fields/lookup.js'
-import { describe } from '../checks/plain.js'
 import { checkFields, checkName, checkUnset } from '../base/values.js'
+import { describe, maxOverheadBytes } from '../checks/arguments.js'
+import { isCount, isIncarnation } from '../checks/decoded-values.js'
+import { LimitError } from '../errors.js'
+import type { RawOperation } from '../fields/kind.js'
+import { findKindOfOperation, kindOfOperation, type Operation } from '../fields/registry.js'
+import type { Limits } from '../limits.js'
+import { NO_ROW, readRow, readShapes, rowOf, ShapeTable, type Row } from '../row/row.js'
+import { NO_NAMES, shapeOf, type Shape } from '../row/shape.js'
 
 /**
  * The identity of a write with operations: the incarnation in which it was made, and its sequence
@@ -37,7 +40,7 @@ export const MAX_OFFSET_OF_PUT = 2 ** 48 - 1
 /**
  * The write time of a put with a source position. It orders puts of equal event time as their
  * source did, whenever they were written. The next write time is reserved for the put's expiry
- * (ending-writes.ts).
+ * (write-buffer.ts).
  */
 export function stampOfOffset (offset: number): number {
   return offset * 2 + 1
@@ -57,9 +60,9 @@ export interface Write extends WriteBody {
   readonly written?: number
   /** The version before the write was raised or restamped, if it was. Only the writer has this. */
   readonly firstVersion?: number
-  /** Whether to apply the write even if a forgotten delete may be newer (forgotten-deletes.ts). */
+  /** Whether to apply the write even if a forgotten delete may be newer (registers.ts). */
   readonly takesForgotten?: boolean
-  /** Whether the key is known not to be a slice of a longer string (base/own-text.ts). */
+  /** Whether the key is known not to be a slice of a longer string (engine/base/bytes.ts). */
   readonly hasOwnKey?: boolean
   /** The trace context, if the write is sampled. It is not stored in entries (SPEC O4). */
   readonly traceparent?: string
@@ -105,7 +108,8 @@ export function dependsOnReplica ({ operations }: Pick<WriteBody, 'operations'>)
   return operations?.some(({ kind }) => REPLICA_DEPENDENT_KINDS.has(kind)) === true
 }
 
-const REPLICA_DEPENDENT_KINDS: ReadonlySet<Operation['kind']> = new Set(['add', 'remove', 'sequenced', 'edit'])
+const REPLICA_DEPENDENT_KINDS: ReadonlySet<Operation['kind']> = new Set(['add', 'remove',
+  'sequenced', 'edit'])
 
 /** Marks a write as a retry, for use after an attempt that may have been applied. */
 export function asRetry (write: Write): Write {
@@ -125,7 +129,7 @@ export interface WriteBody {
   readonly operations?: readonly Operation[]
   /**
    * The event time of a late event whose version was raised. It is set only within a shard
-   * (late-writes.ts).
+   * (registers.ts).
    */
   readonly late?: number
 }
@@ -224,4 +228,141 @@ export class BareWrite implements Write {
  */
 export function mustKeepOrder ({ operations, row: { shape } }: Write): boolean {
   return operations?.some(({ kind }) => kind === 'add') ?? shape.set < shape.names.length
+}
+
+/*
+ * The wire format of a batch of writes.
+ *
+ *   batch        field layouts, count, base, writes       as in an update (log/update.ts)
+ *   write        flags, key, version - base, stamp - version?, layout and values?,
+ *                expires - version?, written - version?, operations?
+ *   operations   sequence, writer?, [...]                 the writer if it is not the sender
+ *
+ * Encoded values are copied unchanged on both sides. If they are too large or too deeply nested,
+ * only that write is refused. Anything else that no writer of this release produces makes the whole
+ * batch invalid.
+ */
+
+const CLEARS = 1
+const HAS_STAMP = 2
+const HAS_ROW = 4
+const EXPIRES = 8
+const HAS_OPERATIONS = 16
+const HAS_WRITER = 32
+const TAKES_FORGOTTEN = 64
+const HAS_WRITTEN = 128
+
+/** A decoded write whose key and operations are not validated yet. */
+export interface DecodedWrite extends
+  Pick<
+    Write,
+    'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey' | 'written'
+  >
+{
+  readonly key: string
+  /** Null if the values are malformed, or larger or more deeply nested than this node allows. */
+  readonly row: Row | null
+  readonly entered?: WriteIdentity
+  readonly operations?: unknown
+}
+
+/** @param sender the writer of all writes that do not name another */
+export function encodeWrites (writes: readonly Write[], sender: number): Uint8Array {
+  const shapes = new ShapeTable()
+  for (const { row } of writes) shapes.add(row.shape)
+  const writer = ByteWriter.begin()
+  shapes.write(writer)
+  writer.count(writes.length)
+  const base = writes[0]?.version ?? 0
+  writer.count(base)
+  for (const write of writes) encodeWrite(writer, write, base, shapes, sender)
+  return writer.end()
+}
+
+function encodeWrite (
+  writer: ByteWriter,
+  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten, written }:
+    Write,
+  base: number,
+  shapes: ShapeTable,
+  sender: number
+): void {
+  const hasRow = row.shape !== NO_NAMES
+  const hasWriter = entered !== undefined && entered.writer !== sender
+  writer.byte(
+    (clears === true ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) |
+      (hasRow ? HAS_ROW : 0) | (expires === undefined ? 0 : EXPIRES) |
+      (operations === undefined ? 0 : HAS_OPERATIONS) | (hasWriter ? HAS_WRITER : 0) |
+      (takesForgotten === true ? TAKES_FORGOTTEN : 0) | (written === undefined ? 0 : HAS_WRITTEN)
+  )
+  writer.text(key)
+  writer.difference(version - base)
+  if (stamp !== version) writer.difference(stamp - version)
+  if (hasRow) shapes.writeRow(writer, row)
+  if (expires !== undefined) writer.difference(expires - version)
+  if (written !== undefined) writer.difference(written - version)
+  if (operations === undefined) return
+  if (entered === undefined) throw new TypeError('operations must say where they entered')
+  writer.count(entered.sequence)
+  if (hasWriter) writer.count(entered.writer)
+  writer.bytes(encodeCbor(operations))
+}
+
+/** @throws RangeError if the bytes are malformed, or were made by a newer release */
+export function decodeWrites (
+  bytes: Uint8Array,
+  sender: number,
+  limits: Limits
+): DecodedWrite[] {
+  const reader = new ByteReader(bytes)
+  const shapes = readShapes(reader, limits)
+  const count = reader.count()
+  if (count > limits.maxWritesPerBatch) throw new RangeError(`${count} writes in one batch`)
+  const base = reader.count()
+  const writes = listOf(count, () => decodeWrite(reader, base, shapes, sender, limits))
+  if (reader.left > 0) throw new RangeError('unexpected bytes after the last write')
+  return writes
+}
+
+function decodeWrite (
+  reader: ByteReader,
+  base: number,
+  shapes: readonly Shape[],
+  sender: number,
+  limits: Limits
+): DecodedWrite {
+  const flags = reader.byte()
+  const key = reader.text()
+  const version = checkedTime(base + reader.difference())
+  const stamp = (flags & HAS_STAMP) !== 0 ? checkedTime(version + reader.difference()) : version
+  const read = (flags & HAS_ROW) !== 0 ? readRow(reader, shapes, limits) : NO_ROW
+  const isLarge = read !== null &&
+    read.bytes.length + maxOverheadBytes(limits) > limits.maxEntryBytes
+  const row = isLarge ? null : read
+  if ((flags & ~(HAS_STAMP | HAS_ROW)) === 0) {
+    return { key, version, stamp, row, hasOwnKey: true } // This covers nearly all writes.
+  }
+  const has = (flag: number): boolean => (flags & flag) !== 0
+  const write = {
+    key,
+    version,
+    stamp,
+    row,
+    ...has(CLEARS) ? { clears: true } : {},
+    ...has(TAKES_FORGOTTEN) ? { takesForgotten: true } : {},
+    ...has(EXPIRES) ? { expires: checkedTime(version + reader.difference()) } : {},
+    ...has(HAS_WRITTEN) ? { written: checkedTime(version + reader.difference()) } : {}
+  }
+  if (!has(HAS_OPERATIONS)) return write
+  const sequence = reader.count()
+  const entered = { writer: has(HAS_WRITER) ? reader.count() : sender, sequence }
+  if (!isIncarnation(entered.writer)) throw new RangeError('a write has an invalid incarnation id')
+  const operations = decodePlain(reader.bytes(), limits.maxValueDepth + 4) ?? null
+  if (has(HAS_ROW)) throw new RangeError('a write has registers and operations')
+  return { ...write, entered, operations }
+}
+
+function checkedTime (time: number): number {
+  if (!isCount(time)) throw new RangeError('a write has an invalid time')
+  return time
 }

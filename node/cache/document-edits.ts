@@ -5,17 +5,17 @@
  * its client id would stay in the document forever. A cached Y.Doc is dropped after any failure, so
  * that a rejected change is not sent with a later one.
  */
-import type { CallOptions } from '../../engine/calls/call.js'
-import { LruCache } from '../../engine/base/recently-used.js'
+import type { CallOptions } from '../../engine/async/call.js'
+import { LruCache } from '../../engine/base/collections.js'
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import { BusyError } from '../../engine/errors.js'
-import { EMPTY_DOC_BYTES, MAX_LOADED_BYTES } from '../../engine/fields/loaded-documents.js'
+import { EMPTY_DOC_BYTES, MAX_LOADED_BYTES } from '../../engine/fields/document.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
-import type { DocumentUpdates, DocumentReader } from '../../pubsub/views/document-reader.js'
+import type { DocumentUpdates, DocumentReader } from '../../pubsub/client/key-reads.js'
 import { requireSync } from '../guards/checks.js'
-import { drawIncarnation } from '../incarnation.js'
+import { drawIncarnation } from '../context.js'
 
 interface CachedDoc {
   readonly reader: DocumentReader
@@ -87,7 +87,10 @@ export class DocumentEdits {
 }
 
 /** Brings a cached document up to date. @returns undefined if it can no longer be used */
-async function refreshed (cached: CachedDoc | undefined, options: CallOptions): Promise<CachedDoc | undefined> {
+async function refreshed (
+  cached: CachedDoc | undefined,
+  options: CallOptions
+): Promise<CachedDoc | undefined> {
   if (cached === undefined) return undefined
   const fetched = await cached.reader.read(options).catch((error: unknown) => {
     if (errorCodeOf(error) !== 'DOCUMENT_DELETED') throw error

@@ -1,39 +1,105 @@
 /**
- * Where writes enter: each is given its version, and goes to the replica on this node or to a
- * replica elsewhere. A write that finds no room there waits (write-queue.ts).
+ * The entry point of all writes of one cache. It assigns the timestamps of each write, and passes
+ * the write to the local replica or forwards it to another node. If the write window is full, the
+ * write is queued (pending-writes.ts).
  *
- *   version   the event time, or the writer's clock; of the removal of an element, the time of the
- *             nodes
- *   stamp     the writer's clock: it orders events of equal time
- *   expires   the event time plus the time to live: a log that is read again expires as it did the
- *             first time
+ *   version   the event time, or else the writer's clock. The removal of a set element uses
+ *             cluster time
+ *   stamp     the write time by the writer's clock, which orders events of equal time
+ *   expires   the event time plus the time to live, so that a replayed log expires as it did
+ *             the first time
  */
-import { ClosedError, StoreError } from '../../engine/errors.js'
+import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../engine/async/call.js'
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import { asError } from '../../engine/base/thrown.js'
-import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../engine/calls/call.js'
+import { ClosedError, StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
-import { BareWrite, dependsOnReplica, hasNoEventTime, type WriteIdentity,
-  type Write } from '../../engine/write/write.js'
-import type { SlicerPorts } from '../../engine/turns.js'
+import type { Row } from '../../engine/row/row.js'
+import { NO_NAMES } from '../../engine/row/shape.js'
+import type { SlicerPorts } from '../../engine/time-slices.js'
+import { intervals } from '../../engine/timing.js'
+import { BareWrite, dependsOnReplica, hasNoEventTime, isPut, mustKeepOrder, type Write,
+  type WriteIdentity } from '../../engine/write/write.js'
 import { checkConcern, DEFAULT_CONCERN, involvesPeers,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
-import { isReadHere } from '../../replication/membership/phase-names.js'
-import type { Replicator } from '../../replication/replicator.js'
+import { isReadHere } from '../../replication/membership/phases.js'
 import type { Router } from '../../replication/membership/router.js'
+import type { Replicator } from '../../replication/replicator.js'
+import type { OpenSpan, Tracing } from '../../replication/transport/tracing.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
-import type { RecordClock } from '../../replication/writes/record-clock.js'
-import { Restamps } from '../../replication/writes/restamping.js'
-import type { WriteForwarder, ForwardOptions } from '../../replication/writes/write-forwarder.js'
-import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
-import { assertIfForgotten, eventVersion, withExpiry, expiryOf, type WriteTimeOptions } from './dating.js'
-import { UnsentCalls } from './updates-under-way.js'
-import { FlushEpochs, type FailureLimits, type FlushEpoch } from './write-account.js'
-import { WriteCall, type WriteCallContext } from './write-call.js'
-import { WriteQueue, type CallTerms, type WriteOutcomes } from './write-queue.js'
-import { afterColdRead } from './cold-writes.js'
+import type { ForwardOptions, WriteForwarder } from '../../replication/writes/write-forwarder.js'
+import { Restamps, type RecordClock } from '../../replication/writes/write-versions.js'
+import type { ShardAccess } from '../../storage/residency.js'
+import { FlushEpochs, WriteCall, WriteQueue, type CallTerms, type FailureLimits, type FlushEpoch,
+  type WriteCallContext, type WriteOutcomes } from './pending-writes.js'
+import { assertIfForgotten, eventVersion, expiryOf, IS_RETRIED, withExpiry, type AckOptions,
+  type RetriedOptions, type WriteTimeOptions } from './write-arguments.js'
+
+/**
+ * UnsentCalls tracks calls that read or wait before they write, so that closing can wait for their
+ * writes.
+ */
+class UnsentCalls {
+  readonly #all = new Set<Promise<void>>()
+
+  /** @returns a function to call once the write is sent, or there will be none */
+  begin (): () => void {
+    let end = (): void => {}
+    const call = new Promise<void>(resolve => {
+      end = resolve
+    }).then(() => {
+      this.#all.delete(call)
+    })
+    this.#all.add(call)
+    return end
+  }
+
+  async ended (): Promise<void> {
+    await Promise.all(this.#all)
+  }
+}
+
+/** Exactly one of the two is called, with the remaining timeout. */
+type WriteTargets = Readonly<Record<'here' | 'elsewhere', (left: ForwardOptions) => void>>
+
+/**
+ * Makes a local write wait until its record has been read from a cold shard (SPEC S16). The write
+ * keeps its position among the writes to that record for its whole timeout. It is forwarded to
+ * another replica only if the read fails, and an unset or an add to a set not even then.
+ * @throws what the target throws; BusyError, UnreadShardError, AbortedError (nothing changed)
+ */
+async function afterColdRead (
+  { shards, monotonic }: { shards: ShardAccess, monotonic: Pick<Clock, 'monotonicMs'> },
+  shard: number,
+  write: Write,
+  terms: ForwardOptions,
+  { here, elsewhere }: WriteTargets
+): Promise<void> {
+  const { timeoutMs, signal } = terms
+  const endMs = monotonic.monotonicMs() + timeoutMs
+  const left = () => ({
+    ...terms,
+    timeoutMs: Math.max(0, Math.floor(endMs - monotonic.monotonicMs()))
+  })
+  const state = { hasBegun: false }
+  const take = (target: WriteTargets['here']) => (): void => {
+    if (signal?.aborted === true) throw abortedBy(signal, 'no')
+    state.hasBegun = true
+    target(left())
+  }
+  const need = { kind: 'keys', keys: [write.key], isChange: true } as const
+  const instead = mustKeepOrder(write) ? undefined : take(elsewhere)
+  const coldRead = Promise.resolve(
+    shards.withShard(shard, need, take(here), { timeoutMs, instead })
+  )
+  try {
+    await unlessAborted(coldRead, signal, 'no')
+  } catch (error) {
+    if (!state.hasBegun) throw error
+    await coldRead // the target handles the abort signal itself
+  }
+}
 
 export interface WriteDispatcherOptions extends WriteCallContext {
   readonly limits: FailureLimits & Pick<Limits, 'maxReplicas' | 'maxQueuedWriteBytes'>
@@ -132,7 +198,10 @@ export class WriteDispatcher {
   }
 
   /** Like `stamped`, for all records of one call. */
-  allStamped (records: ReadonlyArray<Pick<Write, 'key' | 'row'>>, times: WriteTimeOptions): Write[] {
+  allStamped (
+    records: ReadonlyArray<Pick<Write, 'key' | 'row'>>,
+    times: WriteTimeOptions
+  ): Write[] {
     const isPlain = times.at === undefined && times.ttlMs === undefined
     return records.map(({ key, row }, i) => {
       if (i === 0 || !isPlain) return this.stamped(key, row, times)
@@ -172,7 +241,11 @@ export class WriteDispatcher {
    * The event time and expiry of an operation whose write has this version.
    * @throws the errors of `stamped`
    */
-  timesOf (key: string, version: number, { at, ttlMs }: WriteTimeOptions): { at?: number, expires?: number } {
+  timesOf (
+    key: string,
+    version: number,
+    { at, ttlMs }: WriteTimeOptions
+  ): { at?: number, expires?: number } {
     const { clock } = this.#options
     const time = at === undefined ? undefined : eventVersion(clock, at)
     const expiry = ttlMs !== undefined && { expires: expiryOf(time ?? clock.now(), ttlMs) }
@@ -295,7 +368,9 @@ export class WriteDispatcher {
 
   /** Validates options without writing. @throws the errors of `send` and `stamped` */
   check (
-    { ack = DEFAULT_CONCERN, timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & WriteTimeOptions
+    { ack = DEFAULT_CONCERN, timeoutMs = 0, signal, at, ifForgotten, ttlMs }:
+      & AckOptions
+      & WriteTimeOptions
   ): void {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
@@ -442,4 +517,102 @@ export class WriteDispatcher {
   close (): void {
     this.#closed = true
   }
+}
+
+/*
+ * RecentAdds remembers the keys of this process's recent adds to sets. Another replica may not have
+ * received such an add yet, but a removal that it accepts must still cancel the add
+ * (engine/fields/set.ts).
+ */
+
+export class RecentAdds {
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #maxKeys: number
+  /** By key, when the last add was called or acknowledged. The oldest comes first. */
+  readonly #atMs = new Map<string, number>()
+
+  constructor (clock: Pick<Clock, 'monotonicMs'>, maxKeys: number) {
+    this.#clock = clock
+    this.#maxKeys = maxKeys
+  }
+
+  note (key: string): void {
+    const nowMs = this.#clock.monotonicMs()
+    this.#atMs.delete(key)
+    this.#atMs.set(key, nowMs)
+    for (const [oldest, atMs] of this.#atMs) {
+      if (this.#atMs.size <= this.#maxKeys && nowMs - atMs <= intervals.followMs) return
+      this.#atMs.delete(oldest)
+    }
+  }
+
+  has (key: string): boolean {
+    const atMs = this.#atMs.get(key) ?? -Infinity
+    return this.#clock.monotonicMs() - atMs <= intervals.followMs
+  }
+}
+
+/*
+ * TracedDispatcher is used if tracing is enabled. Each call has a span until its write concern is
+ * reached, and its writes carry the context of that span (SPEC O2). It is a subclass so that the
+ * plain dispatcher has no branch for tracing.
+ */
+
+export class TracedDispatcher extends WriteDispatcher {
+  readonly #tracing: Tracing
+  readonly #cache: string
+
+  constructor (options: WriteDispatcherOptions, tracing: Tracing) {
+    super(options)
+    this.#tracing = tracing
+    this.#cache = options.name
+  }
+
+  override start (write: Write, options: AckOptions): WriteCall {
+    const operation = operationOf(write)
+    const span = this.#tracing.begin({ step: 'write', operation, cache: this.#cache })
+    return endSpanWithCall(
+      span,
+      () => super.start(withTraceparent(write, span), options),
+      ({ done }) => done
+    )
+  }
+
+  override sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
+    const operation = writes.every(isPut) ? 'put' : 'patch'
+    const count = new Set(writes.map(({ key }) => key)).size
+    const span = this.#tracing.begin({ step: 'write', operation, cache: this.#cache, count })
+    const send = () => super.sendAll(writes.map(write => withTraceparent(write, span)), options)
+    return endSpanWithCall(span, send, done => done)
+  }
+}
+
+/**
+ * Returns the original call instead of a derived promise, because the original's rejection is
+ * already handled and reported.
+ */
+function endSpanWithCall<Call> (
+  span: OpenSpan,
+  send: () => Call,
+  doneOf: (call: Call) => Promise<void>
+) {
+  try {
+    const call = send()
+    doneOf(call).then(() => span.end(), (error: unknown) => span.end({ error }))
+    return call
+  } catch (error) {
+    span.end({ error })
+    throw error
+  }
+}
+
+function withTraceparent (write: Write, { traceparent }: OpenSpan): Write {
+  return traceparent === undefined ? write : { ...write, traceparent }
+}
+
+function operationOf (write: Write): string {
+  if (write.operations !== undefined) return write.operations[0]?.kind ?? 'add'
+  if (write.clears === true) return 'replace'
+  if (write.row.shape === NO_NAMES) return 'delete'
+  return isPut(write) ? 'put' : 'unset'
 }

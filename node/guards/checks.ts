@@ -6,8 +6,7 @@
  * code. Those become the cause of an error that has one. A TypeError passes unchanged, because it
  * always indicates a bug in the program.
  */
-import { missingMethods } from '../../engine/checks/has-calls.js'
-import { describe } from '../../engine/checks/plain.js'
+import { missingMethods, describe } from '../../engine/checks/arguments.js'
 import { MillpondError } from '../../engine/errors.js'
 
 /** Whether an error can reach the caller as it is. */

@@ -1,20 +1,87 @@
 /**
- * Serves metrics to Prometheus, and health to a supervisor of the process (SPEC H1, H2). None of
- * the paths asks who is calling, so the default is the loopback interface.
+ * Serves metrics to Prometheus, and health to a process supervisor (SPEC H1, H2). None of these
+ * paths is authenticated, so the server listens on the loopback interface by default.
  *
  *   /metrics   200
- *   /livez     200: the event loop turns. It follows nothing else, least of all NATS
- *   /healthz   503 with a line that says why, while the process cannot do its work
- *   /readyz    503 as well while a node lacks something (SPEC R24), or cannot write a store
+ *   /livez     200 while the event loop runs. It depends on nothing else, not even NATS
+ *   /healthz   503 with a one-line reason while the process cannot do its work
+ *   /readyz    503 also while a node lacks data (SPEC R24) or cannot write to a store
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
-import { assertMethods } from '../../engine/checks/has-calls.js'
-import { assertKnown } from '../../engine/checks/known.js'
-import { describe } from '../../engine/checks/plain.js'
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import { assertKnown, assertMethods, describe } from '../../engine/checks/arguments.js'
 import { ConfigError } from '../../engine/errors.js'
-import { guardedServer } from './port-connections.js'
-import type { Metrics } from './process-metrics.js'
+import { limits } from '../../engine/limits.js'
+import type { Metrics } from './metrics.js'
+
+/*
+ * Keeps HTTP clients from stalling a node or locking out a health probe (SPEC H8). Node.js parses
+ * everything that one read returns, which may be thousands of pipelined requests, even if the
+ * connection was closed at the second one. So the parser is fed one small chunk at a time.
+ *
+ * Invariants:
+ * - A connection is closed if a request arrives before the previous response has been sent.
+ * - It is also closed if more than limits.maxHttpRequestBytes arrive after the previous response.
+ * - Beyond limits.maxMetricsConnections, the longest idle connection is closed. That is the new one
+ *   only if all others are waiting for a response.
+ */
+
+interface PortConnection {
+  /** Set until the response has been sent completely. */
+  response: ServerResponse | undefined
+  /** The bytes read since the last response was sent. */
+  bytes: number
+}
+
+/** @returns a server that does not listen yet */
+async function guardedServer (answer: RequestListener): Promise<Server> {
+  const { createServer } = await import('node:http') // most programs never need it
+  /** Ordered by the time of their last response. */
+  const connections = new Map<Socket, PortConnection>()
+  const onRequest: RequestListener = (request, response) => {
+    const { socket } = request
+    const connection = connections.get(socket)
+    if (connection === undefined || connection.response !== undefined) return void socket.destroy()
+    connection.response = response
+    response.once('finish', () => {
+      connection.response = undefined
+      connection.bytes = 0
+      if (connections.delete(socket)) connections.set(socket, connection)
+    })
+    answer(request, response)
+  }
+  // By default, Node.js itself answers a request without a host or with an unknown `expect`, which
+  // would bypass this guard.
+  return createServer({ requireHostHeader: false }, onRequest)
+    .on('checkExpectation', onRequest)
+    .on('connection', (socket: Socket) => {
+      const connection = { response: undefined, bytes: 0 }
+      connections.set(socket, connection)
+      socket.once('close', () => connections.delete(socket))
+      socket.on('readable', () => parseInChunks(socket, connection))
+      if (connections.size > limits.maxMetricsConnections) endLongestIdle(connections)
+    })
+}
+
+/** With a listener for `readable`, the parser gets only the bytes that `read` takes. */
+function parseInChunks (socket: Socket, connection: PortConnection): void {
+  while (!socket.destroyed) {
+    const chunk = socket.read(Math.min(socket.readableLength, limits.httpPieceBytes)) as
+      | Buffer
+      | null
+    if (chunk === null) return
+    connection.bytes += chunk.length
+    if (connection.bytes > limits.maxHttpRequestBytes) socket.destroy()
+  }
+}
+
+function endLongestIdle (connections: Map<Socket, PortConnection>): void {
+  for (const [socket, { response }] of connections) {
+    if (response?.writableEnded === false) continue
+    connections.delete(socket) // its 'close' event may come after the next connection
+    return void socket.destroy()
+  }
+}
 
 export interface MetricsServerOptions {
   /** From 0 to 65535; 0 takes any free one. */

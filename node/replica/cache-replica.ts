@@ -1,48 +1,230 @@
 /**
- * One cache on one node, from its open store up: reads back the shards in it, and wires shards to
- * replication.
+ * Assembles one cache on one node, given its open store. It loads the stored shards, connects
+ * storage to replication, reports the status, and shuts both down.
  */
-import type { Steps } from '../../engine/steps.js'
-import { intervals } from '../../engine/timing.js'
-import { settledWithin } from '../../engine/base/settled-within.js'
-import { runAllSteps, runAllStepsInOrder } from '../../engine/base/every-step.js'
-import { StoreError } from '../../engine/errors.js'
+import { runAllSteps, runAllStepsInOrder } from '../../engine/async/concurrency.js'
+import { settledWithin } from '../../engine/async/timers.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
+import * as v from '../../engine/checks/schema.js'
+import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { Ports, Timers } from '../../engine/ports.js'
+import type { Clock, Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
-import { timeSlicerOf, type TimeSlicer } from '../../engine/turns.js'
-import { DEAD_LETTER_CACHES, DeadLetterCaches } from '../../pubsub/groups/dead-letter-caches.js'
-import { ReplayQueue } from '../../pubsub/groups/replay-queue.js'
-import { HintPublisher } from '../../pubsub/hints/hints.js'
-import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
+import { timeSlicerOf, type Steps, type TimeSlicer } from '../../engine/time-slices.js'
+import { intervals } from '../../engine/timing.js'
+import type { Topology } from '../../engine/topology/topology.js'
+import { HintPublisher } from '../../pubsub/hints.js'
+import type { CacheStatus } from '../../pubsub/protocol/status.js'
+import { DEAD_LETTER_CACHES, DeadLetterCaches,
+  ReplayQueue } from '../../pubsub/server/dead-letters.js'
 import type { CacheContext } from '../../replication/contexts.js'
-import type { SalvagedShard } from '../../replication/repair/salvage.js'
+import { unknownRoster } from '../../replication/groups/roster-state.js'
+import { CopySources } from '../../replication/maintenance/scrub-comparison.js'
+import { Splits, type SplitParts } from '../../replication/maintenance/splits.js'
 import type { CacheStats } from '../../replication/membership/heartbeat.js'
+import { ReplicaChanges } from '../../replication/rebalance/member-watch.js'
+import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import { Replicator } from '../../replication/replicator.js'
-import { ReplicaChanges } from '../../replication/moves/replica-changes.js'
-import { CopySources } from '../../replication/scrub/copy-sources.js'
-import { unknownRoster } from '../../replication/roster/roster-text.js'
-import { Persister } from '../../storage/write-behind/persister.js'
-import type { KnownByShard } from '../../storage/residency/residency.js'
-import { ShardSet } from '../../storage/shard-set.js'
-import { BACKUP, COPIED, type StoredSetting, REPLICAS, ROSTER, SPLITS,
-  type Store } from '../../storage/store.js'
-import type { OnMillpondEvent } from '../events.js'
-import { drawIncarnation } from '../incarnation.js'
-import type { ColdShards } from '../../storage/spilling/cold-shards.js'
-import type { MemoryBudget } from '../../storage/budget/memory-budget.js'
+import type { KnownByShard } from '../../storage/residency.js'
 import type { ShardSetContext } from '../../storage/shard-set-context.js'
+import { ShardSet } from '../../storage/shard-set.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
-import { readBack } from '../../storage/start/starting.js'
-import { readStartupMetadata, type StartupMetadata } from '../../storage/start/reading-rows.js'
-import { Splits } from '../../replication/upkeep/splits.js'
-import { DamageMarker } from './damage-mark.js'
-import { RecordCounts } from './record-counts.js'
-import { ShardHeat } from './shard-heat.js'
-import { splitPartsOf } from './split-parts.js'
-import { HEARTBEAT_WINDOW_MS, STATUS_WINDOW_MS, Traffic } from './traffic.js'
-import { WriterNames, WRITERS } from './writer-names.js'
+import type { ColdShards } from '../../storage/spilling/cold-shards.js'
+import type { MemoryBudget } from '../../storage/spilling/memory-budget.js'
+import { readBack, readStartupMetadata,
+  type StartupMetadata } from '../../storage/spilling/startup.js'
+import { ANY_SHARD, BACKUP, COPIED, DAMAGED, REPLICAS, ROSTER, SPLITS, type Store,
+  type StoredSetting } from '../../storage/store.js'
+import { Persister } from '../../storage/write-behind.js'
+import { drawIncarnation } from '../context.js'
+import type { OnMillpondEvent } from '../events.js'
+import { HEARTBEAT_WINDOW_MS, RecordCounts, ShardHeat, STATUS_WINDOW_MS, Traffic } from './stats.js'
+
+/*
+ * Carries the damage that a store has found over to the roster, which decides what may be served.
+ *
+ * Once damage is quarantined, the store looks intact. So a SQLite store writes a marker (DAMAGED)
+ * in the same transaction. The marker stays until a restart is safe without it: either each marked
+ * shard was stored again from memory, or the stored roster records its placement group as damaged.
+ */
+
+export interface DamageMarkerParts {
+  readonly store: Store
+  readonly topology: Topology
+  /** Whether the shard has yet to be read back, or to be stored again. */
+  readonly isBeingRepaired: (shard: number) => boolean
+  /** Resolves when everything that was passed to the store is durable. */
+  readonly synced: () => Promise<void>
+}
+
+class DamageMarker {
+  readonly #parts: DamageMarkerParts
+  /** Shards that were reported as damaged, and may be in the marker. */
+  readonly #shards = new Set<number>()
+  #reports = 0
+  #isLoaded = false
+  #isRosterSaved = true
+
+  constructor (parts: DamageMarkerParts) {
+    this.#parts = parts
+  }
+
+  /** Only a store with a quarantine keeps a marker. */
+  get #isKept (): boolean {
+    return this.#parts.store.quarantined !== undefined
+  }
+
+  reported (shard: number): void {
+    this.#shards.add(shard)
+    this.#reports++
+  }
+
+  /**
+   * Call it once the store is loaded.
+   * @param record writes the placement groups that have lost records into the roster
+   * @throws StoreError
+   */
+  handOver (record: (groups: number[]) => void): void {
+    const { store, topology } = this.#parts
+    const marked = this.#isKept
+      ? (store.getMeta(DAMAGED) ?? '').split(',').filter(it => it !== '')
+      : [...this.#shards]
+    this.#shards.clear()
+    // The shard number itself may be damaged.
+    const isAny = marked.some(it => it === ANY_SHARD || !topology.knows(Number(it)))
+    const groups = isAny ? topology.allGroups() : marked.map(it => topology.groupOf(Number(it)))
+    record([...new Set(groups)])
+    this.#isLoaded = true
+    if (marked.length > 0) this.#clear()
+  }
+
+  /** Wraps each save of the roster. */
+  savingRoster (save: () => void): void {
+    const hadFailed = !this.#isRosterSaved
+    this.#isRosterSaved = false
+    save()
+    this.#isRosterSaved = true
+    if (hadFailed && this.#shards.size === 0) this.#clear()
+  }
+
+  /** Call it after each commit of the store. */
+  committed (): void {
+    const { isBeingRepaired, synced } = this.#parts
+    if (this.#shards.size === 0 || !this.#isLoaded) return
+    if (this.#shards.values().some(isBeingRepaired)) return
+    const reports = this.#reports
+    this.#shards.clear()
+    void synced().then(() => {
+      if (reports === this.#reports) this.#clear()
+    }, () => {}) // the persister reports a commit that fails
+  }
+
+  #clear (): void {
+    const { store } = this.#parts
+    if (!this.#isKept || !this.#isLoaded || !this.#isRosterSaved) return
+    try {
+      if ((store.getMeta(DAMAGED) ?? '') !== '') store.setMeta(DAMAGED, '')
+    } catch {
+      // A leftover marker is safe: the next start treats those placement groups as damaged again.
+    }
+  }
+}
+
+/* Connects a split or merge to the parts of the replica that it affects (SPEC R61). */
+
+function splitPartsOf (
+  { shards, roster, recovered, maintenance, regions }: Replicator,
+  kept: StoredSetting,
+  cold: ColdShards | undefined
+): SplitParts {
+  return {
+    shards,
+    kept,
+    away: () => roster.absent.map(({ node }) => node),
+    onNumbers: numbers => cold?.account.extendTo(numbers),
+    onSplit: () => {
+      recovered.followSplit()
+      maintenance.scrub.followSplit()
+      regions?.followSplit()
+    }
+  }
+}
+
+/*
+ * Maps the incarnation ids in entries to node names (SPEC W9). An id changes with each restart, so
+ * every node saves the names in its store: those of its own ids, and those of the peers that it has
+ * seen. The names are only for display, so losing them costs no data.
+ */
+
+/** The name of the setting in the store. */
+const WRITERS = 'writers'
+
+/** A save blocks the event loop, and new ids of shards may keep coming for a while. */
+const SAVE_GAP_MS = 10_000
+
+const NamesById = v.array(v.tuple([v.number(), v.string()]))
+const SavedWriterNames = v.object({ processes: NamesById, shards: NamesById })
+
+class WriterNames {
+  /** The ids of processes, the oldest first. */
+  readonly #processes = new Map<number, string>()
+  /**
+   * Ids that this node drew for single shards, such as one that it handed over and later took back.
+   * They have a separate bound, so that they cannot evict the ids of processes.
+   */
+  readonly #shards = new Map<number, string>()
+  #isSaved = true
+  #nextSaveMs = -Infinity
+
+  constructor (
+    private readonly kept: StoredSetting,
+    private readonly clock: Clock,
+    private readonly limits: Limits
+  ) {
+    try {
+      const { processes, shards } = v.parse(SavedWriterNames, JSON.parse(kept.read() ?? ''))
+      for (const [id, name] of processes) this.#processes.set(id, name)
+      for (const [id, name] of shards) this.#shards.set(id, name)
+    } catch {
+      // A new store has no names, and damaged ones must not keep the node from starting.
+    }
+  }
+
+  nameOf (id: number): string | undefined {
+    return this.#processes.get(id) ?? this.#shards.get(id)
+  }
+
+  addProcess (id: number, name: string): void {
+    if (this.#processes.has(id)) return
+    this.#add(this.#processes, id, name)
+    this.#nextSaveMs = -Infinity
+  }
+
+  /** Records an id under which this node has written. */
+  addOwn (id: number, name: string): void {
+    if (this.nameOf(id) === undefined) this.#add(this.#shards, id, name)
+  }
+
+  #add (names: Map<number, string>, id: number, name: string): void {
+    names.set(id, name)
+    if (names.size > this.limits.maxWriterNames) names.delete(names.keys().next().value as number)
+    this.#isSaved = false
+  }
+
+  /** Call it before each commit, so that a stored entry has a stored name. */
+  save (): void {
+    if (this.#isSaved || this.clock.monotonicMs() < this.#nextSaveMs) return
+    try {
+      this.kept.write(
+        JSON.stringify({ processes: [...this.#processes], shards: [...this.#shards] })
+      )
+      this.#isSaved = true
+      this.#nextSaveMs = this.clock.monotonicMs() + SAVE_GAP_MS
+    } catch {
+      // The commit reports the failing store, and the next commit calls `save` again.
+    }
+  }
+}
 
 export interface CacheReplicaParts {
   readonly store: Store
@@ -340,7 +522,8 @@ export class CacheReplica {
   stop (): void {
     this.splits.close()
     this.heat.close()
-    runAllSteps([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
+    runAllSteps([() => this.replicator.close(), () => this.#hints.close(),
+      () => this.#cold?.close()])
   }
 
   /**

@@ -1,31 +1,69 @@
 /**
- * Opens the store of a cache: SQLite, memory, or the program's own.
+ * Opens the store of a cache: SQLite, memory, or a user-supplied one.
  *
- * The settings of a new store are written once its node has joined. A start that the cluster
- * refuses would leave them behind otherwise, and the next one, with the cluster's settings, would
- * contradict them.
+ * The settings of a new store are written only after its node has joined. Otherwise a start that
+ * the cluster rejects would leave them behind, and they would contradict the corrected settings at
+ * the next start.
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { isToken } from '../../engine/checks/names.js'
+import { messageOf } from '../../engine/base/thrown.js'
+import { isToken } from '../../engine/checks/arguments.js'
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
-import { runInSlices } from '../../engine/steps.js'
-import type { OwnStore } from '../../replication/roster/node-stores.js'
-import type { CacheShape } from '../../replication/membership/cache-shape.js'
-import { openMemoryStore } from '../../storage/stores/memory-store.js'
-import { migrateSchema1, removeMigrationCopy } from '../../storage/stores/schema-1/migrate.js'
-import { isSchema1Error } from '../../storage/stores/sqlite-errors.js'
-import { settingIn } from '../../storage/stores/sqlite-file.js'
+import { runInSlices, timeSlicerOf } from '../../engine/time-slices.js'
+import type { OwnStore } from '../../replication/groups/roster-state.js'
+import type { CacheShape } from '../../replication/membership/cache-config.js'
 import { MIGRATED, SPLITS, type MigratedStore, type Store } from '../../storage/store.js'
+import { openMemoryStore } from '../../storage/stores/memory-store.js'
+import { isSchema1Error, settingIn } from '../../storage/stores/sqlite-file.js'
+import { migrateSchema1, removeMigrationCopy } from '../../storage/stores/sqlite-migration.js'
+import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
+import type { ThreadedStoreOptions } from '../../storage/stores/thread-messages.js'
+import { sharedStoreThread, ThreadedStore,
+  type StoreThread } from '../../storage/stores/threaded-store.js'
 import type { CheckedNodeConfig } from '../config.js'
-import { openGuardedStore } from '../guards/guarded-store.js'
-import { warn } from '../observe/warnings.js'
-import { undoAll } from '../undoing.js'
+import { undoAll } from '../context.js'
+import { warn } from '../events.js'
+import { openGuardedStore } from '../guards/store.js'
+import { systemPorts } from '../system.js'
 import type { Environment } from '../wiring.js'
-import { openFile, type OpenFileOptions } from './open-file.js'
+
+interface OpenFileOptions extends ThreadedStoreOptions {
+  /** Used only by a ThreadedStore. A store on the event loop never calls it. */
+  readonly onSlow?: () => void
+}
+
+/**
+ * Opens the SQLite file of a cache, on the store thread if possible (SPEC S8).
+ * @throws StoreError as openSqliteStore does
+ */
+export async function openFile (
+  { onSlow, ...options }: OpenFileOptions,
+  ports: Ports,
+  startThread: () => Promise<StoreThread> = sharedStoreThread
+): Promise<Store> {
+  const onEventLoop = (): Store =>
+    openSqliteStore({ ...options, pace: work => timeSlicerOf(ports).runWithPriority(work) })
+  // User-supplied time may be virtual, and would keep advancing while a thread works.
+  if (ports !== systemPorts) return onEventLoop()
+  let thread: StoreThread
+  try {
+    thread = await startThread()
+  } catch (error) {
+    warn(
+      `no worker thread can be started for the store ${options.path} ` +
+        `(${messageOf((error as Error).cause ?? error)}). It runs on the event loop instead, ` +
+        'which a slow disk will block'
+    )
+    return onEventLoop()
+  }
+  const store = new ThreadedStore(thread, options, onSlow)
+  await thread.result(store.opening)
+  return store
+}
 
 const UNSPLIT = ' (this setting keeps its value from before any split)'
 

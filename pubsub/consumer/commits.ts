@@ -2,18 +2,16 @@
  * Reads and writes the committed cursors of a consumer group. A consumer reads them when it starts.
  * A replica joins each commit with the cursor that it has stored.
  */
-import { allOf, asPartialFailure } from '../../engine/calls/all-of.js'
-import type { Call, CallOptions } from '../../engine/calls/call.js'
+import { allOf, asPartialFailure, type Call, type CallOptions } from '../../engine/async/call.js'
 import { MillpondError } from '../../engine/errors.js'
-import { groupedBy } from '../../engine/base/grouped.js'
-import { chunksOf } from '../../engine/base/pieces.js'
+import { groupedBy, chunksOf } from '../../engine/base/collections.js'
 import { noReplica } from '../../replication/membership/router.js'
-import { mayHaveMore, splitIntoRequests } from '../../replication/messages/shard-lists.js'
-import { WITH_FALLBACK, isRetryable } from '../requests/ask/request-client.js'
-import type { RequestBody, ReadReply } from '../requests/request-protocol.js'
+import { mayHaveMore, splitIntoRequests } from '../../replication/transport/envelope.js'
+import { WITH_FALLBACK, isRetryable } from '../client/request-client.js'
+import type { RequestBody, ReadReply } from '../protocol/requests.js'
 import type { ConsumerContext } from '../context.js'
-import { ConsumerScope } from '../consumer-state/scope.js'
-import type { ShardCursor } from '../cursors/cursor-text.js'
+import { ConsumerScope } from './scope.js'
+import type { ShardCursor } from '../cursors.js'
 
 const PARTLY_COMMITTED = 'cursors of other shards may have been committed'
 

@@ -1,50 +1,150 @@
 /**
- * A consumer: reads its shards of a cache at its own pace and remembers how far it came.
+ * A consumer reads its shards of a cache at its own pace, and remembers how far it has come.
  *
- *   hints, lost hints --> dirty shards --(rate limit)--> poll a replica --> batch --> the program
+ *   hints, digests --> dirty shards --(rate limit)--> poll a replica --> batch --> the program
  *                                                                            --> commit
  *
- * A consumer starts at its group's committed cursors, or at the beginning. A record that changes
- * many times before it is read is given out once, as it is now; so the records that wait for a slow
- * consumer never outnumber the live ones. Delivery is at least once, and per key never older than
- * before. This file holds the beginning, the pace and the end of a consumer; shards are read in
+ * It starts at its group's committed cursors, or where the option `from` says. A record that
+ * changes many times before it is read is delivered once, in its current state, so the backlog of a
+ * slow consumer never exceeds the number of live records. Delivery is at least once, and a key
+ * never goes back to an older state.
+ *
+ * This file has the lifecycle of a consumer, its pace and its batches. The shards are read in
  * shard-reader.ts.
  */
-import { runAllSteps } from '../../engine/base/every-step.js'
+import { checkCallOptions, interruptible, onAbort,
+  type CallOptions } from '../../engine/async/call.js'
+import { runAllSteps } from '../../engine/async/concurrency.js'
+import { pause } from '../../engine/async/timers.js'
 import type { Change } from '../../engine/changes.js'
+import { LazySet } from '../../engine/collections.js'
+import { ShardLostError } from '../../engine/errors.js'
+import { timeSlicerOf } from '../../engine/time-slices.js'
 import { hintCheckIntervalMs, intervals, stalledTimeoutMs } from '../../engine/timing.js'
-import { timeSlicerOf } from '../../engine/turns.js'
+import { passToChildren } from '../../engine/topology/topology.js'
 import { cacheRecreatedError } from '../../replication/membership/router.js'
-import type { ConsumerContext } from '../context.js'
+import { withSpan } from '../../replication/transport/tracing.js'
+import { isRetryable } from '../client/request-client.js'
+import type { ConsumerContext, LiveConsumer } from '../context.js'
+import { deliveryToken, tokensOfBatch, type TokenOf } from '../cursors.js'
 import type { EndReason } from '../events.js'
-import { ChangeWatch } from '../hints/change-watch.js'
-import type { ConsumerStatus } from '../requests/status-protocol.js'
-import { BatchCursors } from '../cursors/batch-cursors.js'
-import { GroupMember } from '../member/group-member.js'
-import type { CheckedMember } from '../member/member-options.js'
-import { StartCursors } from './start-cursors.js'
+import { RateLimit, Wake } from '../pacing.js'
+import { assertNotReverted, topologyReverted } from '../protocol/splits.js'
+import type { ConsumerStatus } from '../protocol/status.js'
+import { ChangeWatch } from './change-watch.js'
 import { Commits, commitsOf, type RejectedCommit } from './commits.js'
-import { commitBatch } from './commit-batch.js'
-import { watchGenerations } from './late-starts.js'
-import { CursorSearch } from './cursor-search.js'
+import { GroupMember, type CheckedMember } from './member.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
-import type { LiveConsumer } from './live-consumers.js'
-import { RateLimit } from '../consumer-state/rate-limit.js'
-import { statusOfConsumer } from '../consumer-state/consumer-status.js'
-import { shareOfKey } from '../consumer-state/share.js'
-import { CaughtUp } from '../consumer-state/caught-up.js'
-import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
-import { ConsumerScope } from '../consumer-state/scope.js'
-import { ShardReader, type ReadResult } from './shard-reader.js'
+import { BatchCursors, cursorsAt, type ShardPosition } from './positions.js'
 import { Replays, replaysOfBatch } from './replays.js'
-import { ResetNotice, resetNoticeOf } from './reset-notice.js'
-import { DeliveredResets, type Starts } from './told-resets.js'
-import { deliveryToken, tokensOfBatch, type TokenOf } from '../cursors/tokens.js'
-import { Wake } from './wake.js'
-import type { CallOptions } from '../../engine/calls/call.js'
-import { onAbort } from '../../engine/calls/on-abort.js'
-import { LazySet } from '../../engine/lazy-collections.js'
-import { followSplit } from './follow-split.js'
+import { DeliveredResets, ResetNotice, resetNoticeOf, watchGenerations, withMissedDeletes,
+  type Starts } from './resets.js'
+import { ConsumerScope } from './scope.js'
+import { CaughtUp, ShardReader, type ReadResult } from './shard-reader.js'
+import { shareOfKey } from './share.js'
+import { CursorSearch, StartCursors } from './start-position.js'
+
+/* Committing a batch: when the commit is retried, and when it rejects (SPEC C37). */
+
+const ONE_ATTEMPT: CallOptions = Object.freeze({})
+
+/**
+ * An outage, a pause or a partition must not end a program that does not catch errors. So a commit
+ * without a timeout retries as long as its consumer runs, and a lost shard is an error only if the
+ * program has missed its deadline.
+ * @param attempt commits once, and returns the shards of the batch that the member has lost
+ * @param dueMs the deadline of the batch, on the monotonic clock
+ */
+async function commitBatch (
+  { context: { ports }, consumerGroup, ending }: ConsumerScope,
+  attempt: (options: CallOptions) => Promise<number[]>,
+  dueMs: number,
+  options: CallOptions
+): Promise<void> {
+  checkCallOptions(options, 'commit')
+  const isOverdue = options !== ONE_ATTEMPT && ports.clock.monotonicMs() >= dueMs
+  const retries = options !== ONE_ATTEMPT && options.timeoutMs === undefined
+  for (;;) {
+    try {
+      const lost = await attempt(options)
+      if (isOverdue && lost.length > 0) throw new ShardLostError(consumerGroup, lost)
+      return
+    } catch (error) {
+      if (!retries || ending.aborted || !isRetryable(error)) throw error
+      await pause(ports.timers, intervals.commitRetryMs)
+    }
+  }
+}
+
+/**
+ * Makes a single attempt, for callers that keep working while they retry. Lost shards are not an
+ * error here: their changes are delivered again, and the event `commit-fenced` reports them.
+ * @throws the errors of ConsumedBatch.commit, except ShardLostError
+ */
+export function attemptCommit (batch: Pick<ConsumedBatch, 'commit'>): Promise<void> {
+  return batch.commit(ONE_ATTEMPT)
+}
+
+/* The current status of a consumer (SPEC C13). */
+
+/** The stats of a consumer that has not yet discovered a node that runs its cache. */
+const EMPTY_STATS = {
+  shards: 0,
+  cursors: 0,
+  dirtyShards: 0,
+  behindShards: 0,
+  groupsWithoutHolder: 0,
+  uncommittedShards: 0
+} as const
+
+function statusOfConsumer (scope: ConsumerScope, uncommitted: () => number): ConsumerStatus {
+  const { context: { router }, unheld, behindShards, report } = scope
+  if (router.isUndiscovered) return { ...report.status(), ...EMPTY_STATS }
+  const { positions } = scope
+  return {
+    ...report.status(),
+    shards: scope.shardCount,
+    cursors: positions.cursorCount,
+    dirtyShards: positions.dirtyCount,
+    behindShards: behindShards.size,
+    groupsWithoutHolder: unheld.count,
+    uncommittedShards: uncommitted()
+  }
+}
+
+/*
+ * After a split or merge, a consumer moves to the child shards (SPEC R67). It does so between two
+ * polls, so each batch uses the shard numbers of one topology. Earlier batches can still be
+ * committed.
+ */
+
+/**
+ * @param pendingResets the resets that the next batch lists
+ * @throws UnavailableError
+ */
+export function followSplit (
+  { context: { router: { topology } }, positions, share }: ConsumerScope,
+  reader: ShardReader,
+  search: CursorSearch,
+  caughtUp: CaughtUp,
+  pendingResets: LazySet<number>
+): void {
+  const before = positions.topology.history
+  assertNotReverted(topology, before)
+  // the topology was reverted, then changed again
+  if (topology.history === before) throw topologyReverted()
+  const parents = [...positions.topology.allShards()]
+  share?.follow(topology)
+  positions.follow(topology)
+  // A reset of a merged shard makes the program drop the sibling's records too, so those must be
+  // delivered again.
+  const widened = [...pendingResets].filter(parent => topology.generations.isMergedSince(parent))
+  for (const parent of widened) pendingResets.delete(parent)
+  reader.follow(topology, parents, new Set(widened.flatMap(parent => topology.childrenOf(parent))))
+  search.follow(topology)
+  passToChildren(topology, pendingResets)
+  for (const parent of parents) caughtUp.forget(parent) // the next poll of each child shard decides
+}
 
 /**
  * An abort without a reason creates an error with a stack. That is costly if thousands of consumers
@@ -54,7 +154,7 @@ const ENDED = 'the consumer has ended'
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
-export class Consumer implements LiveConsumer {
+class Consumer implements LiveConsumer {
   readonly #scope: ConsumerScope
   readonly #options: CheckedOptions
   readonly #closing: AbortSignal
@@ -151,7 +251,9 @@ export class Consumer implements LiveConsumer {
       this.#wake.now()
     }
     this.#member.heartbeats.beat()
-    if (!this.#scope.hasOwnCursors) void watchGenerations(this.#scope, this.#member.share, this.#commits)
+    if (!this.#scope.hasOwnCursors) {
+      void watchGenerations(this.#scope, this.#member.share, this.#commits)
+    }
   }
 
   /** Restricts the consumer to the placement group of one key, and returns the shards to read. */
@@ -230,7 +332,9 @@ export class Consumer implements LiveConsumer {
       if (positions.isClean) {
         if (this.#pendingResets.size > 0 || this.#owesCaughtUp) return this.#batchOf([])
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
-        if (this.#hasSkipped && Math.min(leftMs, this.#emptyBatchLeftMs) <= 0) return this.#batchOf([])
+        if (this.#hasSkipped && Math.min(leftMs, this.#emptyBatchLeftMs) <= 0) {
+          return this.#batchOf([])
+        }
         if (leftMs <= 0) return 'idle'
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
         const checkMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
@@ -300,7 +404,9 @@ export class Consumer implements LiveConsumer {
     // An empty batch lets the program commit. Otherwise a filter that matches nothing would keep
     // tombstones from being purged forever.
     const needsEmptyBatch = this.#owesCaughtUp || this.#emptyBatchLeftMs <= 0
-    if (changes.length === 0 && !needsEmptyBatch && (this.#pendingResets.size === 0 || isMoreToRead)) return null
+    if (
+      changes.length === 0 && !needsEmptyBatch && (this.#pendingResets.size === 0 || isMoreToRead)
+    ) return null
     return this.#batchOf(changes, reading.before)
   }
 
@@ -403,10 +509,14 @@ export class Consumer implements LiveConsumer {
     let others: readonly RejectedCommit[]
     try {
       const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
-      const settled = deliveredResets.size === 0 ? cursors : await this.#resets.settle(deliveredResets, cursors, call)
+      const settled = deliveredResets.size === 0
+        ? cursors
+        : await this.#resets.settle(deliveredResets, cursors, call)
       others = await this.#commits.write(settled, call)
     } catch (error) {
-      if (deliveredResets.size > 0) void this.#member?.resetsApplied(this.#resets.settlerOf(deliveredResets))
+      if (deliveredResets.size > 0) {
+        void this.#member?.resetsApplied(this.#resets.settlerOf(deliveredResets))
+      }
       report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error
     } finally {
@@ -451,5 +561,99 @@ export class Consumer implements LiveConsumer {
     // `handle` and Source end the iteration before their work is done, so they must not wait for it
     // here.
     if (this.#member?.finishing === undefined) await left
+  }
+}
+
+/*
+ * Tracing: a consumer has one span for each batch, and one for each call of a handler (SPEC O3).
+ */
+
+/**
+ * Records the delivery of a batch. A batch without trace contexts gets no span, because that would
+ * link to nothing.
+ */
+function traceReceipt (
+  { tracing, router: { cache } }: ConsumerContext,
+  consumerGroup: string,
+  changes: readonly Change[]
+): void {
+  if (tracing === undefined) return
+  const links = changes.flatMap(({ traceparents }) => traceparents ?? [])
+  if (links.length === 0) return
+  tracing.begin({ step: 'receive', cache, consumerGroup, links, count: changes.length }).end()
+}
+
+/**
+ * Wraps each call of the handler in a span, if tracing is on. The span is a child of the last
+ * write, so that one trace leads from the put to its effect.
+ */
+export function tracedHandler<Terms extends { readonly attempt: number }> (
+  { tracing, router: { cache } }: ConsumerContext,
+  consumerGroup: string,
+  handler: (change: Change, terms: Terms) => unknown
+): typeof handler {
+  if (tracing === undefined) return handler
+  return (change, terms) => {
+    const { shard, traceparents: links } = change
+    const of = { cache, consumerGroup, shard, attempt: terms.attempt }
+    const span = tracing.begin({ step: 'process', ...of, parent: links?.at(-1), links })
+    return withSpan(span, () => span.within(() => handler(change, terms)))
+  }
+}
+
+/* The loop over batches. Its consumer is registered while it runs, and reports why it ends. */
+
+/**
+ * The consumer starts at the first step of the iteration.
+ * @param closing aborted when the node or client closes, which ends the iteration
+ */
+export function consumeChecked (
+  context: ConsumerContext,
+  options: CheckedOptions,
+  closing: AbortSignal
+): AsyncGenerator<ConsumedBatch, void, undefined> {
+  return interruptible(returned => batchesOf(context, options, closing, returned))
+}
+
+async function* batchesOf (
+  context: ConsumerContext,
+  options: CheckedOptions,
+  closing: AbortSignal,
+  returned: AbortSignal
+): AsyncGenerator<ConsumedBatch, void, undefined> {
+  const consumer = new Consumer(context, options, closing)
+  context.consumers.add(consumer)
+  let why: EndReason = 'stopped'
+  let problem: unknown
+  try {
+    await consumer.start(returned)
+    for (;;) {
+      let next: ConsumedBatch | EndReason | null = await consumer.next()
+      if (typeof next === 'string') {
+        why = next
+        if (why === 'stalled') options.onStalled?.()
+        return
+      }
+      if (options.knownKeys !== undefined && next.resets.length > 0) {
+        const { ending } = consumer
+        const changes = await withMissedDeletes(context, next, options.knownKeys, ending)
+          .catch((error: unknown) => {
+            if (!ending.aborted) throw error
+          })
+        if (changes === undefined || ending.aborted) continue
+        Object.assign(next, { changes })
+      }
+      traceReceipt(context, options.group, next.changes)
+      yield next
+      next = null // otherwise an idle consumer would retain its last batch
+    }
+  } catch (error) {
+    why = 'error'
+    problem = error
+    throw error
+  } finally {
+    context.consumers.remove(consumer)
+    await consumer.close(why, problem)
+    await timeSlicerOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
   }
 }

@@ -1,17 +1,15 @@
 /** The public types of consuming: the options of a consumer, their checks, and its batches. */
 import type { Change } from '../../engine/changes.js'
 import { ConfigError } from '../../engine/errors.js'
-import { assertSignal, type CallOptions } from '../../engine/calls/call.js'
-import { assertKnown } from '../../engine/checks/known.js'
-import { describe } from '../../engine/checks/plain.js'
+import { assertSignal, type CallOptions } from '../../engine/async/call.js'
+import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
-import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors/from.js'
-import type { KnownKeys } from '../cursors/gone-keys.js'
-import { checkMember, type CheckedMember, type MemberOptions } from '../member/member-options.js'
-import type { GroupMember } from '../member/group-member.js'
-import { checkFilter, type Filter } from '../requests/filter.js'
+import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors.js'
+import type { KnownKeys } from './resets.js'
+import { checkMember, type CheckedMember, type MemberOptions, type GroupMember } from './member.js'
+import { checkFilter, type Filter } from '../protocol/filter.js'
 
 export interface ConsumeOptions {
   /**

@@ -5,11 +5,11 @@
  */
 import type { Change } from '../../engine/changes.js'
 import { intervals } from '../../engine/timing.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { ReplayedLetter } from '../groups/member-protocol.js'
-import { isRetryable } from '../requests/ask/request-client.js'
-import { decodeChanges } from '../requests/change-bytes.js'
-import type { Filter } from '../requests/filter.js'
+import type { ConsumerScope } from './scope.js'
+import type { ReplayedLetter } from '../protocol/membership.js'
+import { isRetryable } from '../client/request-client.js'
+import { decodeChanges } from '../protocol/codecs.js'
+import type { Filter } from '../protocol/filter.js'
 
 /** For each batch that has replays: the letters, by key. */
 export const replaysOfBatch = new WeakMap<object, ReadonlyMap<string, ReplayedLetter>>()

@@ -1,36 +1,257 @@
 /**
- * Reads dirty shards: polls one replica for those that wait longest, moves their positions on, and
- * goes to another replica where one cannot answer.
+ * Reads dirty shards. It polls one replica for the shards that have waited longest, advances their
+ * positions, and moves to another replica if that one cannot answer.
  *
- * A shard is started over in three cases. A replica has dropped tombstones that the cursor had not
- * come to: then at once. A commit shows that the group has begun twice, and may have missed such
- * tombstones: then with the next reading. No replica has seen as much as the cursor, because the
- * node that had was lost: then after a while, once no replica waits for others.
+ * A shard is started over in three cases:
  *
- * A group is registered in a shard before it is given the first records of it. Its program may
- * store them and end before it commits, and their deletes have to wait for the next consumer.
+ * - A replica has purged tombstones that the cursor had not reached. The shard starts over at once.
+ * - A commit shows that the group has started twice, and may have missed such tombstones. The shard
+ *   starts over with the next read.
+ * - Every replica is behind the cursor, because the node that had more was lost. The shard starts
+ *   over after a timeout, once no replica is waiting for other nodes.
  *
- * The program is told that a shard starts over, and forgets what it has of it. So the start is
- * committed first: a consumer that follows this one would go on from the cursor before it, and the
- * program would not be given again what it forgot.
+ * A group is registered in a shard before it gets the first records from it. The program may store
+ * those and end before it commits, and their deletes must then be kept for the next consumer.
+ *
+ * When a shard starts over, the program gets a reset and drops its copy of the shard. The new start
+ * is committed before that. Otherwise the next consumer would continue from the old cursor, and the
+ * dropped records would never be delivered again.
  */
 import type { Change } from '../../engine/changes.js'
+import { LazyMap, LazySet } from '../../engine/collections.js'
 import { decodeCursor, encodeCursor, followStart, isStart } from '../../engine/cursor.js'
+import { hintCheckIntervalMs, intervals } from '../../engine/timing.js'
+import { passToChildren, type Topology } from '../../engine/topology/topology.js'
 import { noReplica } from '../../replication/membership/router.js'
-import { decodeChanges } from '../requests/change-bytes.js'
-import { DeliveredTraces } from '../requests/change-traces.js'
-import { isRetryable } from '../requests/ask/request-client.js'
-import type { PollPage } from '../requests/request-protocol.js'
+import { isRetryable } from '../client/request-client.js'
+import type { ShardCursor } from '../cursors.js'
+import { decodeChanges, DeliveredTraces } from '../protocol/codecs.js'
+import type { PollPage, RequestBody } from '../protocol/requests.js'
 import type { Commits, RejectedCommit } from './commits.js'
-import { PeerResets } from './other-starts.js'
-import type { ShardCursor } from '../cursors/cursor-text.js'
-import { Polls, type PollOptions } from './polls.js'
-import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
-import { cursorsAt, textOfCursor, type ShardPosition } from '../consumer-state/positions.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
-import { LazyMap, LazySet } from '../../engine/lazy-collections.js'
-import { passToChildren } from '../../engine/topology/heirs.js'
-import type { Topology } from '../../engine/topology/topology.js'
+import type { CheckedOptions } from './options.js'
+import { cursorsAt, ShardBits, textOfCursor, type CursorText,
+  type ShardPosition } from './positions.js'
+import { PeerResets } from './resets.js'
+import type { ConsumerScope } from './scope.js'
+
+/*
+ * Sends the polls of one consumer, and prefetches the next page while the program works through a
+ * backlog.
+ *
+ * - At most one page is prefetched, and it moves no position until it is used.
+ * - It is used only for the cursors that it was requested with, and only while it is fresh.
+ * - A shard that got a hint meanwhile stays dirty.
+ * - Replicas are polled round-robin, so the backlog of one does not delay the others.
+ */
+
+interface SentPoll extends Pick<RequestBody<'poll'>, 'limit'> {
+  readonly shards: ReadonlyArray<readonly [shard: number, at: CursorText | null]>
+  readonly replica: string
+  readonly pages: Promise<PollPage[]>
+}
+
+/** Dirty shards that share a replica, the longest waiting first. */
+type DueShards = [holder: string | undefined, shards: number[]]
+
+type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch'>
+
+class Polls {
+  readonly #options: PollOptions | undefined
+  readonly #scope: ConsumerScope
+  #prefetched: SentPoll | undefined
+  /** When the last full page was handed over, on the monotonic clock. */
+  #fullMs = -Infinity
+  /**
+   * Whether the program asked for more soon after that. If not, a prefetched page would go stale.
+   */
+  #isQuick = false
+  /** The replicas that were already polled in this round. */
+  #polled: readonly string[] = []
+
+  constructor (scope: ConsumerScope, options?: PollOptions) {
+    this.#options = options
+    this.#scope = scope
+  }
+
+  due (): DueShards {
+    const due = this.#dueWithout(this.#polled)
+    return due[0] === undefined && this.#polled.length > 0 ? this.#dueWithout([]) : due
+  }
+
+  #dueWithout (polled: readonly string[]): DueShards {
+    const { context: { router: { topology }, limits }, positions, replicas } = this.#scope
+    let replica: string | undefined
+    const shards: number[] = []
+    let bytes = 0
+    for (const shard of positions.dirty()) {
+      const candidate = replicas.of(topology.groupOf(shard))
+      if (candidate === undefined || polled.includes(candidate)) continue
+      replica ??= candidate
+      if (candidate !== replica) continue
+      shards.push(shard)
+      bytes += positions.text(shard)?.length ?? 0 // a cursor can list thousands of incarnations
+      if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
+    }
+    return [replica, shards]
+  }
+
+  /**
+   * The shards count as clean from now on. A hint that arrives during the poll makes them dirty
+   * again.
+   */
+  ask (replica: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
+    const { positions, replicas, context: { ports: { clock } } } = this.#scope
+    const polled = this.#polled.includes(replica) ? [replica] : [...this.#polled, replica]
+    this.#polled = replicas.areAllAmong(polled) ? [] : polled
+    const prefetched = this.#prefetched
+    this.#prefetched = undefined
+    this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs
+    this.#fullMs = -Infinity
+    const marked = positions.takeRecordedDirty()
+    const fits = this.#isQuick && prefetched?.replica === replica && prefetched.limit === limit &&
+      prefetched.shards.every(([shard, at], i) =>
+        shard === shards[i] && at === positions.text(shard)
+      )
+    for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markAsked(shard)
+    return (fits ? prefetched : this.#send(replica, shards, limit)).pages
+  }
+
+  /** Call it when a full page goes to the program. */
+  prefetch (limit: number): void {
+    const { positions, ending, context: { router, ports: { clock } } } = this.#scope
+    this.#fullMs = clock.monotonicMs()
+    if (!this.#isQuick || ending.aborted || this.#options?.prefetch === false) return
+    const [replica, shards] = this.due()
+    if (replica === undefined || replica === router.here) return
+    positions.recordDirty()
+    this.#prefetched = this.#send(replica, shards, limit)
+    this.#prefetched.pages.catch(() => {}) // the error surfaces when the page is used
+  }
+
+  #send (replica: string, asked: readonly number[], limit: number): SentPoll {
+    const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
+    const { share, consumerGroup } = this.#scope
+    const shards: RequestBody<'poll'>['shards'] = asked.map(
+      shard => [shard, positions.cursor(shard)]
+    )
+    const terms = share && { terms: share.termsOf(asked) }
+    const traces = this.#scope.context.tracing && { traces: true }
+    const fence = this.#scope.isWatch ? undefined : { consumerGroup, ...terms, ...traces }
+    const { filter, batchBytes = Infinity } = this.#options ?? {}
+    const options = {
+      ...filter && { filter },
+      ...batchBytes < Infinity && { maxBytes: batchBytes }
+    }
+    const request = { cache, shape: topology.shape, limit, shards, ...fence, ...options }
+    const meter = this.#scope.context.meters?.poll
+    const begunMs = meter?.begin() ?? 0
+    const asking = requests.ask(replica, 'poll', request, requests.begin({ signal: ending }))
+    const reply = meter?.until(begunMs, asking) ?? asking
+    const pages = share ? reply.then(all => this.#usable(all)) : reply
+    return { replica, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
+  }
+
+  #usable (pages: readonly PollPage[]): PollPage[] {
+    return pages.filter(({ shard, fencedBy }) => {
+      if (fencedBy !== undefined) this.#scope.share?.refused(shard, fencedBy)
+      return fencedBy === undefined
+    })
+  }
+}
+
+/*
+ * Tracks which shards a consumer has read to their end (SPEC C17).
+ *
+ *   loading --an in-sync replica has nothing more--> caught up, reported with the next batch
+ *      ^                                                 |
+ *      +------------- listed in `resets` ----------------+
+ */
+
+/** The shards that one poll read to their end. */
+interface ShardEnds {
+  readonly proven: readonly number[]
+  /** Read to the end at a replica that is not in sync, and so may be missing records. */
+  readonly unproven: readonly number[]
+}
+
+function endsOf (pages: readonly PollPage[]): ShardEnds {
+  const last = pages.filter(({ behind, reset, more }) => !behind && !reset && !more)
+  return {
+    proven: last.filter(page => page.unproven !== true).map(({ shard }) => shard),
+    unproven: last.filter(page => page.unproven === true).map(({ shard }) => shard)
+  }
+}
+
+export class CaughtUp {
+  readonly #done = new ShardBits()
+  readonly #unreported = new LazySet<number>()
+  readonly #unsure = new LazySet<number>()
+  /** The `isCaughtUp` of the last batch. */
+  #wasCaughtUp = false
+  /** When `takeUnsure` last returned the shards. */
+  #askedMs = -Infinity
+
+  constructor (private readonly scope: Pick<ConsumerScope, 'shardCount' | 'share'>) {}
+
+  get #isCaughtUp (): boolean {
+    const { share, shardCount } = this.scope
+    return this.#done.size === shardCount && (share === undefined || share.isStable && !share.isDue)
+  }
+
+  /**
+   * Whether there is progress to report. A member also catches up by losing its unfinished shards.
+   */
+  get hasUnreported (): boolean {
+    return this.#unreported.size > 0 ||
+      (!this.#wasCaughtUp && this.#done.size > 0 && this.#isCaughtUp)
+  }
+
+  get isUnsure (): boolean {
+    return this.#unsure.size > 0
+  }
+
+  /** @param resets the resets of the same poll, which apply before its pages */
+  note (resets: readonly number[], { proven, unproven }: ShardEnds): void {
+    for (const shard of resets) {
+      this.#done.delete(shard)
+      this.#unreported.delete(shard)
+    }
+    for (const shard of proven) {
+      if (!this.#done.has(shard)) this.#unreported.add(shard)
+      this.#done.add(shard)
+    }
+    for (const shard of unproven) if (!this.#done.has(shard)) this.#unsure.add(shard)
+  }
+
+  /** Another member reads the shard from now on. */
+  forget (shard: number): void {
+    for (const shards of [this.#done, this.#unreported, this.#unsure]) shards.delete(shard)
+  }
+
+  /** Returns the fields for a batch, and marks the shards as reported. */
+  tell (): { readonly caughtUp: number[], readonly isCaughtUp: boolean } {
+    return { caughtUp: drained(this.#unreported), isCaughtUp: this.#wasCaughtUp = this.#isCaughtUp }
+  }
+
+  /**
+   * Returns the shards to poll again, because no hint announces that their replica is now in sync.
+   * The consumer calls this after every hint. A large set is therefore returned only once per check
+   * interval, or it would be polled without pause.
+   */
+  takeUnsure ({ limits, pace, ports }: ConsumerScope['context']): number[] {
+    const nowMs = ports.clock.monotonicMs()
+    const isEarly = nowMs - this.#askedMs < hintCheckIntervalMs(pace())
+    if (isEarly && this.#unsure.size > limits.maxUnsureAtHint) return []
+    this.#askedMs = nowMs
+    return drained(this.#unsure)
+  }
+}
+
+function drained (shards: LazySet<number>): number[] {
+  const all = [...shards]
+  shards.clear()
+  return all
+}
 
 export interface ReadResult {
   readonly changes: readonly Change[]
@@ -384,7 +605,9 @@ export class ShardReader {
    */
   uncommittedNow (): () => ShardPosition[] {
     const { moves } = this.#scope.positions
-    if (this.#uncommittedLog?.moves !== moves) this.#uncommittedLog = { cursors: this.uncommitted(), moves }
+    if (this.#uncommittedLog?.moves !== moves) {
+      this.#uncommittedLog = { cursors: this.uncommitted(), moves }
+    }
     const { cursors, cursors: { length } } = this.#uncommittedLog
     return () => [...new Map(cursors.slice(0, length))]
   }

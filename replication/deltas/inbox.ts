@@ -1,28 +1,106 @@
 /**
- * Batches of deltas from peers, merged as they arrive, and a position per (peer life, group): up to
- * which sequence everything was merged. A batch that does not follow its position shows that one is
- * missing.
+ * The receiving side of live replication. Batches of deltas are merged as they arrive. For each
+ * peer incarnation and placement group, a position records up to which sequence everything is
+ * merged. A batch that does not directly follow its position shows that one is missing.
  *
- *   unknown --first batch is number 1, or a whole exchange--> at sequence s --next--> s + 1 ...
- *                                                                          |
- *                                batch or heartbeat beyond s + 1: told to the caller as missing
+ *   unknown --first batch is number 1, or a full exchange--> at sequence s --next--> s + 1 ...
+ *                                                                  |
+ *                                   a batch or heartbeat shows a gap: reported to the caller
  *
- * Deltas are safe to merge in any order (a shard refuses one that leaves a gap), so no batch waits
- * for another: a missing one is asked for again and merged then. Batches behind a gap are
- * remembered until it is closed (gap-buffer.ts). A position moves only over batches that were
- * merged, and only then is it confirmed to the sender.
+ * Deltas are safe to merge in any order, because a shard refuses one that would leave a gap. So no
+ * batch waits for another: a missing one is requested again, and merged then. Batches after a gap
+ * are buffered until it is closed. A position advances only over merged batches, and only then is
+ * it confirmed to the sender.
  */
+import { isThenable } from '../../engine/checks/arguments.js'
+import * as v from '../../engine/checks/schema.js'
+import type { Limits } from '../../engine/limits.js'
+import type { MergeResult } from '../../engine/merge.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
-import type { RecordTraces } from '../tracing/record-traces.js'
-import type { StoredConfirmations } from './stored-confirmations.js'
-import { GapBuffer } from './gap-buffer.js'
-import type { DeltaBatch } from './outbox.js'
-import { restoreHeads } from './shared-heads.js'
-import type { MergeResult } from '../../engine/merge/merging.js'
-import { isThenable } from '../../engine/checks/plain.js'
+import { tokenFromEnd } from '../transport/subjects.js'
+import type { RecordTraces } from '../transport/tracing.js'
+import type { Subscription } from '../transport/transport.js'
+import type { StoredConfirmations } from './acks.js'
+import { DeltaMessage, restoreHeads, type DeltaBatch } from './outbox.js'
+
+/*
+ * Buffers the batches that arrive after a gap. Of each it keeps the deltas that could not be merged
+ * yet, which may be none. Once the gap is closed, the position advances over them without another
+ * request.
+ *
+ * A sender keeps few batches, and its new deltas arrive faster than a large diff. Without this
+ * buffer, a slow exchange would be outdated when it ends, and under steady writes so would the next
+ * one.
+ *
+ * The oldest batches are evicted first, across all positions. That loses no data, because the next
+ * exchange fetches what was written during the last one.
+ */
+
+type Deltas = DeltaBatch['deltas']
+
+interface BufferedBatch {
+  readonly position: object
+  readonly sequence: number
+  readonly deltas: Deltas
+  readonly bytes: number
+}
+
+/** The approximate heap overhead of a buffered batch or delta. */
+const OVERHEAD_BYTES = 256
+
+export class GapBuffer {
+  readonly #maxBytes: number
+  readonly #byPosition = new WeakMap<object, Map<number, BufferedBatch>>()
+  /** Oldest first. */
+  readonly #all = new Set<BufferedBatch>()
+  #bytes = 0
+
+  constructor ({ maxGapBufferBytes }: Pick<Limits, 'maxGapBufferBytes'>) {
+    this.#maxBytes = maxGapBufferBytes
+  }
+
+  /** @param position identifies the batches of one incarnation of a peer in one placement group */
+  keep (position: object, sequence: number, unmerged: Deltas): void {
+    this.drop(position, sequence)
+    // Copy each delta, because it is a view that would pin the whole socket buffer.
+    const deltas = unmerged.map(([shard, delta]): Deltas[number] => [shard, new Uint8Array(delta)])
+    const bytes = deltas.reduce((sum, [, { length }]) => sum + length + OVERHEAD_BYTES, 0)
+    const batch = { position, sequence, deltas, bytes: bytes + OVERHEAD_BYTES }
+    const batches = this.#byPosition.get(position) ?? new Map<number, BufferedBatch>()
+    this.#byPosition.set(position, batches.set(sequence, batch))
+    this.#all.add(batch)
+    this.#bytes += batch.bytes
+    for (const oldest of this.#all) {
+      if (this.#bytes <= this.#maxBytes) break
+      this.drop(oldest.position, oldest.sequence)
+    }
+  }
+
+  /** The unmerged deltas of a batch. Undefined if the batch is not buffered. */
+  unmerged (position: object, sequence: number): Deltas | undefined {
+    return this.#byPosition.get(position)?.get(sequence)?.deltas
+  }
+
+  drop (position: object, sequence: number): void {
+    const batches = this.#byPosition.get(position)
+    const batch = batches?.get(sequence)
+    if (batches === undefined || batch === undefined) return
+    batches.delete(sequence)
+    this.#all.delete(batch)
+    this.#bytes -= batch.bytes
+  }
+
+  /** @param last the last sequence to drop. Default: all */
+  dropUpTo (position: object, last = Infinity): void {
+    for (const sequence of this.#byPosition.get(position)?.keys() ?? []) {
+      if (sequence <= last) this.drop(position, sequence)
+    }
+  }
+}
 
 interface PeerPosition {
   /** All batches up to this sequence are merged. It is -1 while that is unknown. */
@@ -88,7 +166,9 @@ export class Inbox {
       this.#peers.set(node, incarnations = new Map<number, Map<number, PeerPosition>>())
     }
     let groups = incarnations.get(incarnation)
-    if (groups === undefined) incarnations.set(incarnation, groups = new Map<number, PeerPosition>())
+    if (groups === undefined) {
+      incarnations.set(incarnation, groups = new Map<number, PeerPosition>())
+    }
     let position = groups.get(group)
     if (position === undefined) {
       groups.set(group, position = { merged: -1, heard: 0, wanted: 0 })
@@ -330,5 +410,92 @@ export class Inbox {
 
   *#groupsOfIncarnations (): IterableIterator<Map<number, PeerPosition>> {
     for (const incarnations of this.#peers.values()) yield* incarnations.values()
+  }
+}
+
+/*
+ * Subscribes to the batches that peers send to this node, and passes them to the inbox. One
+ * subscription serves all placement groups of the cache, because senders learn from this node's
+ * heartbeats which groups it holds (outbox.ts). A batch that was published before its sender knew
+ * that is detected and fetched like a lost one.
+ */
+
+/** Is notified of lost batches, and requests them again. */
+export interface LossListener {
+  /** @param isWaitedFor whether a writer waits until this node has the last one */
+  missing(peer: string, group: number, isWaitedFor: boolean): void
+  /** Called if that writer has been waiting for long. */
+  overdue(peer: string, group: number): void
+}
+
+export interface DeltaFeedParts {
+  readonly peers: CachePeers
+  readonly inbox: Inbox
+  readonly repairs: LossListener
+}
+
+export class DeltaFeed {
+  readonly #context: CacheContext
+  readonly #parts: DeltaFeedParts
+  #subscription: Subscription
+  #isHeartbeatDue = false
+
+  constructor (context: CacheContext, parts: DeltaFeedParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#subscription = this.#subscribe()
+  }
+
+  #subscribe (): Subscription {
+    const { cache, self, messenger, subjects } = this.#context
+    return messenger.on(
+      subjects.deltasTo(cache, self.id),
+      'deltas',
+      (value, subject) => this.#receive(tokenFromEnd(subject, 1), value)
+    )
+  }
+
+  /** Resubscribes under this node's new name. */
+  renamed (): void {
+    this.#subscription.close()
+    this.#subscription = this.#subscribe()
+  }
+
+  /**
+   * Call this when this node takes a placement group. It sends a heartbeat at once, so that peers
+   * send the group's deltas while it is being fetched. Groups that are taken together share one
+   * heartbeat.
+   */
+  groupTaken (): void {
+    if (this.#isHeartbeatDue) return
+    this.#isHeartbeatDue = true
+    const { membership, subjects, onEvent } = this.#context
+    Promise.resolve().then(() => {
+      this.#isHeartbeatDue = false
+      membership.heartbeatNow()
+    }).catch((error: unknown) => {
+      onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
+    })
+  }
+
+  #receive (node: string, value: unknown): void {
+    const { peers, inbox, repairs } = this.#parts
+    // The config of a node that is not a member yet is unknown, and it may map keys to other
+    // shards. Its heartbeat will show which of its batches were missed.
+    if (!peers.has(node)) return
+    const parsed = v.safeParse(DeltaMessage, value)
+    if (!parsed.success) {
+      const subject = `deltas of ${node}`
+      return this.#context.onEvent({ type: 'message-refused', subject, reason: 'shape' })
+    }
+    for (const [group, batch] of parsed.output) {
+      const received = inbox.receive(node, group, batch)
+      if (received === 'overdue') repairs.overdue(node, group)
+      if (received !== 'whole') repairs.missing(node, group, received !== 'missing')
+    }
+  }
+
+  close (): void {
+    this.#subscription.close()
   }
 }

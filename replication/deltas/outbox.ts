@@ -1,19 +1,80 @@
 /**
- * Batches of deltas on their way out: one or more per dirty placement group and flush, numbered
- * without gaps per (incarnation, group), so that a receiver sees at once when one is missing. The
- * last batches are kept, within bounds, for receivers that ask for one again; the loss of a batch
- * that is no longer kept is repaired by comparing digests.
+ * The sending side of live replication. Each flush publishes one or more batches of deltas for each
+ * dirty placement group. Batches are numbered without gaps for each incarnation and group, so that
+ * a receiver notices at once if one is missing. A bounded number of recent batches is kept for
+ * resending. The loss of an older one is repaired by comparing digests.
  *
- * Each peer that holds the group, by its last heartbeat, is sent its own copy. So a node receives
- * only the deltas that it needs, on one subscription. The batches of a flush share a message.
+ * Each peer that holds the group, according to its last heartbeat, is sent its own copy. So a node
+ * receives only the deltas that it needs, on one subscription. The batches of a flush share a
+ * message.
  */
-import { packIntoBatches } from '../../engine/base/pieces.js'
+import { MOST_BYTES_PER_UNIT } from '../../engine/base/bytes.js'
+import { packIntoBatches } from '../../engine/base/collections.js'
 import * as v from '../../engine/checks/schema.js'
-import { MOST_BYTES_PER_UNIT } from '../../engine/bytes/byte-writer.js'
+import type { Limits } from '../../engine/limits.js'
+import { UpdateHeads } from '../../engine/log/update-heads.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
-import { bytesOfNotes, TraceNotes, type TraceNote } from '../tracing/record-traces.js'
-import { SharedHeads, shareHeads } from './shared-heads.js'
+import { bytesOfNotes, TraceNotes, type TraceNote } from '../transport/tracing.js'
+
+/*
+ * The deltas of a batch often begin with the same head, so each distinct head is sent once (SPEC
+ * E27).
+ */
+
+const SharedHeads = v.object({
+  all: v.array(v.bytes),
+  /** For each delta, the index of its head in `all`. */
+  numbers: v.array(v.count)
+})
+
+interface DeltasOfBatch {
+  readonly deltas: Array<[shard: number, delta: Uint8Array]>
+  /** Absent if the deltas include their heads. */
+  readonly heads?: v.InferOutput<typeof SharedHeads> | undefined
+}
+
+export function shareHeads (deltas: DeltasOfBatch['deltas']): DeltasOfBatch {
+  if (deltas.length < 2) return { deltas }
+  const heads = new UpdateHeads()
+  const numbers = deltas.map(([, delta]) => heads.add(delta))
+  const { all } = heads
+  const isRepeated = numbers.filter(number => number > 0).length >= all.length
+  if (!isRepeated) return { deltas }
+  return {
+    deltas: deltas.map(([shard, delta], i) => [shard, restOf(delta, all[numbers[i] ?? 0]?.length)]),
+    heads: { all, numbers }
+  }
+}
+
+/**
+ * V8 stores up to this many bytes inside a typed array, and allocates a buffer for the first view
+ * of them.
+ */
+const MOST_INNER_BYTES = 64
+
+function restOf (delta: Uint8Array, from = 0): Uint8Array {
+  return delta.length <= MOST_INNER_BYTES ? delta.slice(from) : delta.subarray(from)
+}
+
+/**
+ * Restores the heads. Returns null for a batch that no sender could have built: an unknown head, or
+ * more bytes than fit into one message part.
+ */
+export function restoreHeads (
+  { deltas, heads }: DeltasOfBatch,
+  { maxPartBytes }: Limits
+): DeltasOfBatch['deltas'] | null {
+  if (heads === undefined) return deltas
+  const whole: DeltasOfBatch['deltas'] = []
+  let bytes = 0
+  for (const [i, [shard, rest]] of deltas.entries()) {
+    const head = heads.all[heads.numbers[i] ?? -1]
+    if (head === undefined || (bytes += head.length) > maxPartBytes) return null
+    whole.push([shard, Buffer.concat([head, rest])])
+  }
+  return whole
+}
 
 export const DeltaBatch = v.object({
   incarnation: v.count,
@@ -88,7 +149,8 @@ export class Outbox {
   }
 
   addCursor (shard: number, consumerGroup: string, cursor: Uint8Array): void {
-    this.#pendingOf(this.#context.topology.groupOf(shard)).cursors.push([shard, consumerGroup, cursor])
+    this.#pendingOf(this.#context.topology.groupOf(shard)).cursors.push([shard, consumerGroup,
+      cursor])
   }
 
   /** The last sequence published for a group; 0 before the first. */
@@ -136,17 +198,23 @@ export class Outbox {
     for (const [group, waiting] of all) {
       const { deltas, cursors, ack, overdue } = waiting
       if (deltas.length + cursors.length === 0) this.#enqueue(group, waiting, 0, unsent)
-      for (const { items, bytes } of packIntoBatches(deltas, ([, delta]) => delta.length, capacity)) {
+      for (
+        const { items, bytes } of packIntoBatches(deltas, ([, delta]) => delta.length, capacity)
+      ) {
         const { traces } = waiting
         this.#enqueue(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes, unsent)
         if (traces !== undefined) waiting.traces = undefined
       }
-      for (const { items, bytes } of packIntoBatches(cursors, ([, , cursor]) => cursor.length, few)) {
+      for (
+        const { items, bytes } of packIntoBatches(cursors, ([, , cursor]) => cursor.length, few)
+      ) {
         this.#enqueue(group, { deltas: [], cursors: items, ack, overdue }, bytes, unsent)
       }
     }
     for (const [peer, batches] of unsent) {
-      for (const { items } of packIntoBatches(batches, ({ bytes }) => bytes, capacity)) this.#send(peer, items)
+      for (const { items } of packIntoBatches(batches, ({ bytes }) => bytes, capacity)) {
+        this.#send(peer, items)
+      }
     }
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }

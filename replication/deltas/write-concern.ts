@@ -3,7 +3,7 @@
  *
  * This file defines and validates them. acks.ts does the waiting.
  */
-import { describe } from '../../engine/checks/plain.js'
+import { describe } from '../../engine/checks/arguments.js'
 import { ConfigError } from '../../engine/errors.js'
 import { intervals, type Pace } from '../../engine/timing.js'
 

@@ -1,18 +1,404 @@
 /**
- * Which placement groups this node holds, in which phase (phases.ts), and who should hold them: the
- * owners that placement computes from the members it hears. The work of getting a group from one
- * phase to the next is done in group-moves.ts; here the phases are only written down and told.
+ * The placement groups that this node holds: the phase of each (replication/membership/phases.ts),
+ * what it waits for, and its owners, which placement computes from the members in view.
+ *
+ * This file only records and announces phases. The work that moves a group from one phase to the
+ * next is done in replication/rebalance/group-moves.ts.
  */
 import type { CacheContext } from '../contexts.js'
-import type { Member } from '../membership/heartbeat.js'
-import { Placement } from '../membership/placement.js'
+import { wentOnWithout, type Member } from '../membership/heartbeat.js'
+import { isInSync, isLeavingOrStray, nextState, type GroupEvent, type HeldState, type Phase,
+  type StaleState } from '../membership/phases.js'
+import { hasLocality, Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
-import type { Roster } from '../roster/roster.js'
-import { isLeavingOrStray, isInSync, type Phase } from '../membership/phase-names.js'
-import { describeDamage, describeWait } from './lack.js'
-import { nextState, type GroupEvent, type HeldState } from './phases.js'
-import { RestartGrace } from './restart-grace.js'
-import { PendingResyncs } from './reunions.js'
+import type { NodeStore } from './roster-state.js'
+import type { Roster } from './roster.js'
+
+/* Messages that explain to an operator why a placement group on a node is not in sync. */
+
+export interface WaitReasons {
+  /** Replicas that have returned, and that this node has not resynced with yet. */
+  readonly apart: readonly string[]
+  /** Stores that had the group, and whose nodes are absent. */
+  readonly away: readonly NodeStore[]
+  /** Stores that had the group, and whose nodes run without the cache. */
+  readonly shelved: readonly NodeStore[]
+  /** Nodes whose stores have lost records of the group that no replica in view has. */
+  readonly damaged: readonly string[]
+  /** The number of nodes that must still join before the group may start empty. */
+  readonly expected: number
+  /** Nodes that started at the same time with another config, and how it differs. */
+  readonly conflicts: ReadonlyArray<readonly [node: string, difference: string]>
+  /**
+   * Whether some subscriber does not answer presence probes: a node, or a client that subscribes to
+   * everything.
+   */
+  readonly hasSilent: boolean
+}
+
+function describeWait (
+  { cache, self: { id }, expectNodes, membership, messenger, timing }: CacheContext,
+  group: number,
+  { apart, away, shelved, damaged, expected, conflicts: [conflict], hasSilent }: WaitReasons
+): string {
+  const ofCache = `placement group ${group} of ${cache}`
+  // The other nodes may be healthy, so it would be wrong to advise giving up their stores.
+  if (!messenger.transport.connected) {
+    return `${id} has no connection to NATS, so it cannot sync ${ofCache} with the other nodes`
+  }
+  const otherRelease = messenger.otherRelease(timing.failureTimeoutMs)
+  if (otherRelease !== undefined) return `${id} cannot sync ${ofCache}, because ${otherRelease}`
+  if (apart.length > 0) {
+    return `${id} is still fetching the writes to ${ofCache} that ${apart.join(', ')} accepted ` +
+      'while the nodes could not reach each other'
+  }
+  if (conflict !== undefined) {
+    const [node, difference] = conflict
+    return `${id} is waiting for ${node}, which runs ${cache} with different settings ` +
+      `(${difference}). Stop the node whose settings are wrong`
+  }
+  const replaced = away.filter(({ node }) => node === id || membership.members.has(node))
+  if (replaced.length > 0) {
+    return `${id} is waiting for the previous data directory of ${namesOf(replaced)}, which may ` +
+      `have data of ${ofCache}. Start that node on its previous directory. ` +
+      lastResort('that directory is gone for good')
+  }
+  if (away.length > 0) {
+    return `${id} is waiting for ${namesOf(away)}, which may have data of ${ofCache}. Start each ` +
+      `missing node again. ${lastResort('its disk is gone for good')}`
+  }
+  if (shelved.length > 0) {
+    return `${id} is waiting for ${namesOf(shelved)}, which may have data of ${ofCache} on disk ` +
+      'but was started without that cache. Restart each such node with the cache. ' +
+      lastResort('its files are gone for good')
+  }
+  if (damaged.length > 0) return describeDamage(damaged, ofCache)
+  if (expected > 0 && expectNodes === 1) {
+    return `${id} is waiting for the other nodes of ${cache}, because its migrated store has ` +
+      'only part of the cache. Start them. To give up their records instead, run this node and ' +
+      'one more with expectNodes 2'
+  }
+  if (expected > 0) {
+    return `${id} is waiting for ${expected} more node${expected === 1 ? '' : 's'} before it ` +
+      `creates the cache ${cache} (expectNodes ${expectNodes}). To run a single node, use ` +
+      '--expect-nodes 1'
+  }
+  const silent = hasSilent
+    ? ', and an unidentified process does not answer. The cause may be a slow link, a frozen ' +
+      'node, or a NATS client that subscribes to all subjects. If no link is slow, stop that ' +
+      'process, or stop waiting for it with millpond forget unknown'
+    : ''
+  return `${id} is still fetching ${ofCache}${silent}`
+}
+
+/** @param groups a description of the placement groups */
+function describeDamage (nodes: readonly string[], groups: string): string {
+  return `the store of ${nodes.join(', ')} is damaged, and no running replica can repair ` +
+    `${groups}. Restore a backup, or accept the loss with millpond node --salvage or ` +
+    `millpond forget ${nodes[0]}`
+}
+
+function lastResort (condition: string): string {
+  return `Only if ${condition}, run millpond forget: data that no other node has is then lost`
+}
+
+function namesOf (stores: readonly NodeStore[]): string {
+  return [...new Set(stores.map(({ node }) => node))].join(', ')
+}
+
+/*
+ * The nodes of a zone restart one by one. The first would take all placement groups of its zone,
+ * and fully fetch those that the next one has on its disk (SPEC R41). So a node with a zone or host
+ * that has started from its store waits before it fetches a group that is new to it.
+ *
+ * Invariants:
+ * - A group waits only if it has the configured number of in-sync replicas.
+ * - It waits at most for the failure timeout, counted from when this node joins.
+ */
+
+class RestartGrace {
+  readonly #context: CacheContext
+  readonly #peers: Pick<CachePeers, 'inSyncAt'>
+  #isRestart = false
+  /** On the monotonic clock. */
+  #untilMs: number | undefined
+
+  constructor (context: CacheContext, peers: Pick<CachePeers, 'inSyncAt'>) {
+    this.#context = context
+    this.#peers = peers
+  }
+
+  /** Call this if the store had data at the start. */
+  restored (): void {
+    this.#isRestart = hasLocality(this.#context.self)
+  }
+
+  /** Call this whenever placement is computed. The first call starts the wait. */
+  placed (): void {
+    if (!this.#isRestart) return
+    const { ports, membership } = this.#context
+    this.#untilMs ??= ports.clock.monotonicMs() + membership.pace.failureTimeoutMs
+  }
+
+  /** Whether the fetch of a group that began empty here should wait. */
+  delays (group: number): boolean {
+    const { ports, shape } = this.#context
+    return this.#untilMs !== undefined && ports.clock.monotonicMs() < this.#untilMs &&
+      this.#peers.inSyncAt(group).length >= shape.replicas
+  }
+}
+
+/*
+ * Resyncs after a partition: which replicas a stale placement group waits for, and what happens
+ * when a wait ends (SPEC R19). There are two cases:
+ *
+ * - `met`: a replica has returned. This node was in sync and connected throughout. So if the
+ *   replica leaves again before the resync, this node goes on with what it has.
+ * - `missed`: this node itself was disconnected or stalled, and probably lacks writes. Only resyncs
+ *   bring it in sync, and one of them must be with a replica that was in sync. That replica may
+ *   have been away too. So every peer sends its roster, and none may list an absent store that this
+ *   node did not know to be absent. If a wait ends in any other way, the group is left behind, and
+ *   has to sync as after a restart (R20, R22).
+ *
+ * A group that has gone back to its owners skips the resync: they fetch from this node, which then
+ * drops it. If a wait of such a group ends without a resync, it is left behind (SPEC R41).
+ *
+ * This state is kept for each group and not for each member, because members join, restart and
+ * leave.
+ */
+
+export interface PendingResyncsParts {
+  readonly peers: CachePeers
+  readonly held: ReadonlyMap<number, HeldState>
+  readonly tell: (group: number, event: GroupEvent) => void
+  readonly isOwner: (group: number) => boolean
+  readonly isWithItsOwners: (group: number) => boolean
+  /** The ids of the absent stores that may have data of a group. */
+  readonly missing: (group: number) => readonly string[]
+}
+
+export class PendingResyncs {
+  readonly #context: CacheContext
+  readonly #parts: PendingResyncsParts
+  /** The peers that have sent their rosters since this node's outage. */
+  readonly #sentRoster = new Set<string>()
+
+  constructor (context: CacheContext, parts: PendingResyncsParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  get #groups (): number[] {
+    return [...this.#parts.held.keys()].sort((a, b) => a - b)
+  }
+
+  /** This is read for every heartbeat of every peer, and is nearly always empty. */
+  get #staleGroups (): number[] {
+    const groups: number[] = []
+    for (const [group, { phase }] of this.#parts.held) if (phase === 'stale') groups.push(group)
+    return groups.sort((a, b) => a - b)
+  }
+
+  #stale (group: number): StaleState | undefined {
+    const state = this.#parts.held.get(group)
+    return state?.phase === 'stale' ? state : undefined
+  }
+
+  /**
+   * Handles the first heartbeat of a peer after a silence longer than the failure timeout. In
+   * groups that both nodes hold, the peer may have accepted writes that this node lacks.
+   *
+   * A ready node also waits for a peer that is not in sync, if that peer has published writes in
+   * this incarnation, or went on without this node in its previous one. That wait is limited to the
+   * failure timeout.
+   */
+  met (peer: Member): void {
+    const { peers, isOwner } = this.#parts
+    const { ports: { clock }, membership: { pace }, store } = this.#context
+    const wentOn = wentOnWithout(peers.cacheOf(peer) ?? {}, store.id)
+    for (const group of this.#groups) {
+      const theirs = peers.groupAt(peer, group)
+      const { outage, apart } = this.#stale(group) ?? {}
+      if (theirs === undefined) {
+        if (outage !== undefined && isOwner(group) && !this.#sentRoster.has(peer.id)) {
+          apart?.set(peer.id, { untilMs: Infinity, has: 'nothing' })
+        }
+        continue
+      }
+      const wasInSync = theirs.phase === 'stale' || isInSync(theirs.phase)
+      const isAwaited = outage !== undefined || apart?.has(peer.id) === true
+      if (!wasInSync && !isAwaited && theirs.sequence === 0 && !wentOn) continue
+      const untilMs = wasInSync ? Infinity : clock.monotonicMs() + pace.failureTimeoutMs
+      this.#cutOff(group)?.apart.set(peer.id, { untilMs, has: wasInSync ? 'a proof' : 'anything' })
+    }
+  }
+
+  /**
+   * Handles a peer that has not been seen since this node's outage. It may have any group, whatever
+   * it last reported.
+   */
+  missed (peer: Member): void {
+    const { peers, isOwner, missing } = this.#parts
+    this.#sentRoster.clear()
+    if (peers.cacheOf(peer) === undefined) return
+    for (const group of this.#groups) {
+      if (peers.groupAt(peer, group) === undefined && !isOwner(group)) continue
+      const state = this.#cutOff(group)
+      if (state === undefined) continue
+      state.apart.set(peer.id, { untilMs: Infinity, has: 'anything' })
+      state.outage = { missing: state.outage?.missing ?? missing(group), hasInSyncSource: false }
+    }
+  }
+
+  #cutOff (group: number): StaleState | undefined {
+    this.#parts.tell(group, 'cut-off')
+    return this.#stale(group)
+  }
+
+  /**
+   * For each awaited replica, the groups that must be resynced with it before they are ready.
+   * @param busy replicas with a request in progress. They are left out, and their waits do not
+   *   expire
+   */
+  apart (busy: ReadonlyMap<string, unknown>): Map<string, number[]> {
+    const apart = new Map<string, number[]>()
+    const nowMs = this.#context.ports.clock.monotonicMs()
+    for (const group of this.#staleGroups) {
+      if (this.skipsResync(group)) continue
+      for (const [peer, { untilMs }] of [...this.#stale(group)?.apart ?? []]) {
+        if (busy.has(peer)) continue
+        if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#abandonWait(group, peer)
+      }
+      for (const peer of this.#stale(group)?.apart.keys() ?? []) {
+        if (!busy.has(peer)) apart.set(peer, [...apart.get(peer) ?? [], group])
+      }
+    }
+    return apart
+  }
+
+  /** Whether a stale group should skip its resync for now. If so, that is recorded in its state. */
+  skipsResync (group: number): boolean {
+    const { isOwner, isWithItsOwners } = this.#parts
+    const state = this.#stale(group)
+    if (state === undefined || isOwner(group) || !isWithItsOwners(group)) return false
+    return state.hasSkippedResync = true
+  }
+
+  /**
+   * Whether giving up the wait gains nothing: the group would have to fetch from this same replica,
+   * and from all others again.
+   */
+  #hasNoOtherWay (group: number): boolean {
+    return this.#stale(group)?.outage !== undefined &&
+      this.#parts.peers.inSyncAt(group).length === 0
+  }
+
+  /** Whether this node needs the peer's roster before a resync of these groups counts. */
+  needsRoster (peer: string, groups: readonly number[]): boolean {
+    return !this.#sentRoster.has(peer) &&
+      groups.some(group => this.#stale(group)?.outage !== undefined)
+  }
+
+  /** Records that the peer's roster has been merged here. */
+  told (peer: string): void {
+    this.#sentRoster.add(peer)
+    for (const group of this.#staleGroups) {
+      if (this.#stale(group)?.apart.get(peer)?.has === 'nothing') this.#release(group, peer)
+    }
+  }
+
+  /** The given groups that still wait for the peer. */
+  waitingFor (peer: string, groups: readonly number[]): number[] {
+    return groups.filter(group => this.#stale(group)?.apart.has(peer) === true)
+  }
+
+  /** The replicas that a group waits for, and that may have data of it. */
+  awaitedIn (group: number): string[] {
+    return [...this.#stale(group)?.apart ?? []].filter(([, { has }]) => has !== 'nothing')
+      .map(([peer]) => peer)
+  }
+
+  /** Records that this node has fetched all that the peer had of the group. */
+  exchanged (group: number, peer: string): void {
+    const { outage, apart } = this.#stale(group) ?? {}
+    if (outage !== undefined && apart?.get(peer)?.has === 'a proof') outage.hasInSyncSource = true
+    this.#release(group, peer)
+  }
+
+  /**
+   * Handles a peer's heartbeat. If it does not list a group, the peer has handed all of it over to
+   * the owners.
+   */
+  heard (peer: Member): void {
+    const { peers, isOwner } = this.#parts
+    for (const group of this.#staleGroups) {
+      const wait = this.#stale(group)?.apart.get(peer.id)
+      if (wait === undefined) continue
+      if (isOwner(group) && peers.groupAt(peer, group) === undefined) {
+        wait.has = 'nothing'
+        if (!this.needsRoster(peer.id, [group])) this.#release(group, peer.id)
+      } else if (wait.has === 'nothing') wait.has = 'anything'
+    }
+  }
+
+  /**
+   * Ends the waits for a peer that is silent, has said goodbye or was replaced. No resync will
+   * happen.
+   */
+  left (peer: string): void {
+    this.#sentRoster.delete(peer)
+    for (const group of this.#staleGroups) this.#abandonWait(group, peer)
+  }
+
+  /**
+   * Stops waiting for the peer, and goes on with the local data. There are two cases. The network
+   * was lost again before the peer was seen, and `missed` will handle it later. Or the peer has
+   * returned without the cache, and the wait would never end.
+   */
+  goOnWithout (peer: string): void {
+    for (const group of this.#staleGroups) {
+      if (!this.#endsLastWait(group, peer)) continue
+      const isLacking = this.#stale(group)?.hasSkippedResync === true ||
+        this.#hasNewlyAbsentStore(group)
+      this.#end(group, isLacking ? 'left-behind' : 'proven')
+    }
+  }
+
+  #abandonWait (group: number, peer: string): void {
+    const state = this.#stale(group)
+    const isInDoubt = state?.outage !== undefined || state?.hasSkippedResync === true
+    if (isInDoubt && state.apart.has(peer)) this.#end(group, 'left-behind')
+    else this.#release(group, peer)
+  }
+
+  /** Ends the wait for a peer that has nothing more to contribute to the group. */
+  #release (group: number, peer: string): void {
+    if (!this.#endsLastWait(group, peer)) return
+    const isLacking = this.#stale(group)?.outage?.hasInSyncSource === false ||
+      this.#hasNewlyAbsentStore(group)
+    this.#end(group, isLacking ? 'left-behind' : 'proven')
+  }
+
+  /**
+   * Whether a store of the group is absent that was not known to be absent when the outage ended.
+   */
+  #hasNewlyAbsentStore (group: number): boolean {
+    const known = this.#stale(group)?.outage?.missing
+    return known !== undefined && this.#parts.missing(group).some(id => !known.includes(id))
+  }
+
+  /** Ends the wait for a peer. @returns whether it was the last one that the group waited for */
+  #endsLastWait (group: number, peer: string): boolean {
+    const apart = this.#stale(group)?.apart
+    return apart?.delete(peer) === true && apart.size === 0
+  }
+
+  #end (group: number, event: 'proven' | 'left-behind'): void {
+    const { tell, isOwner } = this.#parts
+    tell(group, event)
+    if (!isOwner(group)) tell(group, 'disowned')
+  }
+}
 
 /** Is notified when this node takes a group, drops it, or gets in sync in it. */
 export interface GroupListener {
@@ -189,8 +575,8 @@ export class HeldGroups {
   }
 
   /**
-   * Applies an event to a group, by the transition table in phases.ts, and announces a change of
-   * phase.
+   * Applies an event to a group, by the transition table in replication/membership/phases.ts, and
+   * announces a change of phase.
    */
   tell (group: number, event: GroupEvent): void {
     const before = this.#held.get(group) ?? { phase: 'dropped' }
@@ -304,7 +690,10 @@ export class HeldGroups {
     if (groups.length === 0) return undefined
     const nodes = new Set(groups.flatMap(group => this.#damagedAt(group)))
     const { cache, shape } = this.#context
-    return describeDamage([...nodes], `${groups.length} of ${shape.groups} placement groups of ${cache}`)
+    return describeDamage(
+      [...nodes],
+      `${groups.length} of ${shape.groups} placement groups of ${cache}`
+    )
   }
 
   /**
@@ -386,7 +775,9 @@ export class HeldGroups {
 
   /** Invalidates the last presence probe, because a node may have connected since. */
   invalidateProbe (): void {
-    for (const state of this.#held.values()) if (state.phase === 'syncing') state.allDiscovered = false
+    for (const state of this.#held.values()) {
+      if (state.phase === 'syncing') state.allDiscovered = false
+    }
   }
 
   /** Whether a presence probe since the group began to sync found no undiscovered peer. */

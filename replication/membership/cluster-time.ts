@@ -1,29 +1,28 @@
 /**
- * The time that the nodes agree on, as one process knows it: the median of the wall clocks that it
- * hears, its own included where it is a node. Of an even number the earlier of the two in the
- * middle counts. So one clock that is a day ahead or minutes slow moves nothing.
+ * Cluster time, as one process knows it: the median of the wall clocks of the nodes, including its
+ * own if it is a node. With an even number, the earlier of the two middle clocks counts. So one
+ * clock that is a day ahead or minutes behind has no effect.
  *
- * Heartbeats carry the wall clock of their node. From one arriving to the next, time goes on by the
- * monotonic clock of this process, and while its machine is suspended. A heartbeat that was late on
- * its way makes its node's clock look slow, never fast; so of the last few of a node the one that
- * makes it the fastest counts.
+ * Heartbeats carry the wall clock of their node. Between two of them, time advances by the
+ * monotonic clock of this process, plus any time that its machine was suspended. A delayed
+ * heartbeat makes its node's clock appear slow, never fast. So of a node's last few heartbeats, the
+ * one with the fastest clock counts.
  *
- * A client has often heard only some of the nodes, as when it has just connected, and the clock of
- * one of two may be the wrong one. Heartbeats therefore also carry the time by which their node
- * goes, and a client takes the median of those: the node with the wrong clock goes by the right
- * time, as the others do.
+ * A client often knows only some of the nodes, for example just after it has connected, and one of
+ * two clocks may be the wrong one. Heartbeats therefore also carry their node's cluster time, and a
+ * client takes the median of those. Even a node with a wrong clock has the right cluster time.
  *
- *   no node was heard     the process has its own wall clock alone, and goes by it
- *   a node has left       its clock counts for silentClockMs: a process that is cut off, or left
- *                         with one other in a rolling restart, must not begin to go by a clock
- *                         that is wrong
- *   a node joins          it takes the place of a silent one whose clock was like its own: a
- *                         machine that comes back under ever new names has one vote
+ * - If no other node is known, the process uses its own wall clock.
+ * - If a node leaves, its clock still counts for silentClockMs. Otherwise a process that is cut
+ *   off, or left with one peer during a rolling restart, could begin to follow a wrong clock.
+ * - If a node joins, it replaces a silent node with a similar clock. So a machine that keeps
+ *   returning under new names has only one vote.
  */
 import type { SharedTime } from '../../engine/base/hlc.js'
-import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import type { Limits } from '../../engine/limits.js'
+import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import { intervals, type Pace } from '../../engine/timing.js'
+import type { OnEvent } from '../events.js'
 import type { Heartbeat } from './heartbeat.js'
 
 export interface ClusterTimeOptions {
@@ -119,7 +118,9 @@ export class ClusterTime implements SharedTime {
     if (reportedMs >= leastMs) return reportedMs
     // A new clock that is slower than queueing can explain still counts. Otherwise a busy node
     // would use its own clock for as long as its heartbeats may be stale.
-    return !this.#heard.has(id) && reportedMs + waitedMs < leastMs ? reportedMs + waitedMs : undefined
+    return !this.#heard.has(id) && reportedMs + waitedMs < leastMs
+      ? reportedMs + waitedMs
+      : undefined
   }
 
   /**
@@ -173,8 +174,52 @@ export class ClusterTime implements SharedTime {
     }
     const heard = [...this.#heard.values()]
     const offsetsMs = heard.map(({ offsetsMs: last }) => Math.max(...last))
-    if (self !== undefined) offsetsMs.push(clock.wallMs() - elapsedWithSuspendMs(this.#options.clock))
+    if (self !== undefined) {
+      offsetsMs.push(clock.wallMs() - elapsedWithSuspendMs(this.#options.clock))
+    }
     offsetsMs.sort((a, b) => a - b)
     this.#offsetMs = offsetsMs[(offsetsMs.length - 1) >>> 1]
+  }
+}
+
+/*
+ * Emits an event when the wall clock of this process differs from cluster time, and when it agrees
+ * again. One wrong clock has no effect while most others are right, so it would otherwise go
+ * unnoticed until a second one is wrong.
+ */
+
+export interface ClockWatchOptions {
+  readonly clock: Clock
+  readonly time: SharedTime
+  readonly onEvent: OnEvent
+}
+
+export class ClockWatch {
+  readonly #options: ClockWatchOptions
+  #differs = false
+  #reportedMs = -Infinity
+
+  constructor (options: ClockWatchOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Call this periodically. Events are rate-limited, in case the clock keeps crossing the
+   * threshold.
+   */
+  look (): void {
+    const { clock, time, onEvent } = this.#options
+    const aheadMs = time.isShared ? Math.round(clock.wallMs() - time.nowMs()) : 0
+    const { clockDiffersMs, clockAgreesMs, timingToldMs } = intervals
+    const differs = Math.abs(aheadMs) > (this.#differs ? clockAgreesMs : clockDiffersMs)
+    const nowMs = clock.monotonicMs()
+    if (differs === this.#differs || nowMs - this.#reportedMs < timingToldMs) return
+    this.#differs = differs
+    this.#reportedMs = nowMs
+    onEvent(
+      differs
+        ? { type: 'clock-differs', aheadMs, from: time.name }
+        : { type: 'clock-agrees', aheadMs, from: time.name }
+    )
   }
 }

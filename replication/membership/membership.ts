@@ -1,24 +1,193 @@
 /**
- * The nodes that are there: each sends heartbeats (own-beats.ts), and a node that is silent for too
- * long has left (members.ts). The slowest node in view decides how long that is (cluster-pace.ts),
- * and all of them what time it is (cluster-time.ts). A client listens and sends no heartbeats.
- * Messages and timers come in here, and are passed to these parts.
+ * The cluster membership of one process. Membership receives the messages and timers, and connects
+ * the parts: heartbeats (heartbeat-wire.ts), failure detection (failure-detector.ts) and cluster
+ * time (cluster-time.ts). It also ensures that a node name belongs to one process at a time.
+ *
+ * Every node sends heartbeats, and a node that is silent for too long has left. The slowest node in
+ * view decides how long that is. A client only listens.
  */
-import { runAllSteps } from '../../engine/base/every-step.js'
-import type { Timer } from '../../engine/ports.js'
-import { recentlySeenMs, resyncMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
-import type { BackListener, HeartbeatListener, ClusterContext, LeftListener, View } from '../contexts.js'
-import { HeartbeatWire } from './beats/beat-wire.js'
-import { ClusterPace } from './cluster-pace.js'
-import { ClusterTime } from './cluster-time.js'
-import { ClockWatch } from './clock-watch.js'
-import { bytesOfIncarnations, type Heartbeat, type Member, type NodeIncarnation } from './heartbeat.js'
-import { HeartbeatQueue } from './hearing.js'
-import { OutageTracker } from './lost-touch.js'
-import { Members } from './members.js'
-import { startTimeOf, StartTimes } from './name-starts.js'
-import { OwnHeartbeats, type OwnClient, type OwnNode } from './own-beats.js'
-import { NameGuard } from './own-name.js'
+import { runAllSteps } from '../../engine/async/concurrency.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Clock, Timer } from '../../engine/ports.js'
+import { intervals, recentlySeenMs, resyncMs, sweepIntervalMs,
+  type Pace } from '../../engine/timing.js'
+import type { BackListener, ClusterContext, HeartbeatListener, LeftListener,
+  View } from '../contexts.js'
+import type { OnEvent } from '../events.js'
+import { ClockWatch, ClusterTime } from './cluster-time.js'
+import { ClusterPace, HeartbeatQueue, Members, OutageTracker } from './failure-detector.js'
+import { HeartbeatWire, OwnHeartbeats, type OwnClient, type OwnNode } from './heartbeat-wire.js'
+import { beganLater, bytesOfIncarnations, type Heartbeat, type Member, type NodeIncarnation,
+  type NodeStart } from './heartbeat.js'
+
+/*
+ * The start time of the last process with each name. A replacement whose wall clock is behind would
+ * appear to be the older process, and give up the name. So peers send a joining node the start time
+ * of its predecessor, and it announces a later one (SPEC R17):
+ *
+ * 1. The node sends a hello with its name. For one failure timeout, its peers include the
+ *    predecessor's start time in their heartbeats.
+ * 2. In its first heartbeat, the node announces its own wall clock time, or a time just after the
+ *    latest reported one.
+ *
+ * The predecessor may still be in view, if it has only just stopped, or it may have been silent for
+ * long.
+ */
+
+/** A start time must be strictly greater than that of the predecessor. */
+const JUST_AFTER_MS = 1
+
+/**
+ * The start time of a node: its wall clock, or just after its predecessor's start if that is later.
+ */
+export function startTimeOf (wallMs: number, lastMs: number | undefined): number {
+  return lastMs === undefined ? wallMs : Math.max(wallMs, lastMs + JUST_AFTER_MS)
+}
+
+export interface StartTimesOptions {
+  readonly clock: Clock
+  readonly limits: Pick<Limits, 'maxSilentNames' | 'maxNamesTold'>
+}
+
+export class StartTimes {
+  readonly #options: StartTimesOptions
+  /**
+   * By name, the start times of processes that fell silent without a goodbye. The most recent is
+   * last.
+   */
+  readonly #silent = new Map<string, number>()
+  /** Newcomers that said hello, and when, by the monotonic clock. */
+  readonly #asked = new Map<string, number>()
+
+  constructor (options: StartTimesOptions) {
+    this.#options = options
+  }
+
+  /** Records a member that left without a goodbye. Its process may resume later. */
+  fellSilent ({ id, beganMs }: Member): void {
+    const lastMs = this.#silent.get(id)
+    setNewest(
+      this.#silent,
+      id,
+      Math.max(beganMs, lastMs ?? beganMs),
+      this.#options.limits.maxSilentNames
+    )
+  }
+
+  /**
+   * Records a hello. The node will be sent the start time of the last process with its name, unless
+   * it is that process and has only reconnected.
+   */
+  greeted ({ id, incarnation }: NodeIncarnation, members: ReadonlyMap<string, Member>): void {
+    const { clock, limits } = this.#options
+    const member = members.get(id)
+    if (member === undefined ? !this.#silent.has(id) : member.incarnation === incarnation) return
+    setNewest(this.#asked, id, clock.monotonicMs(), limits.maxNamesTold)
+  }
+
+  /** The start times to include in a heartbeat, by name. Undefined if no node is joining. */
+  told (
+    members: ReadonlyMap<string, Member>,
+    forMs: number
+  ): Readonly<Record<string, number>> | undefined {
+    const nowMs = this.#options.clock.monotonicMs()
+    const starts: Array<[name: string, beganMs: number]> = []
+    for (const [id, askedMs] of this.#asked) {
+      const beganMs = this.#lastOf(id, members)
+      if (nowMs - askedMs > forMs) this.#asked.delete(id)
+      else if (beganMs !== undefined) starts.push([id, beganMs])
+    }
+    return starts.length === 0 ? undefined : Object.fromEntries(starts)
+  }
+
+  #lastOf (id: string, members: ReadonlyMap<string, Member>): number | undefined {
+    const known = [this.#silent.get(id), members.get(id)?.beganMs].filter(ms => ms !== undefined)
+    return known.length === 0 ? undefined : Math.max(...known)
+  }
+}
+
+/** Sets an entry as the newest one, and evicts the oldest if there are more than `max`. */
+function setNewest (entries: Map<string, number>, id: string, ms: number, max: number): void {
+  entries.delete(id)
+  entries.set(id, ms)
+  const [oldest] = entries.keys()
+  if (entries.size > max && oldest !== undefined) entries.delete(oldest)
+}
+
+/*
+ * Ensures that a name belongs to one process. If two start with the same name at the same time,
+ * neither has seen a heartbeat of the other. Each then receives the other's hello, and the greater
+ * incarnation gives up the name.
+ *
+ * Two may still run at once, if one was stalled, got replaced, and then resumed. The one that
+ * started later keeps the name, and peers apply the same rule (SPEC R17). The older one gives it up
+ * after two heartbeats of the newer one, because a single one may be a late message of a process
+ * that has ended. Their clocks may differ, since a replacement always announces a later start than
+ * its predecessor.
+ */
+
+export class NameGuard {
+  readonly #id: string
+  #own: NodeStart
+  readonly #onEvent: OnEvent
+  readonly #onLost: (incarnation: number) => void
+  #takenBy: number | undefined
+  /** The number of heartbeats received from the newer process with this name. */
+  #heartbeats = 0
+
+  /** @param onLost called if a newer process uses this name */
+  constructor (
+    { id, ...own }: { readonly id: string } & NodeStart,
+    onEvent: OnEvent,
+    onLost: (incarnation: number) => void
+  ) {
+    this.#id = id
+    this.#own = own
+    this.#onEvent = onEvent
+    this.#onLost = onLost
+  }
+
+  /** The incarnation of another process that uses this name, if one was seen. */
+  get takenBy (): number | undefined {
+    return this.#takenBy
+  }
+
+  /** Sets the start time that this process announces from now on. */
+  begins (beganMs: number): void {
+    this.#own = { ...this.#own, beganMs }
+  }
+
+  is (id: string | undefined): boolean {
+    return id === this.#id
+  }
+
+  /** Handles a heartbeat with this name, other than a goodbye. */
+  heardBeat (other: NodeStart): void {
+    const { incarnation } = other
+    if (incarnation === this.#own.incarnation) return
+    this.#taken(incarnation)
+    if (!beganLater(other, this.#own) || ++this.#heartbeats < intervals.beatsToGiveWay) return
+    this.#onLost(incarnation)
+  }
+
+  /**
+   * Handles a hello with this name that arrives before this process sends heartbeats.
+   * @returns whether to send a hello again, because the other process may have missed the first one
+   */
+  receiveHello (incarnation: number): boolean {
+    if (incarnation > this.#own.incarnation) return true
+    if (incarnation < this.#own.incarnation) this.#taken(incarnation)
+    return false
+  }
+
+  /** Reports each process once. */
+  #taken (incarnation: number): void {
+    if (this.#takenBy === incarnation) return
+    this.#takenBy = incarnation
+    this.#heartbeats = 0
+    this.#onEvent({ type: 'name-taken', node: this.#id, incarnation })
+  }
+}
 
 export class Membership implements View {
   /** The time that the nodes agree on. */
@@ -240,8 +409,9 @@ export class Membership implements View {
 
   #onHello (from: NodeIncarnation | undefined): void {
     if (from !== undefined) this.#starts.greeted(from, this.members)
-    if (from === undefined || this.#heartbeats.beating || !this.#name?.is(from.id)) this.#heartbeats.answer()
-    else if (this.#name.receiveHello(from.incarnation)) this.hello()
+    if (from === undefined || this.#heartbeats.beating || !this.#name?.is(from.id)) {
+      this.#heartbeats.answer()
+    } else if (this.#name.receiveHello(from.incarnation)) this.hello()
   }
 
   #send (leaving: boolean): void {

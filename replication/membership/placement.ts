@@ -1,16 +1,84 @@
 /**
- * Placement without a coordinator: every node computes the same owners from the same member list,
- * so no table is shipped, and a node that joins or leaves moves only the placement groups that it
- * gains or loses.
+ * Replica placement across zones and hosts, without a coordinator. Every node computes the same
+ * owners from the same member list, so no table is sent. A node that joins or leaves moves only the
+ * placement groups that it gains or loses.
  *
- * Weighted rendezvous hashing: each member draws a score for each group, the highest R own it;
- * distinct zones first, then distinct hosts (SPEC R40). Sources: Thaler & Ravishankar, "A
- * Name-Based Mapping Scheme for Rendezvous" (1996); weights after Schindelhauer & Schomaker,
- * "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
+ * It uses weighted rendezvous hashing: each member draws a score for each group, and the highest R
+ * own it, preferring distinct zones and then distinct hosts (SPEC R40). Sources: Thaler &
+ * Ravishankar, "A Name-Based Mapping Scheme for Rendezvous" (1996); weights after Schindelhauer &
+ * Schomaker, "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
  */
 import { hash32 } from '../../engine/base/hash.js'
-import { hostOf, zoneOf, type Locality } from '../places/nearness.js'
-import type { CacheShape } from './cache-shape.js'
+import { lateHeartbeatMs, type Pace } from '../../engine/timing.js'
+import type { CacheShape } from './cache-config.js'
+
+/*
+ * The distance between two processes, by their configured zones and hosts (SPEC R41).
+ *
+ *   same host < same zone < far < heartbeat is late
+ *
+ * A process with neither zone nor host is far from all others, so distance has no effect on it.
+ *
+ * Invariant: distance only orders replicas that are equally eligible for a request. It never adds
+ * or removes a candidate.
+ */
+
+/** Where a process runs. */
+export interface Locality {
+  readonly zone?: string | undefined
+  /** The same host name in two zones means two hosts. */
+  readonly host?: string | undefined
+}
+
+export const DISTANCE = { sameHost: 0, sameZone: 1, far: 2, late: 3 } as const
+
+export function hasLocality ({ zone, host }: Locality): boolean {
+  return zone !== undefined || host !== undefined
+}
+
+/** If a process has a host but no zone, it matches that host name in any zone. */
+export function distanceBetween (a: Locality, b: Locality): number {
+  const haveZones = a.zone !== undefined && b.zone !== undefined
+  if (haveZones && a.zone !== b.zone) return DISTANCE.far
+  if (a.host !== undefined && a.host === b.host) return DISTANCE.sameHost
+  return haveZones ? DISTANCE.sameZone : DISTANCE.far
+}
+
+/** A node in view. */
+export interface NodeInView extends Locality {
+  /**
+   * The arrival of its last heartbeat, on the elapsedWithSuspendMs clock like every `nowMs` in this
+   * file.
+   */
+  readonly lastHeardMs: number
+}
+
+/** The time from which the node's next heartbeat counts as late. */
+export function lateFromMs ({ lastHeardMs }: NodeInView, pace: Pace): number {
+  return lastHeardMs + lateHeartbeatMs(pace)
+}
+
+/**
+ * A node whose heartbeat is late ranks last. A dead node stays in view for the failure timeout, and
+ * all requests from its zone would otherwise wait for it meanwhile.
+ */
+export function distanceTo (node: NodeInView, from: Locality, pace: Pace, nowMs: number): number {
+  if (!hasLocality(from)) return DISTANCE.far
+  return nowMs >= lateFromMs(node, pace) ? DISTANCE.late : distanceBetween(from, node)
+}
+
+/** The zone by which replicas are spread. A host or node without a zone is a zone of its own. */
+export function zoneOf (node: Locality & { readonly id: string }): string {
+  return node.zone === undefined ? hostOf(node) : `zone ${node.zone}`
+}
+
+/**
+ * The host by which replicas are spread. It lies within one zone. A node without a host counts as
+ * its own host.
+ */
+function hostOf ({ id, zone, host }: Locality & { readonly id: string }): string {
+  return host === undefined ? `node ${id}` : `host ${JSON.stringify([zone, host])}`
+}
 
 export interface Place extends Locality {
   readonly id: string
@@ -145,4 +213,67 @@ function best (
     most = score
   }
   return found
+}
+
+/*
+ * Describes how the replicas of a cache are spread over zones and hosts, for the status and the
+ * dashboard (SPEC R40). It checks the actual replicas, not the owners, because replicas may share a
+ * zone or host while placement groups move.
+ */
+
+export interface PlacedNode extends Locality {
+  readonly id: string
+}
+
+export interface Spread {
+  /** Such as "3 zones, 6 hosts". */
+  readonly summary: string
+  readonly warnings: readonly string[]
+}
+
+const LEVELS = [['zone', zoneOf], ['host', hostOf]] as const
+
+const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
+
+/**
+ * @param nodes the nodes that run the cache
+ * @param copies for each placement group, the names of its in-sync replicas
+ * @returns undefined if no node has a zone or host
+ */
+export function spreadOf (
+  nodes: readonly PlacedNode[],
+  copies: ReadonlyArray<readonly string[]>,
+  replicas: number
+): Spread | undefined {
+  if (!nodes.some(hasLocality)) return undefined
+  const [summary, warnings] = [[] as string[], [] as string[]]
+  for (const [level, nameOf] of LEVELS) {
+    const without = nodes.filter(node => node[level] === undefined)
+    if (without.length === nodes.length) continue
+    const names = new Map(nodes.map(node => [node.id, nameOf(node)]))
+    const distinct = new Set(names.values()).size
+    summary.push(counted(distinct, level))
+    const colocated = copies.filter(holders =>
+      new Set(holders.map(id => names.get(id) ?? id)).size <
+      Math.min(holders.length, replicas, distinct)
+    )
+    if (colocated.length > 0) {
+      warnings.push(
+        `replicas of ${counted(colocated.length, 'placement group')} share a ${level} until ` +
+          'they have finished moving'
+      )
+    }
+    if (distinct === 1 && nodes.length > 1 && replicas > 1) {
+      warnings.push(
+        `all nodes have the same ${level}, so its failure would take down every replica`
+      )
+    }
+    if (without.length > 0) {
+      const which = without.length === 1 ? without[0]?.id : `each of ${without.length} nodes`
+      warnings.push(
+        `${which} has no ${level}, and is treated as the only node in a ${level} of its own`
+      )
+    }
+  }
+  return { summary: summary.join(', '), warnings }
 }

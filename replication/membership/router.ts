@@ -1,19 +1,19 @@
 /**
- * Says which node to ask about a placement group, by the heartbeats heard. It works the same on
- * nodes and on clients, which hold nothing.
+ * Request routing: which node to ask about a placement group or a consumer group, according to the
+ * latest heartbeats. It works the same on nodes and on clients, which hold no data.
  */
 import { UnavailableError } from '../../engine/errors.js'
+import { elapsedWithSuspendMs, type Clock } from '../../engine/ports.js'
 import { intervals, type Pace } from '../../engine/timing.js'
-import { firstShards, isSameTopology, Topology,
+import { doublingsOf, firstShards, isSameTopology, Topology,
   type TopologyShape } from '../../engine/topology/topology.js'
-import type { Distances } from '../places/distances.js'
-import { DISTANCE, hasLocality, type Locality } from '../places/nearness.js'
-import { hasNewerReplicas, type CacheShape } from './cache-shape.js'
+import type { CacheContext } from '../contexts.js'
+import { hasNewerReplicas, type CacheShape } from './cache-config.js'
 import { cachesRunBy } from './heartbeat.js'
-import { isInSync, type Phase } from './phase-names.js'
 import type { Membership } from './membership.js'
-import { rank } from './placement.js'
-import { doublingsOf } from '../../engine/topology/generations.js'
+import { isInSync, type Phase } from './phases.js'
+import { DISTANCE, distanceBetween, distanceTo, hasLocality, lateFromMs, rank, type Locality,
+  type NodeInView } from './placement.js'
 
 const PREFERENCE: Readonly<Record<Phase, number>> = {
   ready: 0,
@@ -49,7 +49,10 @@ const CUT_OFF = '; this process has lost its connection to NATS'
  * The error for a cache that was recreated with this config, while the reader still uses the old
  * one.
  */
-export function cacheRecreatedError (cache: string, { shards, groups }: TopologyShape): UnavailableError {
+export function cacheRecreatedError (
+  cache: string,
+  { shards, groups }: TopologyShape
+): UnavailableError {
   return new UnavailableError(
     `${cache} was recreated with ${shards} shards in ${groups} placement groups after this ` +
       'process connected. Open a new connection'
@@ -336,4 +339,119 @@ export class Router {
     if (node === self?.id) return self.phase(group) === undefined ? undefined : self.root(group)
     return membership.members.get(node)?.caches[this.cache]?.held.get(group)?.root
   }
+}
+
+/*
+ * The distances from this process to the nodes in its view. Every read and write needs them, so
+ * they are cached until the view changes or a heartbeat may have become late.
+ */
+
+interface NodesInView {
+  readonly members: ReadonlyMap<string, NodeInView>
+  readonly pace: Pace
+  readonly viewVersion: number
+}
+
+export class Distances {
+  readonly #from: Locality
+  readonly #view: NodesInView
+  readonly #clock: Clock
+  #distances: ReadonlyMap<string, number> = new Map()
+  #viewVersion = -1
+  #untilMs = -Infinity
+  #version = 0
+
+  /** @param from the location of this process. If a node changes it, the view version grows too */
+  constructor (from: Locality, view: NodesInView, clock: Clock) {
+    this.#from = from
+    this.#view = view
+    this.#clock = clock
+  }
+
+  get from (): Locality {
+    return { zone: this.#from.zone, host: this.#from.host }
+  }
+
+  /** Refreshes the distances if needed. The number changes whenever a distance has changed. */
+  get version (): number {
+    if (!hasLocality(this.#from)) return -1
+    const { members, pace, viewVersion } = this.#view
+    const nowMs = elapsedWithSuspendMs(this.#clock)
+    if (viewVersion === this.#viewVersion && nowMs < this.#untilMs) return this.#version
+    this.#viewVersion = viewVersion
+    this.#untilMs = nowMs + pace.heartbeatMs // a late node may send a heartbeat again
+    const distances = new Map<string, number>()
+    for (const [id, node] of members) {
+      const distance = distanceTo(node, this.#from, pace, nowMs)
+      distances.set(id, distance)
+      if (distance !== this.#distances.get(id)) this.#version++
+      if (distance === DISTANCE.late) continue
+      this.#untilMs = Math.min(this.#untilMs, lateFromMs(node, pace))
+    }
+    this.#distances = distances
+    return this.#version
+  }
+
+  /**
+   * The distance as of the last read of `version`.
+   * @param isSelf whether the node runs in this process
+   */
+  to (node: string, isSelf: boolean): number {
+    if (!hasLocality(this.#from)) return DISTANCE.far
+    if (isSelf) return distanceBetween(this.#from, this.#from)
+    return this.#distances.get(node) ?? DISTANCE.late
+  }
+}
+
+/*
+ * Tracks since when this node has ranked first for a name, among the nodes that run its cache.
+ *
+ * Members of a consumer group send their heartbeats to the first node for the group's name. So a
+ * node that has been first for some time knows that no other node has members of that group.
+ */
+
+export class RankHistory {
+  readonly #context: CacheContext
+  /** When each node left the view, on the monotonic clock. The latest is the last. */
+  readonly #leftMs = new Map<string, number>()
+  #startedMs = Infinity
+
+  constructor (context: CacheContext) {
+    const { membership, cache, limits, ports: { clock } } = this.#context = context
+    membership.onLeft(({ id, caches }) => {
+      if (caches[cache] === undefined) return
+      this.#leftMs.delete(id)
+      const [oldest = ''] = this.#leftMs.set(id, clock.monotonicMs()).keys()
+      if (this.#leftMs.size > limits.maxMembers) this.#leftMs.delete(oldest)
+    })
+  }
+
+  get incarnation (): number {
+    return this.#context.self.incarnation
+  }
+
+  /** Call it when the node announces itself. */
+  start (): void {
+    const { timing, ports: { clock } } = this.#context
+    // A node that joins without waiting for others has no network.
+    this.#startedMs = timing.joinWaitMs === 0 ? -Infinity : clock.monotonicMs()
+  }
+
+  /** @returns a time on the monotonic clock, or Infinity while another node in view ranks higher */
+  firstSinceMs (name: string): number {
+    const { membership: { members }, cache, self } = this.#context
+    const lastSeenMs = new Map(this.#leftMs)
+    for (const { id, caches } of members.values()) {
+      if (caches[cache] !== undefined) lastSeenMs.set(id, Infinity)
+    }
+    lastSeenMs.set(self.id, this.#startedMs)
+    const ranked = rankFor(cache, name, [...lastSeenMs.keys()])
+    const upToSelf = ranked.slice(0, ranked.indexOf(self.id) + 1)
+    return Math.max(...upToSelf.map(id => lastSeenMs.get(id) as number))
+  }
+}
+
+/** Ranks the nodes for a name, best first. */
+export function rankFor (cache: string, name: string, nodes: readonly string[]): string[] {
+  return rank(`${cache}/${name}`, 0, nodes.map(id => ({ id })))
 }

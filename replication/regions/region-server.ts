@@ -1,23 +1,29 @@
 /**
- * Answers the requests of one other region (region-protocol.ts). No answer depends on an earlier
- * one, so any proven replica can take over. No request changes a record.
+ * The sending side of replication between regions. The node that represents a placement group
+ * announces its changes in offers, and answers the requests of the other region
+ * (region-protocol.ts).
+ *
+ * No reply depends on an earlier one, so any in-sync replica can take over. No request changes a
+ * record.
  */
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { encodeUpdate } from '../../engine/log/update.js'
-import { timeSlicerOf } from '../../engine/turns.js'
+import type { Timer } from '../../engine/ports.js'
+import { timeSlicerOf } from '../../engine/time-slices.js'
+import { intervals, regionHeartbeatMs } from '../../engine/timing.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { Persister } from '../../storage/write-behind.js'
 import type { CacheContext } from '../contexts.js'
-import { isInSync } from '../membership/phase-names.js'
-import { answerDiffs } from '../peers/diffs-answer.js'
-import { blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
-import { tombstoneChunk } from '../peers/tombstone-transfer.js'
-import { decodeOrRefuse } from '../sketch/round-bytes.js'
-import type { TombstonePins } from '../upkeep/spared-shards.js'
-import { Stability, type StabilityParts } from '../upkeep/stability.js'
-import { readForeignVector } from './foreign-eras.js'
-import type { Offers } from './offers.js'
-import { encodeChangedShards, type RegionAnswer, type RegionRequest } from './region-protocol.js'
+import { decodeOrRefuse } from '../groups/sketches.js'
+import { isFirstOwner, Stability, type FirstOwnerParts, type StabilityParts,
+  type TombstonePins } from '../maintenance/stability.js'
+import { isInSync } from '../membership/phases.js'
+import { tombstoneChunk } from '../peers/peer-protocol.js'
+import { answerDiffs, blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
+import { encodeChangedShards, readForeignVector, regionShapeOf, shortDigest, type ChangedShard,
+  type RegionAnswer, type RegionRequest } from './region-protocol.js'
 
 export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
   readonly offers: Offers
@@ -134,11 +140,15 @@ export class RegionServer {
       throw new UnavailableError(`placement group ${group} moved during the request`)
     }
     const [large, left] = [new Map(tooLarge), new Set([...rest, ...unread])]
-    const sent = diffs.filter(({ update, floor: horizon }) => horizon || update.length > EMPTY_UPDATE_BYTES)
+    const sent = diffs.filter(({ update, floor: horizon }) =>
+      horizon || update.length > EMPTY_UPDATE_BYTES
+    )
     for (const { shard } of sent) onServed(shard)
     return {
       nowMs: Math.round(this.context.membership.time.nowMs()),
-      diffs: sent.map(({ shard, update, known, floor: horizon }) => [shard, update, known, horizon]),
+      diffs: sent.map((
+        { shard, update, known, floor: horizon }
+      ) => [shard, update, known, horizon]),
       eras: read.filter(({ shard }) => !left.has(shard)).flatMap(({ shard, lacking }) =>
         lacking.map((members): [number, Uint8Array] => [shard, encodeStateVector(members)])
       ),
@@ -198,5 +208,179 @@ export class RegionServer {
       ...ofGroup.map(shard => shards.incarnationOf(shard))
     ])
     return { vectors, lives: [...incarnations], fartherLives: fartherLives() }
+  }
+}
+
+/*
+ * Offers notify other regions of the shards that have changed here. An offer carries no records:
+ * the other side requests what it lacks. Offers are numbered, and each shard remembers the first
+ * offer after its last change. So a region that has missed offers can get exactly the shards that
+ * changed meanwhile.
+ *
+ * Invariants:
+ * - A shard that changes after offer n is in offer n + 1, or no offer has that number.
+ * - The state is one number for each held shard, however long a link is down.
+ */
+
+export class Offers {
+  /** The number of the last offer that was sent. */
+  number = 0
+  readonly #context: CacheContext
+  readonly #shards: ShardSet
+  readonly #election: ForwarderElection
+  readonly #send: (offer: unknown) => void
+  readonly #changedBefore = new Map<number, number>()
+  readonly #fresh = new Set<number>()
+  #hadGroups = false
+  #timer: Timer | undefined
+  #closed = false
+
+  constructor (
+    context: CacheContext,
+    { shards, election }: { readonly shards: ShardSet, readonly election: ForwarderElection },
+    send: (offer: unknown) => void
+  ) {
+    this.#context = context
+    this.#shards = shards
+    this.#election = election
+    this.#send = send
+  }
+
+  /** Called in the middle of each write and merge. */
+  changed (shard: number): void {
+    this.#fresh.add(shard)
+    this.soon()
+  }
+
+  soon (): void {
+    if (this.#timer !== undefined || this.#closed) return
+    this.#timer = this.#context.ports.timers.after(intervals.regionBatchMs, () => this.send())
+  }
+
+  send (): void {
+    const { topology, limits, timing, self, membership } = this.#context
+    this.#timer?.cancel()
+    this.#timer = undefined
+    const groups = new Set(this.#election.groups)
+    const fresh = [...this.#fresh]
+    this.#fresh.clear()
+    this.number++
+    for (const shard of fresh) this.#changedBefore.set(shard, this.number)
+    // After losing its last group, this node sends one more offer to say so.
+    if (groups.size === 0 && !this.#hadGroups) return
+    this.#hadGroups = groups.size > 0
+    let named = fresh.filter(shard => groups.has(topology.groupOf(shard)))
+    if (named.length > limits.maxShardsPerHint) {
+      named = []
+      this.number++ // looks like a lost offer, so the changes are requested in pages
+    }
+    const bits = new Uint8Array(Math.ceil(topology.shape.groups / 8))
+    for (const group of groups) bits[group >> 3] = (bits[group >> 3] ?? 0) | 1 << (group & 7)
+    this.#send([self.incarnation, this.number, regionShapeOf(topology.shape),
+      Math.round(membership.time.nowMs()), Math.ceil(regionHeartbeatMs(timing)), bits,
+      encodeChangedShards(this.#withDigests(named))])
+  }
+
+  /** Earlier offers become invalid, and the other region requests all digests again. */
+  followSplit (): void {
+    this.#fresh.clear()
+    this.#changedBefore.clear()
+    this.soon()
+  }
+
+  /**
+   * The shards that changed after an offer. A child shard that is not materialized yet is cold, and
+   * already has its future digest (SPEC R61).
+   * @param number the number of the offer, or null for all shards that have data
+   */
+  since (group: number, number: number | null): ChangedShard[] {
+    return this.#withDigests(
+      this.#context.topology.shardsOf(group).filter(shard =>
+        number === null
+          ? this.#shards.at(shard).state !== 'absent'
+          : (this.#changedBefore.get(shard) ?? 0) > number
+      )
+    )
+  }
+
+  #withDigests (shards: readonly number[]): ChangedShard[] {
+    return shards.map(shard => [shard, shortDigest(this.#shards.digest(shard))])
+  }
+
+  close (): void {
+    this.#closed = true
+    this.#timer?.cancel()
+  }
+}
+
+/*
+ * Chooses the node that represents a placement group to other regions, in both directions: its
+ * first ready owner (SPEC R51). There is no vote and no lease. While views differ there may be two,
+ * which costs bytes, or none, which costs time.
+ *
+ * An owner whose store fails or hangs comes last. It accepts no entries once its memory is full, so
+ * it would cut the healthy replicas off from the other regions.
+ *
+ * All owners may be new, as after a drain or when a cluster grows, and may fetch for hours. A
+ * leaving replica stands in until one of them is ready.
+ */
+
+export interface ElectionParts extends FirstOwnerParts {
+  readonly persister: Pick<Persister, 'isFailing' | 'lastCommit' | 'isDurable'>
+}
+
+export class ForwarderElection {
+  /** The commit that was the latest at an earlier heartbeat, and when it becomes overdue. */
+  #awaited = { commit: 0, dueMs: 0 }
+  #isOverdue = false
+
+  constructor (readonly context: CacheContext, readonly parts: ElectionParts) {}
+
+  /**
+   * Call it at each region heartbeat, to detect a hanging store. SQLite stops its node if it hangs
+   * (SPEC S8), but another store may not.
+   */
+  look (): void {
+    const [{ ports, timing }, { persister }] = [this.context, this.parts]
+    const nowMs = ports.clock.monotonicMs()
+    if (persister.isDurable(this.#awaited.commit)) {
+      const dueMs = nowMs + timing.storeIntervalMs + intervals.storeStallMs
+      this.#awaited = { commit: persister.lastCommit, dueMs }
+    }
+    this.#isOverdue = nowMs > this.#awaited.dueMs
+  }
+
+  get isStoreFailing (): boolean {
+    return this.parts.persister.isFailing || this.#isOverdue
+  }
+
+  forwards (group: number): boolean {
+    const isChosen = isFirstOwner(this.context, this.parts, group, this.#canStore) ||
+      this.#standsIn(group)
+    return isChosen && !this.parts.held.isParting(group)
+  }
+
+  /**
+   * The first leaving replica by name stands in, preferring healthy stores. A draining node does
+   * not.
+   */
+  #standsIn (group: number): boolean {
+    const [{ self }, { held, peers }] = [this.context, this.parts]
+    if (held.phase(group) !== 'leaving' || self.weight === 0) return false
+    const inSync = peers.inSyncAt(group)
+    if (inSync.some(peer => peers.groupAt(peer, group)?.phase === 'ready')) return false
+    const leaving = [self, ...inSync].filter(it => it.weight !== 0).map(({ id }) => id).sort()
+    return (leaving.find(this.#canStore) ?? leaving[0]) === self.id
+  }
+
+  readonly #canStore = (owner: string): boolean => {
+    const { self, membership: { members } } = this.context
+    return owner === self.id
+      ? !this.isStoreFailing
+      : this.parts.peers.cacheOf(members.get(owner))?.isStoreFailing !== true
+  }
+
+  get groups (): number[] {
+    return this.parts.held.all.filter(group => this.forwards(group))
   }
 }

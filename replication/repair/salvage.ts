@@ -9,25 +9,25 @@
  * - Two replicas never salvage a shard at the same time. Each would make the other lose what it has
  *   given up itself.
  */
-import { pause } from '../../engine/base/pause.js'
+import { pause } from '../../engine/async/timers.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ShardSalvage } from '../../engine/blocks/salvage.js'
 import { ClosedError, UnavailableError } from '../../engine/errors.js'
 import { gapTimeoutMs } from '../../engine/timing.js'
-import { expandWriterSummaries } from '../../engine/garbage/eras.js'
-import { timeSlicerOf } from '../../engine/turns.js'
+import { expandWriterSummaries } from '../../engine/tombstones/writer-summaries.js'
+import { timeSlicerOf } from '../../engine/time-slices.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { IntactBlob, Store } from '../../storage/store.js'
-import type { Persister } from '../../storage/write-behind/persister.js'
+import type { Persister } from '../../storage/write-behind.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { PeerClient } from '../peers/peer-client.js'
-import type { Roster } from '../roster/roster.js'
+import type { Roster } from '../groups/roster.js'
 import type { Exchange } from './exchange.js'
 import type { Topology } from '../../engine/topology/topology.js'
-import { blobConverterFor } from '../../engine/split/parting.js'
+import { blobConverterFor } from '../../engine/split.js'
 
 /** The result of `salvage` for a shard that had intact data in the quarantine. */
 export interface SalvagedShard {

@@ -1,33 +1,31 @@
 /**
- * Takes writes and committed cursors into the shards held here, and passes them on to the other
- * replicas.
+ * Applies writes and committed cursors to the local shards, passes them on to the other replicas,
+ * and waits for their write concern.
  */
+import { Deadlines, pause, settledWithin } from '../../engine/async/timers.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { checkText } from '../../engine/base/values.js'
 import type { Cursor } from '../../engine/cursor.js'
 import { ConfigError, TimeoutError, UnavailableError,
   UpdateRefusedError } from '../../engine/errors.js'
-import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { settledWithin } from '../../engine/base/settled-within.js'
-import { checkText } from '../../engine/base/values.js'
 import type { MergeResult } from '../../engine/shard.js'
+import { timeSlicerOf, type TimeSlicer } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
-import { timeSlicerOf, type TimeSlicer } from '../../engine/turns.js'
 import { isClearing, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import type { Persister } from '../../storage/write-behind/persister.js'
+import type { Persister } from '../../storage/write-behind.js'
 import type { CacheContext } from '../contexts.js'
-import type { AckGate } from '../deltas/ack-gate.js'
-import type { Acks } from '../deltas/acks.js'
-import type { FlushSchedule } from '../deltas/flush-schedule.js'
+import type { AckGate, Acks, InSyncPeers } from '../deltas/acks.js'
+import type { FlushSchedule } from '../deltas/flush.js'
 import type { Outbox } from '../deltas/outbox.js'
-import type { InSyncPeers } from '../deltas/in-sync-peers.js'
-import { involvesPeers, needsDisk, replicasNeeded, describeConcern,
+import { describeConcern, involvesPeers, needsDisk, replicasNeeded,
   type WriteConcern } from '../deltas/write-concern.js'
+import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import type { StoreRegistration } from '../peers/remembered.js'
-import { isInSync } from '../membership/phase-names.js'
-import type { RecordTraces } from '../tracing/record-traces.js'
-import { acceptsWrite } from '../groups/taken-in.js'
-import { Deadlines } from '../../engine/calls/deadlines.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
+import { acceptsWrite, isInSync } from '../membership/phases.js'
+import type { PeerClient } from '../peers/peer-client.js'
+import type { RecordTraces } from '../transport/tracing.js'
 
 export interface LocalWritesParts {
   readonly shards: ShardSet
@@ -124,7 +122,9 @@ export class LocalWrites {
     onOwnTaken?.(write)
     if (waits) return this.stored(shard, concern, timeoutMs)
     if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)
-    if (persister.backlogged || shards.pressure !== undefined) return this.#sharedThrottle(timeoutMs)
+    if (persister.backlogged || shards.pressure !== undefined) {
+      return this.#sharedThrottle(timeoutMs)
+    }
     if (!this.#isSliceOver(write)) return TAKEN
     // Writes of other processes arrive in messages, which are paced separately.
     return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
@@ -182,7 +182,11 @@ export class LocalWrites {
     const phase = this.#parts.held.phase(group)
     if (isInSync(phase)) return true // the common case needs no clock read
     const { membership: { time }, timing } = this.#context
-    return acceptsWrite(phase, write, (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS)
+    return acceptsWrite(
+      phase,
+      write,
+      (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
+    )
   }
 
   /**
@@ -379,6 +383,74 @@ export class LocalWrites {
     const { acks } = this.#parts
     this.close()
     if (acks.waiting > 0) await settledWithin(acks.ended(), timers, pace.failureTimeoutMs)
+  }
+
+  close (): void {
+    this.#closed = true
+  }
+}
+
+/*
+ * Makes sure that the other nodes have recorded this node's store before it acknowledges durable
+ * writes (SPEC R22).
+ *
+ * Peers save their roster about 100 ms after a node joins. If all processes were killed before
+ * that, the peers would restart without waiting for this store, and lose whatever only it had. So a
+ * durable write on this node completes only once each peer that was in view has saved the store, or
+ * the failure timeout has passed.
+ */
+
+export class StoreRegistration {
+  readonly #context: CacheContext
+  readonly #peers: Pick<CachePeers, 'all'>
+  readonly #client: Pick<PeerClient, 'ask'>
+  #waiting: Promise<void> | undefined
+  #closed = false
+
+  constructor (
+    context: CacheContext,
+    peers: Pick<CachePeers, 'all'>,
+    client: Pick<PeerClient, 'ask'>
+  ) {
+    this.#context = context
+    this.#peers = peers
+    this.#client = client
+  }
+
+  /**
+   * Registers with the nodes in view. A node that joins later discovers this one before it takes
+   * part. A node that joins at the same moment is not asked, but it discovers this one long before
+   * either of them serves anything and can acknowledge a write (replication/deltas/acks.ts).
+   */
+  ask (): void {
+    if (!this.#context.store.durable) return // an in-memory store ends with this process
+    this.#waiting = Promise.all(this.#peers.all().map(peer => this.#registerWith(peer))).then(
+      () => {
+        this.#waiting = undefined
+      }
+    )
+  }
+
+  /** Resolves once all peers have saved the store or are gone. Undefined if that is already so. */
+  get waiting (): Promise<void> | undefined {
+    return this.#waiting
+  }
+
+  async #registerWith ({ id, incarnation }: NodeIncarnation): Promise<void> {
+    const { membership, self, ports: { timers, clock } } = this.#context
+    const isThere = (): boolean => membership.members.get(id)?.incarnation === incarnation
+    // Without a deadline, a peer that is visible but cannot see this node would block it for ever.
+    const untilMs = clock.monotonicMs() + membership.pace.failureTimeoutMs
+    while (!this.#closed && isThere() && clock.monotonicMs() < untilMs) {
+      try {
+        const own = { from: self.id, incarnation: self.incarnation }
+        const answer = await this.#client.ask({ id, incarnation }, 'knows', own)
+        if (answer.isKnown) return
+      } catch {
+        // The request is repeated until the peer leaves or the time is over.
+      }
+      await pause(timers, intervals.rememberedRetryMs)
+    }
   }
 
   close (): void {

@@ -8,20 +8,18 @@
  *
  * A write keeps its version through all attempts, so a retry after a lost reply changes nothing.
  * Only a write that was rejected because the record has a newer version is restamped
- * (restamping.ts). An increment has an identity, so its copies count once.
+ * (write-versions.ts). An increment has an identity, so its copies count once.
  *
  * If a replica rejects a write as being in the future, the other replicas are tried, because they
  * may see different clocks. If a replica's store has failed or is slow, the write may be only in
  * its memory. The write is then sent to the next replica, unless its effect depends on which
  * replica applies it.
  */
-import { asPartialFailure } from '../../engine/calls/all-of.js'
-import { abortedBy } from '../../engine/calls/call.js'
-import { onAbort } from '../../engine/calls/on-abort.js'
+import { asPartialFailure, abortedBy, onAbort } from '../../engine/async/call.js'
 import { EnvelopeError, MillpondError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
-import { bytesOfFieldChange } from '../../engine/record/entry-size.js'
+import { bytesOfFieldChange } from '../../engine/record/entry.js'
 import { intervals, writeRetryMs } from '../../engine/timing.js'
 import { asRetry, dependsOnReplica, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
@@ -71,7 +69,7 @@ export class OutgoingWrite {
   bytes: number
   /** Writes of other processes with at least this version were made after this one was called. */
   calledAt: number
-  /** Its links in the queue of its key, and whether it has left that queue (key-queues.ts). */
+  /** Its links in the queue of its key, and whether it has left that queue (write-forwarder.ts). */
   previous: OutgoingWrite | undefined
   next: OutgoingWrite | undefined
   sibling: OutgoingWrite | undefined
@@ -386,7 +384,8 @@ export function sizeOf (
   if (operations === undefined) return size
   return operations.reduce(
     (sum, each) =>
-      sum + OPERATION_BYTES + bytesOfFieldChange(each.kind === 'remove' ? { ...each, kind: 'add' } : each),
+      sum + OPERATION_BYTES +
+      bytesOfFieldChange(each.kind === 'remove' ? { ...each, kind: 'add' } : each),
     size
   )
 }

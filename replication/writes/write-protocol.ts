@@ -3,8 +3,8 @@
  * batches, and each has its own outcome.
  */
 import * as v from '../../engine/checks/schema.js'
-import { Refusal } from '../messages/request-reply.js'
-import { WriteTraces } from '../tracing/write-traces.js'
+import { Refusal } from '../transport/messenger.js'
+import { WriteTraces } from '../transport/tracing.js'
 
 const ReplicaCount = v.union([v.picklist(['majority', 'all']), v.count])
 const Concern = v.union([
@@ -57,7 +57,7 @@ export const WriteBatch = v.object({
    */
   ended: v.array(v.count),
   /**
-   * At most limits.maxWritesPerBatch writes, encoded by engine/write/write-bytes.ts. Absent in a
+   * At most limits.maxWritesPerBatch writes, encoded by engine/write/write.ts. Absent in a
    * reminder, which asks for the outcomes of a batch that got no reply.
    */
   writes: v.optional(v.bytes),

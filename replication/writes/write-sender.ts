@@ -1,32 +1,265 @@
 /**
- * Sends the writes whose turn has come, in batches for each replica, and gives each its outcome.
+ * Sends the writes that are due, in batches for each replica, and hands each write its outcome.
  *
- *   first of its key --gathering--> batch, with the writes behind it --> ReplicaRequests
- *          ^                                                                  |
- *          +---------- pause <-- OutgoingWrite: try again? <-- outcome -------+
+ *   first of its key --linger--> batch, with the writes behind it --> ReplicaRequests
+ *          ^                                                               |
+ *          +------- backoff <-- OutgoingWrite: retry? <-- outcome ---------+
  *
- * The writes of one turn of the event loop leave together, as a round. While two rounds are
- * unanswered, further writes gather until one is answered. So batches grow as replicas get slower,
+ * The writes of one turn of the event loop are sent together, as a round. While two rounds are
+ * unanswered, further writes linger until one is answered. So batches grow as replicas get slower,
  * and no timer delays a write to a replica that keeps up.
  *
- * The bytes that leave at a time are bounded. Heartbeats wait behind them on the connection, and a
- * node whose heartbeats come late is taken for gone.
+ * The bytes that are sent at a time are bounded. Heartbeats queue behind them on the connection,
+ * and a node whose heartbeats are late is considered dead.
  */
 import { fingerprintOf } from '../../engine/base/hash.js'
 import { asError } from '../../engine/base/thrown.js'
-import { ClosedError, type UnavailableError } from '../../engine/errors.js'
+import { isPlainObject } from '../../engine/checks/arguments.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
+import { ClosedError, EnvelopeError, type UnavailableError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { answerReserveMs, attemptMs, intervals, type Timing } from '../../engine/timing.js'
+import { encodeWrites } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
-import { isSameConcern } from '../deltas/write-concern.js'
+import { isSameConcern, type WriteConcern } from '../deltas/write-concern.js'
+import type { NodeIncarnation } from '../membership/heartbeat.js'
 import { noReplica, type Router } from '../membership/router.js'
-import { AttemptPlanner } from './attempts.js'
-import type { RecentReplicas } from './followed-holders.js'
-import { ReplicaRequests, encodedBatchOf } from './holder-requests.js'
+import { traceForward, tracesIn, type WriteTraces } from '../transport/tracing.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import type { Restamping } from './restamping.js'
-import type { WriteOutcome } from './write-protocol.js'
-import type { WriteWindow } from './write-window.js'
+import { outcomesIn, type WriteBatch, type WriteOutcome,
+  type WriteOutcomes } from './write-protocol.js'
+import type { Restamping } from './write-versions.js'
+
+/* Chooses the replica for the next attempt of a write, and the timeout of that attempt. */
+
+class AttemptPlanner {
+  readonly #timing: Timing
+  readonly #router: Router
+
+  constructor (timing: Timing, router: Router) {
+    this.#timing = timing
+    this.#router = router
+  }
+
+  replicasOf (outgoing: OutgoingWrite): readonly string[] {
+    return this.#router.replicas(this.groupOf(outgoing))
+  }
+
+  groupOf (outgoing: OutgoingWrite): number {
+    return outgoing.group ??= this.#router.topology.groupOfKey(outgoing.write.key)
+  }
+
+  /** Tries each replica once per round, since their order may change between attempts. */
+  replicaFor (outgoing: OutgoingWrite, nowMs: number): string | undefined {
+    if (this.#router.isUndiscovered) return undefined
+    const replicas = outgoing.untriedOf(this.replicasOf(outgoing))
+    const [first, followed] = [replicas[0], outgoing.replica]
+    const mayFollow = followed !== undefined && followed !== first && replicas.includes(followed)
+    // The time is bounded. Continuous writes would follow each other to the old replica for ever,
+    // and it could never hand over.
+    outgoing.followsSinceMs = mayFollow ? outgoing.followsSinceMs ?? nowMs : undefined
+    const follows = nowMs - (outgoing.followsSinceMs ?? -Infinity) <= intervals.maxFollowWritesMs
+    const id = follows ? followed : first
+    return id === undefined || this.#router.incarnationOf(id) === undefined ? undefined : id
+  }
+
+  waitMs (outgoing: OutgoingWrite, nowMs: number): number {
+    const { deadlineMs, attempts, concern } = outgoing
+    const leftMs = roundUpToStep(deadlineMs - nowMs)
+    const replicas = this.replicasOf(outgoing)
+    // Another replica may store the write sooner. If all others have failed, a slow disk gets all
+    // the remaining time.
+    const isLastReplica = concern !== 'buffered' && outgoing.untriedOf(replicas).length <= 1
+    if (outgoing.needsAllTime || isLastReplica) return leftMs
+    const silentRounds = Math.floor(outgoing.silences / Math.max(1, replicas.length))
+    return this.#shareMs(concern, leftMs, replicas.length - attempts, silentRounds)
+  }
+
+  #shareMs (concern: WriteConcern, leftMs: number, replicas: number, silentRounds = 0): number {
+    const shareMs = attemptMs(this.#timing, leftMs, replicas, silentRounds)
+    if (concern !== 'in-sync') return shareMs
+    // The replica may have to wait until a silent peer drops out, and then for its own store.
+    const neededMs = this.#router.pace.failureTimeoutMs + intervals.storeSlowMs
+    return Math.min(leftMs, Math.max(shareMs, neededMs))
+  }
+}
+
+/** Rounds up, so that writes with nearly the same deadline can share a batch. */
+function roundUpToStep (leftMs: number): number {
+  const stepMs = intervals.writeWaitStepMs
+  return Math.max(1, Math.ceil(leftMs / stepMs) * stepMs)
+}
+
+/*
+ * Sends one batch of writes to a replica, and waits for their outcomes for as long as the writes
+ * have left. A batch or its reply may get lost. So the sender sends reminders while no reply comes,
+ * and the replica asks for the batch again if it never arrived
+ * (replication/transport/messenger.ts).
+ *
+ *   batch --> reply
+ *         --none--> reminder --> the same reply as to the batch
+ *                            --> missing --> batch
+ *
+ * A reminder carries no writes, so a replica that is only busy, or waits for a missing peer, does
+ * not receive the same bytes twice. The replica identifies a batch by its number (write-server.ts).
+ * A process must therefore have only one instance per cache: two would use the same numbers, and
+ * one would get the outcomes of the other.
+ */
+
+/** The numbers of the batches in flight to one incarnation of a replica. */
+interface SentNumbers {
+  last: number
+  /** The batches that wait for their outcomes, in ascending order. */
+  readonly waiting: Set<number>
+  /** Batches that have ended, and that have not been reported to the replica yet. */
+  ended: number[]
+}
+
+/** Encoded writes, and what they have in common. */
+export interface EncodedBatch extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
+  readonly bytes: Uint8Array
+  readonly count: number
+  readonly traces?: WriteTraces | undefined
+  /** Whether a caller still waits for one of them. */
+  readonly isWanted: () => boolean
+  /** Called with the time that the batch was queued at its replica. */
+  onAnswer?: (queuedMs: number) => void
+}
+
+/** @param writes must have the same write concern and the same `restamps` */
+export function encodedBatchOf (writes: readonly OutgoingWrite[], writer: number): EncodedBatch {
+  const [{ concern, restamps }] = writes as readonly [OutgoingWrite]
+  return {
+    bytes: encodeWrites(writes.map(({ write }) => write), writer),
+    count: writes.length,
+    concern,
+    restamps,
+    traces: tracesIn(writes),
+    isWanted: () => !writes.every(({ isSettled }) => isSettled)
+  }
+}
+
+/** A batch in flight to one incarnation of a replica. */
+interface SentBatch {
+  readonly replica: NodeIncarnation
+  readonly encodedBatch: EncodedBatch
+  readonly number: number
+  readonly numbers: SentNumbers
+  /** On the monotonic clock. */
+  readonly endMs: number
+}
+
+export class ReplicaRequests {
+  readonly #context: CacheAccess
+  readonly #writer: number
+  /** By incarnation of a replica, while batches to it are in flight. */
+  readonly #numbers = new Map<number, SentNumbers>()
+  /**
+   * The greatest number so far. Numbering continues from it for a replica with nothing in flight.
+   */
+  #greatest = 0
+
+  /** @param writer the incarnation of this process */
+  constructor (context: CacheAccess, writer: number) {
+    this.#context = context
+    this.#writer = writer
+  }
+
+  /**
+   * @param waitMs the timeout of the reply. The replica gets a little less, so that its reply can
+   *   still say how far it got
+   * @returns the outcomes, in the order of the writes
+   * @throws EnvelopeError if the reply is malformed; UnavailableError, TimeoutError, BusyError or
+   *   RemoteError from Messenger.request
+   */
+  async send (
+    replica: NodeIncarnation,
+    encodedBatch: EncodedBatch,
+    waitMs: number
+  ): Promise<WriteOutcomes> {
+    const endMs = this.#context.ports.clock.monotonicMs() + waitMs
+    const numbers = this.#numbers.get(replica.incarnation) ??
+      { last: this.#greatest, waiting: new Set(), ended: [] }
+    this.#numbers.set(replica.incarnation, numbers)
+    const number = ++numbers.last
+    this.#greatest = Math.max(this.#greatest, number)
+    numbers.waiting.add(number)
+    try {
+      const ask = (traceparent?: string) =>
+        this.#ask({ replica, encodedBatch, number, numbers, endMs }, waitMs, traceparent)
+      return await traceForward(this.#context, replica.id, encodedBatch, ask)
+    } finally {
+      numbers.waiting.delete(number)
+      numbers.ended.push(number)
+      if (numbers.waiting.size === 0) this.#numbers.delete(replica.incarnation)
+    }
+  }
+
+  async #ask (batch: SentBatch, waitMs: number, traceparent?: string): Promise<WriteOutcomes> {
+    const { messenger, subjects } = this.#context
+    const { replica, encodedBatch } = batch
+    const answer = await messenger.request(
+      subjects.writes(replica.id),
+      this.#messageOf(batch, true),
+      waitMs,
+      {
+        what: `write to node ${replica.id}`,
+        changes: true,
+        node: replica.id,
+        traceparent,
+        retryMessage: isMissing =>
+          this.#isNeeded(batch) ? this.#messageOf(batch, isMissing) : undefined
+      }
+    )
+    const { ranges, queuedMs } = isPlainObject(answer) ? answer : { ranges: answer, queuedMs: 0 }
+    const outcomes = outcomesIn(ranges, encodedBatch.count)
+    if (outcomes !== undefined) encodedBatch.onAnswer?.(isCount(queuedMs) ? queuedMs : 0)
+    if (outcomes === undefined) {
+      throw new EnvelopeError(
+        'shape',
+        `${replica.id} sent an invalid reply to a batch of writes`
+      )
+    }
+    return outcomes
+  }
+
+  /**
+   * Whether to send the batch or a reminder again. Writes that all their callers have given up must
+   * not arrive late. After `endMs` the replica may have forgotten this process, and would apply the
+   * batch a second time.
+   */
+  #isNeeded ({ encodedBatch, endMs }: SentBatch): boolean {
+    return this.#context.ports.clock.monotonicMs() < endMs && encodedBatch.isWanted()
+  }
+
+  /** @param isWhole false for a reminder, which carries no writes */
+  #messageOf (
+    { replica, encodedBatch: { bytes, concern, restamps, traces }, number, numbers, endMs }:
+      SentBatch,
+    isWhole: boolean
+  ): WriteBatch {
+    const leftMs = Math.max(0, endMs - this.#context.ports.clock.monotonicMs())
+    const [first = number] = numbers.waiting
+    const message: WriteBatch = {
+      cache: this.#context.cache,
+      to: replica.incarnation,
+      concern,
+      timeoutMs: Math.max(0, Math.ceil(leftMs - answerReserveMs(leftMs))),
+      restamps,
+      writer: this.#writer,
+      number,
+      first,
+      ended: []
+    }
+    if (!isWhole) return message
+    message.writes = bytes
+    if (traces !== undefined) message.traces = traces
+    message.ended = numbers.ended.filter(each => each > first)
+    numbers.ended = []
+    return message
+  }
+}
 
 const MAX_ROUNDS = 2
 
@@ -172,7 +405,8 @@ export class WriteSender {
   #add (first: OutgoingWrite, replica: string, nowMs: number, batches: Batch[]): Batch {
     const { maxDeltaBytes } = this.#context.limits
     this.#parts.renew(first)
-    let [last, capacity, waitMs] = [first, this.#weightOf(first), this.#attempts.waitMs(first, nowMs)]
+    let [last, capacity, waitMs] = [first, this.#weightOf(first),
+      this.#attempts.waitMs(first, nowMs)]
     let { spare } = this.#parts.window
     for (let { next } = first; next !== undefined && spare > 0; next = next.next) {
       if (next.isSettled) continue
@@ -184,7 +418,8 @@ export class WriteSender {
       waitMs = Math.max(waitMs, this.#attempts.waitMs(next, nowMs))
     }
     let batch = batches.findLast(it =>
-      it.replica === replica && it.waitMs === waitMs && areAlike(it.writes[0] as OutgoingWrite, first)
+      it.replica === replica && it.waitMs === waitMs &&
+      areAlike(it.writes[0] as OutgoingWrite, first)
     )
     if (batch === undefined || batch.capacity + capacity > maxDeltaBytes) {
       batches.push(batch = { replica, waitMs, writes: [], capacity: 0, bytes: 0 })
@@ -288,4 +523,131 @@ export class WriteSender {
 
 function areAlike (a: OutgoingWrite, b: OutgoingWrite): boolean {
   return a.restamps === b.restamps && isSameConcern(a.concern, b.concern)
+}
+
+/*
+ * The write window limits how many writes of this process are in flight (SPEC K15). Further writes
+ * wait in the process, where they coalesce. Writes that only wait behind an earlier one of their
+ * key do not count, or one stuck key would block all others.
+ *
+ * A replica reports when a batch had to queue behind other writes. The window then shrinks in
+ * proportion, and otherwise grows, as in TCP. This keeps the queues of overloaded nodes far shorter
+ * than a timeout. Latency is not used as a signal, because large batches are the best response to a
+ * slow disk, a missing replica or a node that is busy with a repair.
+ */
+
+/** Fractions of the largest window. It starts small, because many writers may start at once. */
+const INITIAL_SHARE = 1 / 16
+const MIN_SHARE = 1 / 128
+/** Smaller batches would cost their replica more than they save it. */
+const MIN_WINDOW_WRITES = 128
+const MIN_SHRINK_FACTOR = 1 / 8
+/** Growth for each write that is answered without queueing. */
+const GROWTH = 1 / 16
+
+export class WriteWindow {
+  size: number
+  /** Writes that are due or sent. An abandoned write counts until its batch is answered. */
+  used = 0
+  /** Changes when the window shrinks. Batches that were sent before that do not shrink it again. */
+  generation = 0
+  readonly #max: number
+  readonly #min: number
+
+  constructor ({ maxWritesInFlight }: Pick<Limits, 'maxWritesInFlight'>) {
+    this.#max = maxWritesInFlight
+    this.#min = Math.min(
+      maxWritesInFlight,
+      Math.max(MIN_WINDOW_WRITES, maxWritesInFlight * MIN_SHARE)
+    )
+    this.size = Math.max(this.#min, maxWritesInFlight * INITIAL_SHARE)
+  }
+
+  /** How many more writes may follow others of their key. A full window must not stop them. */
+  get spare (): number {
+    return this.size * 2 - this.used
+  }
+
+  enter (outgoing: OutgoingWrite): void {
+    if (!outgoing.isInWindow) this.used++
+    outgoing.isInWindow = true
+  }
+
+  leave (outgoing: OutgoingWrite): void {
+    if (outgoing.isInWindow) this.used--
+    outgoing.isInWindow = false
+  }
+
+  /**
+   * @param generation the generation when the batch was sent
+   * @param queuedMs how long the batch waited at its replica before it was processed
+   */
+  answered (generation: number, writes: number, queuedMs: number): void {
+    const share = intervals.writeQueueTargetMs / queuedMs
+    if (share >= 1) this.size = Math.min(this.#max, this.size + writes * GROWTH)
+    else if (generation === this.generation) {
+      this.generation++
+      this.size = Math.max(this.#min, this.size * Math.max(MIN_SHRINK_FACTOR, share * 0.75))
+    }
+  }
+}
+
+/*
+ * Read-your-writes: remembers which replicas took the recent writes of this process. A read of such
+ * a record goes there first, until every other replica has the write too.
+ *
+ * Most writers never read what they wrote, so the keys of a batch are only listed, and are indexed
+ * at the first read.
+ */
+
+interface TakenKeys {
+  readonly keys: readonly number[]
+  readonly replica: string
+  /** On the monotonic clock. */
+  readonly atMs: number
+}
+
+export class RecentReplicas {
+  /** The oldest first. */
+  readonly #listed: TakenKeys[] = []
+  /** Two generations, so that the old one can be dropped at once without a delete for each key. */
+  #young = new Map<number, TakenKeys>()
+  #old = new Map<number, TakenKeys>()
+  #rotatedMs = -Infinity
+
+  get isEmpty (): boolean {
+    return this.#listed.length + this.#young.size + this.#old.size === 0
+  }
+
+  /** @param keys key fingerprints. The array is retained */
+  took (keys: readonly number[], replica: string, nowMs: number): void {
+    this.#forget(nowMs)
+    this.#listed.push({ keys, replica, atMs: nowMs })
+  }
+
+  /**
+   * The replica that has all writes of this process to the record, or undefined if all have them.
+   */
+  forRead (key: string, nowMs: number): string | undefined {
+    this.#forget(nowMs)
+    if (this.#listed.length > 0) {
+      for (const taken of this.#listed.splice(0)) {
+        for (const each of taken.keys) this.#young.set(each, taken)
+      }
+    }
+    const print = fingerprintOf(key)
+    const taken = this.#young.get(print) ?? this.#old.get(print)
+    return taken === undefined || nowMs - taken.atMs > intervals.followMs
+      ? undefined
+      : taken.replica
+  }
+
+  #forget (nowMs: number): void {
+    const { followMs } = intervals
+    while (nowMs - (this.#listed[0]?.atMs ?? nowMs) > followMs) this.#listed.shift()
+    if (nowMs - this.#rotatedMs <= followMs) return
+    this.#old = this.#young
+    this.#young = new Map()
+    this.#rotatedMs = nowMs
+  }
 }

@@ -11,6 +11,6 @@ const args = process.argv.slice(2)
 ensureInstalled()
 const isShort = ['--seed', '--help', '-h'].some(option => args.includes(option))
 const program = isShort
-  ? ['--import', import.meta.resolve('tsx'), join(root, 'sim', 'main.ts')]
-  : [join(compileTree('sim'), 'sim', 'main.js')]
+  ? ['--import', import.meta.resolve('tsx'), join(root, 'verification', 'sim', 'main.ts')]
+  : [join(compileTree('sim'), 'verification', 'sim', 'main.js')]
 runNode([...program, ...args])

@@ -1,32 +1,481 @@
 /**
- * Makes the parts that move the shards of one cache between memory and store, and wires them.
+ * Moves the shards of one cache between memory and the store. ColdShards creates and wires the
+ * parts, and runs the periodic sweep that drives their background work.
  *
- *   a use --> Account --hot--> HydrationQueue --> Hydrating --> resident --> Spills --> cold
- *                                ^        ^
- *   Readers <-- Visits ----------+      Background tasks
+ *   a use --> MemoryAccount --hot--> HydrationQueue --> Hydrator --> resident --> Spiller --> cold
+ *                                      ^       ^
+ *   ColdReaders <-- ColdReadQueue -----+       +----- BackgroundTasks
  */
-import { MemoryAccount } from '../budget/account.js'
-import { BackgroundTasks, type BackgroundTaskParts } from './chores.js'
-import { ColdReadScheduler } from './cold-turns.js'
-import { Hydrator, type HydratorParts } from './hydrating.js'
-import { HydrationQueue } from './hydration-queue.js'
-import { KeyWindows } from './key-windows.js'
-import { EMPTY_METADATA } from '../../engine/cold/shard-row.js'
-import { ColdReaders } from './readers.js'
-import { ColdReadQueue, type ColdReadQueueParts } from './visits.js'
-import { SavedHotSet } from './saved-hot-set.js'
-import type { Shard } from '../../engine/shard.js'
-import { Spiller, type SpillParts } from './spills.js'
-import type { SpillingContext } from './spilling-context.js'
-import { StoredShardReads } from './stored-shards.js'
-import type { Timer } from '../../engine/ports.js'
+import { Semaphore } from '../../engine/async/concurrency.js'
+import { ByteReader, ByteWriter } from '../../engine/base/bytes.js'
+import { heapOfMetadata } from '../../engine/cold/heap-size.js'
+import { DamageError } from '../../engine/cold/partial-shard.js'
+import { EMPTY_METADATA, metadataOfShard } from '../../engine/cold/shard-metadata.js'
 import { BusyError, UnavailableError } from '../../engine/errors.js'
-import { UnreadCursors, type UnreadCursorParts } from './unread-cursors.js'
-import { heapOfMetadata } from '../../engine/cold/heap-bytes.js'
-import { timeSlicerOf } from '../../engine/turns.js'
+import type { Timer } from '../../engine/ports.js'
+import type { Shard } from '../../engine/shard.js'
+import { eachInSteps, runInSlices, timeSlicerOf, type Steps } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
-import { onlyIfResident } from '../residency/residency.js'
 import { firstShards } from '../../engine/topology/topology.js'
+import { onlyIfResident } from '../residency.js'
+import { ColdReadQueue, type ColdReadQueueParts } from './cold-read-queue.js'
+import { ColdReadScheduler, type SpillingContext } from './context.js'
+import { HydrationQueue, Hydrator, type HydratorParts } from './hydration.js'
+import { MemoryAccount } from './memory-budget.js'
+import { ColdReaders, KeyWindows, StoredShardReads } from './readers.js'
+
+/*
+ * Background tasks that process a whole shard. The shard is loaded temporarily for them, unless it
+ * is oversize and a pass over its blocks is enough.
+ *
+ *   trigger                               task
+ *   a cold shard's delta log is long      compact the shard
+ *   reads keep loading a delta log        compact the shard
+ *   a field has expired                   unset all expired fields of the shard
+ *   all delta logs together are long      compact some, so that a start has few deltas to read
+ *   a cold parent is too large to split   compact it: its deltas may supersede much stored data
+ */
+
+/** A node counts as calm in a sweep interval in which it stores fewer deltas than this. */
+const CALM_DELTAS = 500
+/**
+ * To shorten its next start, a busy node compacts only small cold shards, and this share as many.
+ */
+const BUSY_SHARE = 1 / 32
+/** To shorten a start, delta logs are compacted from this share of the cold limit on. */
+const SHORT_DELTA_LOG = 1 / 8
+const ANY_DELTA_LOG = Number.MIN_VALUE
+
+interface BackgroundTaskParts {
+  /** Like ShardAccess.during, but callers that wait go first. */
+  readonly during: (shard: number, work: () => Promise<void>) => Promise<void>
+  /** @returns false if that needs the whole shard in memory */
+  readonly compactColdShard: (shard: number) => Promise<boolean>
+}
+
+type Task = () => Promise<void>
+
+class BackgroundTasks {
+  readonly #context: SpillingContext
+  readonly #parts: BackgroundTaskParts
+  /** Each shard has one background task at most. */
+  readonly #shards = new Set<number>()
+  readonly #compactedOnce = new Set<number>()
+  readonly #slots: Semaphore
+  #added = 0
+  #hand = 0
+
+  constructor (context: SpillingContext, parts: BackgroundTaskParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#slots = new Semaphore(Math.ceil(context.limits.maxHydrations / 4))
+  }
+
+  get isIdle (): boolean {
+    return this.#shards.size === 0
+  }
+
+  /**
+   * @param isDue checked again when the task is about to run
+   * @param fromBlocks returns false if it needs the whole shard. `task` runs in that case
+   */
+  add (
+    shard: number,
+    isDue: () => boolean,
+    fromBlocks: () => Promise<boolean>,
+    task: Task
+  ): void {
+    const { isRunning, onFailed, ports } = this.#context
+    if (this.#shards.has(shard) || !isRunning() || !isDue()) return
+    this.#shards.add(shard)
+    void this.#slots.run(async () => {
+      await timeSlicerOf(ports).run(() => {}) // never run within the call that scheduled it
+      if (isRunning() && isDue() && !await fromBlocks()) await this.#parts.during(shard, task)
+    }).catch(onFailed).finally(() => this.#shards.delete(shard))
+  }
+
+  /** Compacts a shard whose delta log has at least this length (see DeltaLogSizes.coldLength). */
+  compactIfLonger (shard: number, length: number): void {
+    if (this.#isLong(shard, length)) this.#compact(shard, length)
+  }
+
+  /** Compacts a cold shard whose delta log slows down its reads. */
+  compactForReads (shard: number): void {
+    const { table, persister, compactions } = this.#context
+    const isDue = (): boolean => table.isSpilled(shard) && !persister.isFailing
+    this.add(
+      shard,
+      isDue,
+      () => this.#parts.compactColdShard(shard),
+      async () => compactions.soon(shard)
+    )
+  }
+
+  /**
+   * Compacts a shard that has any deltas. It does so only once, as writers add new ones at once.
+   */
+  compactOnce (shard: number): void {
+    const isDue = (): boolean =>
+      !this.#compactedOnce.has(shard) && this.#isLong(shard, ANY_DELTA_LOG)
+    const fromBlocks = (): Promise<boolean> => {
+      this.#compactedOnce.add(shard)
+      return this.#parts.compactColdShard(shard)
+    }
+    this.add(shard, isDue, fromBlocks, async () => this.#context.compactions.soon(shard))
+  }
+
+  #isLong (shard: number, length: number): boolean {
+    const { persister } = this.#context
+    return !persister.isFailing &&
+      (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
+  }
+
+  /** A separate method, so that a delta which triggers no compaction allocates no closure. */
+  #compact (shard: number, length: number): void {
+    const isDue = (): boolean => this.#isLong(shard, length)
+    const compact = async (): Promise<void> => this.#context.compactions.soon(shard)
+    this.add(shard, isDue, () => this.#parts.compactColdShard(shard), compact)
+  }
+
+  /**
+   * Runs with each residency sweep. It also finds compactions that failed, or were due at startup.
+   */
+  sweep (): void {
+    const { persister: { tails }, limits, table, topology: { numbers: shards } } = this.#context
+    const areMany = tails.deltas > limits.maxCalmDeltas
+    const isCalm = tails.added - this.#added < CALM_DELTAS
+    this.#added = tails.added
+    const most = limits.maxSweptTails * (isCalm ? 1 : BUSY_SHARE)
+    for (
+      let left = Math.min(shards, limits.maxSweptTails);
+      left > 0 && this.#shards.size < most;
+      left--
+    ) {
+      const shard = this.#hand = (this.#hand + 1) % shards
+      const isCold = table.isSpilled(shard)
+      const isCheap = isCold && tails.bytesOf(shard) <= limits.maxBlockBytes
+      if (areMany && (isCalm || isCheap)) this.compactIfLonger(shard, SHORT_DELTA_LOG)
+      else if (isCold) this.compactIfLonger(shard, 1)
+    }
+  }
+}
+
+/*
+ * The hot set is saved while a node runs, and is hydrated first after a restart (SPEC S19). The
+ * encoding lists the hot shards, hottest first, each as its number and the logarithm of its heat.
+ */
+
+class SavedHotSet {
+  readonly #context: SpillingContext
+  #changes = 0
+  #savedMs = -Infinity
+  /** Until all saved shards are loaded, the current hot set is less complete than the saved one. */
+  isRestoring = true
+
+  constructor (context: SpillingContext) {
+    this.#context = context
+  }
+
+  /** @param promote resolves once the shard is loaded, or was not admitted. It never rejects */
+  async restore (promote: (shard: number) => Promise<void> | undefined): Promise<void> {
+    const { cold, table, account, limits, ports, isRunning, onFailed } = this.#context
+    const turns = timeSlicerOf(ports)
+    try {
+      const reader = new ByteReader(await cold.hotSet() ?? new Uint8Array())
+      const worker = async (): Promise<void> => {
+        while (reader.left > 0 && isRunning()) {
+          const [shard, level] = [reader.count(), reader.byte()]
+          if (table.at(shard).state !== 'absent' && !account.use(shard, 2 ** level)) {
+            await promote(shard)
+          }
+          if (turns.isOverSampled()) await turns.next()
+        }
+      }
+      await Promise.all(Array.from({ length: limits.maxHydrations }, worker))
+    } catch (error) {
+      onFailed(error)
+    }
+    this.isRestoring = false
+  }
+
+  /** Saves the hot set if it has changed, and the last save was at least `agoMs` ago. */
+  save (agoMs: number): void {
+    const { cold, budget: { hot }, ports, persister } = this.#context
+    const nowMs = ports.clock.monotonicMs()
+    const isDue = hot.changes !== this.#changes && nowMs - this.#savedMs >= agoMs
+    if (!isDue || this.isRestoring || persister.isFailing) return
+    this.#changes = hot.changes
+    this.#savedMs = nowMs
+    cold.saveHotSet(this.#encoded()).catch(() => this.#changes = -1) // commits report disk failures
+  }
+
+  #encoded (): Uint8Array {
+    const { account, topology } = this.#context
+    const byLevel = Array.from({ length: 32 }, (): number[] => [])
+    for (const shard of topology.allNumbers()) {
+      if (account.isHot(shard)) byLevel[31 - Math.clz32(account.heatOf(shard) + 1)]?.push(shard)
+    }
+    const writer = ByteWriter.begin()
+    for (const [level, shards] of [...byLevel.entries()].reverse()) {
+      for (const shard of shards) {
+        writer.count(shard)
+        writer.byte(level)
+      }
+    }
+    return writer.end()
+  }
+}
+
+/*
+ * Spills shards from memory: idle shards, and temporary shards if the budget is used up (SPEC S15).
+ *
+ *   temporary --> leaving --flushed, compacted if its delta log is long, stored--> cold
+ *                    +--> it has become hot: stays
+ *
+ * Memory pressure is measured by the bytes of the leaving shards. If these pile up, writers wait.
+ */
+
+/**
+ * This many recently used temporary shards stay for a while, as the next page of a scan follows.
+ */
+const KEPT_TEMPORARY_SHARDS = 2
+/** A large shard stays for several times as long as its hydration took. */
+const KEPT_BYTES_PER_MS = 16 * 1024
+const PRESSURE_SHARE = 0.1
+const REFUSAL_TIMES = 8
+
+interface SpillParts {
+  readonly isPinned: (shard: number) => boolean
+  /** See FlushQueue.log. */
+  readonly log: (shard: number) => void
+  readonly onSpilled: (found: Shard, tookMs: number) => void
+  readonly onRound: () => void
+}
+
+interface LeavingShard {
+  readonly sinceMs: number
+  /** A leaving shard is compacted only once, because under writes its delta log is never short. */
+  mayCompact: boolean
+}
+
+class Spiller {
+  /** See ShardAccess.pressure. */
+  pressure: Promise<void> | undefined
+  readonly #context: SpillingContext
+  readonly #parts: SpillParts
+  readonly #leaving = new Map<number, LeavingShard>()
+  /** The temporary shards that stay for now, each with the time until which it stays. */
+  readonly #kept = new Map<number, number>()
+  #resolve = (): void => {}
+  #timer: Timer | undefined
+  #isAsked = false
+
+  constructor (context: SpillingContext, parts: SpillParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** Whether no round is scheduled or running. */
+  get isIdle (): boolean {
+    return this.#timer === undefined
+  }
+
+  /** Schedules a round. */
+  soon (): void {
+    const { ports, isRunning } = this.#context
+    this.#isAsked = true
+    if (isRunning()) {
+      this.#timer ??= ports.timers.after(intervals.spillSoonMs, () => void this.#round())
+    }
+  }
+
+  /** Keeps a shard in memory for a while, because all of it is in use or just was. */
+  keep (shard: number, moreMs = 0): void {
+    const { ports, account, table } = this.#context
+    account.touch(shard)
+    if (account.isHot(shard) || table.isSpilled(shard)) return
+    const stayMs = moreMs + intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
+    this.#kept.set(shard, ports.clock.monotonicMs() + stayMs)
+    const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(
+      KEPT_TEMPORARY_SHARDS
+    )
+    for (const [each] of surplus) this.#kept.delete(each)
+  }
+
+  leave (shard: number): void {
+    if (this.#leaving.has(shard)) return
+    this.#leaving.set(shard, { sinceMs: this.#context.ports.clock.monotonicMs(), mayCompact: true })
+    this.soon()
+  }
+
+  /** Whether memory has run out, and no spill can help. */
+  get isStuck (): boolean {
+    const { persister, budget } = this.#context
+    return persister.isFailing &&
+      budget.excessBytes + persister.unstoredBytes > this.#pressureBytes * REFUSAL_TIMES
+  }
+
+  get #pressureBytes (): number {
+    const { budget, limits } = this.#context
+    return Math.max(limits.minPressureBytes, budget.bytes * PRESSURE_SHARE)
+  }
+
+  async #round (): Promise<void> {
+    const { isRunning, onFailed, account, budget, persister } = this.#context
+    this.#isAsked = false
+    await runInSlices(this.#steps(), this.#context, { hasPriority: true, isWanted: isRunning })
+      .catch(
+        onFailed
+      )
+    let bytes = 0
+    for (const shard of this.#leaving.keys()) bytes += account.bytesOf(shard)
+    const isPressed = isRunning() && !persister.isFailing &&
+      Math.min(bytes, budget.excessBytes) > this.#pressureBytes
+    if (isPressed) this.pressure ??= new Promise(resolve => this.#resolve = resolve)
+    else this.#relieve()
+    this.#timer = undefined
+    if (this.#isAsked || this.#leaving.size > 0) this.soon()
+    this.#parts.onRound()
+  }
+
+  *#steps (): Steps {
+    const { account, budget, ports, limits } = this.#context
+    yield* account.measuring(limits)
+    budget.balance(ports.clock.monotonicMs())
+    let excess = budget.excessBytes
+    for (const shard of this.#leaving.keys()) {
+      if (!this.#mayLeave(shard)) this.#leaving.delete(shard)
+      else if (!this.#context.persister.isFailing) excess -= account.bytesOf(shard)
+    }
+    for (const shard of account.temporaryShards) {
+      if (excess <= 0) break
+      if (this.#leaving.has(shard) || !this.#mayLeave(shard)) continue
+      excess -= account.bytesOf(shard)
+      this.leave(shard)
+    }
+    for (const [shard, leaving] of Array.from(this.#leaving)) yield* this.#spill(shard, leaving)
+  }
+
+  #mayLeave (shard: number): boolean {
+    const { account, table, compactions, ports } = this.#context
+    const keptMs = this.#kept.get(shard)
+    return account.temporaryShards.has(shard) && !this.#parts.isPinned(shard) &&
+      !compactions.isHeld(shard) &&
+      (keptMs === undefined || keptMs <= ports.clock.monotonicMs()) &&
+      onlyIfResident(table.at(shard))?.blockedBy === null
+  }
+
+  /**
+   * Whether the store and the queued deltas have the whole shard, in a form that a reader can use.
+   */
+  #isStored (shard: number): boolean {
+    const { compactions, persister } = this.#context
+    if (!persister.tails.isPlain(shard)) compactions.soon(shard)
+    this.#parts.log(shard)
+    compactions.hurry(shard)
+    return !compactions.isPending(shard) && !persister.isReplacing(shard)
+  }
+
+  *#spill (shard: number, leaving: LeavingShard): Steps {
+    const { table, persister, compactions, limits, ports, drawIncarnation } = this.#context
+    const found = onlyIfResident(table.at(shard))
+    if (found === undefined || !this.#isStored(shard)) return
+    if (leaving.mayCompact && !persister.isFailing && persister.tails.isLongToLeave(shard)) {
+      leaving.mayCompact = false
+      compactions.soon(shard)
+      return yield
+    }
+    const row = yield* table.whileResident(found, metadataOfShard(found, limits))
+    if (row !== undefined && this.#mayLeave(shard) && this.#isStored(shard)) {
+      if (found.hasRetiredItself) table.writeAs(shard, drawIncarnation())
+      table.spill(shard, row)
+      this.#leaving.delete(shard)
+      this.#parts.onSpilled(found, ports.clock.monotonicMs() - leaving.sinceMs)
+    }
+    yield
+  }
+
+  close (): void {
+    this.#timer?.cancel()
+    this.#relieve()
+  }
+
+  #relieve (): void {
+    this.#resolve()
+    this.pressure = undefined
+  }
+}
+
+/*
+ * Committed cursors are read after the start, by placement group (SPEC S19): at once if a caller
+ * needs them, and otherwise one placement group after the other.
+ *
+ * Invariant: no cursor of a placement group is returned or changed before all of them were read.
+ */
+
+interface UnreadCursorParts {
+  readonly unread: Set<number>
+  readonly restore: (shard: number, consumerGroup: string, cursor: Uint8Array) => void
+  readonly mend: () => Promise<void>
+}
+
+/** Decoding a cursor takes as long as processing this many entries. */
+const ITEMS_PER_CURSOR = 8
+
+class UnreadCursors {
+  /** The placement groups whose cursors were not read yet. */
+  readonly groups: Set<number>
+  readonly #context: SpillingContext
+  readonly #parts: UnreadCursorParts
+  readonly #reading = new Map<number, Promise<void>>()
+
+  constructor (context: SpillingContext, parts: UnreadCursorParts) {
+    this.#context = context
+    this.#parts = parts
+    this.groups = parts.unread
+  }
+
+  /** @throws StoreError; UnavailableError if the node closes */
+  async read (groups: Iterable<number>): Promise<void> {
+    for (const group of groups) {
+      if (!this.groups.has(group)) continue
+      const reading = this.#reading.get(group) ??
+        this.#read(group).finally(() => this.#reading.delete(group))
+      this.#reading.set(group, reading)
+      await reading
+    }
+  }
+
+  /** Reads all remaining groups, unless a read is in progress. */
+  sweep (): void {
+    if (this.#reading.size === 0) this.read(this.groups).catch(this.#context.onFailed)
+  }
+
+  async #read (group: number): Promise<void> {
+    const { cold, topology, limits, onEvent, isRunning } = this.#context
+    const { restore, mend } = this.#parts
+    const isWanted = (): boolean => this.groups.has(group)
+    const all = [...topology.parentsOf(group), ...topology.shardsOf(group)]
+    for (let left = all; left.length > 0 && isWanted();) {
+      const asked = left.slice(0, limits.maxItemsPerStep)
+      const page = await cold.cursors(asked) ?? await mend().then(() => cold.cursors(asked))
+      if (page === undefined) {
+        throw new DamageError(`the committed cursors of placement group ${group} are damaged`)
+      }
+      for (const damage of page.damaged) onEvent({ type: 'shard-damaged', ...damage })
+      const steps = eachInSteps(
+        page.cursors,
+        limits,
+        row => restore(row.shard, row.consumerGroup, row.cursor),
+        () => ITEMS_PER_CURSOR
+      )
+      await runInSlices(steps, this.#context, { isWanted, hasPriority: true })
+      if (!isRunning()) throw new UnavailableError('this node is closing')
+      left = left.slice(page.shards)
+    }
+    this.groups.delete(group)
+  }
+}
 
 /** Looking up a key takes about as long as hydrating this many stored bytes. */
 const STORED_BYTES_PER_LOOKUP = 16 * 1024
@@ -155,7 +604,10 @@ export class ColdShards {
   /** Estimates the memory that a shard will take once it is resident. */
   guessedBytes (shard: number): number {
     const { table: { rows }, persister } = this.context
-    return heapOfMetadata(rows.has(shard) ? rows.get(shard) : EMPTY_METADATA, persister.bytesOf(shard))
+    return heapOfMetadata(
+      rows.has(shard) ? rows.get(shard) : EMPTY_METADATA,
+      persister.bytesOf(shard)
+    )
   }
 
   /** See ShardAccess.assertCapacity. */

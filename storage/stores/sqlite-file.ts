@@ -1,24 +1,334 @@
-/** Opens the file of a SQLite store with the driver there is, and prepares its statements. */
-import { existsSync, lstatSync, rmSync, statSync, truncateSync } from 'node:fs'
+/**
+ * Opens the file of a SQLite store: validates the options, takes the lock, creates or checks the
+ * schema, and prepares the statements. Failures become StoreErrors with advice.
+ */
+import { appendFileSync, closeSync, existsSync, fsyncSync, lstatSync, openSync, readFileSync,
+  rmSync, statSync, truncateSync, writeFileSync, writeSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { isBytes } from '../../engine/checks/plain.js'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { checksum32 } from '../../engine/base/hash.js'
+import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
+import { assertBounds, assertKnown, describe, isBytes } from '../../engine/checks/arguments.js'
 import { StoreError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { ANY_SHARD, DAMAGED } from '../store.js'
-import type { CommitRow } from './commits/commit-row.js'
-import { sqliteError, type SqlConnection, type SqlOpening,
-  type SqlStatement } from './drivers/connection.js'
-import { sqliteDriver } from './drivers/driver.js'
-import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
-import { removeTrail } from './files/page-trail.js'
-import { otherWriterOf } from './other-writer.js'
-import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
-import { openingError, schema1Error } from './sqlite-errors.js'
-import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
-import { SpareRoster } from './spare-roster.js'
-import { SQL } from './sqlite-statements.js'
-import { blockChecksum, cursorChecksum, snapshotRowChecksum, settingChecksum,
-  type BlobRow } from './stored-blobs.js'
+import { blockChecksum, cursorChecksum, settingChecksum, snapshotRowChecksum,
+  type BlobRow } from './checksums.js'
+import { makePrivateFolder, otherWriterOf, privateFile, removeTrail,
+  tightenModes } from './files.js'
+import type { CommitRow } from './sqlite-deltas.js'
+import { sqliteDriver, sqliteError, type SqlConnection, type SqlOpening,
+  type SqlStatement } from './sqlite-driver.js'
+import { APPLICATION_ID, MIGRATIONS, SCHEMA, SCHEMA_VERSION, SQL } from './sqlite-schema.js'
+
+/* The options of a SQLite store, and their validation. */
+
+/** Runs a chunk of work when the event loop has time for it, and then resolves. */
+export type Pacer = (chunk: () => void) => Promise<void>
+
+export interface SqliteStoreOptions {
+  /**
+   * The database file. Its directory is created; SQLite keeps a `-wal` file beside it while it is
+   * open.
+   */
+  readonly path: string
+  /**
+   * With 'sync' (default), commits survive a power failure, at the cost of one fsync each, which
+   * takes milliseconds on most disks. With 'async', they survive only a crash of the process.
+   */
+  readonly durability?: 'async' | 'sync'
+  /**
+   * The largest size of the file in bytes, from 1 up. Beyond it the store acts as on a full disk:
+   * durable writes fail, and buffered ones stay in memory. This keeps one cache from filling a
+   * shared disk. Default: no limit.
+   */
+  readonly maxFileBytes?: number
+  /**
+   * The number of shards of the cache, from 1 up. A new file for 1,024 or more shards uses smaller
+   * pages, which saves disk writes and costs a little more CPU. Default: 1.
+   */
+  readonly shards?: number
+  /**
+   * The store uses maxWalPages, maxIdleWalBytes, maxQuarantinedBlobs, minDeadDeltaBytes,
+   * maxCommitBytes, maxCommitBlobs, maxTrailBytes, maxStoreCacheBytes and spareDiskBytes.
+   */
+  readonly limits: Limits
+  /**
+   * Schedules the maintenance that follows some commits: a checkpoint, or rewriting rows that are
+   * mostly obsolete. Each blocks the event loop about as long as a commit. The commit waits for it,
+   * but does not fail if it fails. Default: it runs a millisecond later, however busy the loop is.
+   */
+  readonly pace?: Pacer
+}
+
+export async function runSoon (chunk: () => void): Promise<void> {
+  await sleep(1)
+  chunk()
+}
+
+const KNOWN_OPTIONS: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'durability',
+  'maxFileBytes', 'shards', 'limits', 'pace'])
+
+/** @throws TypeError that names the invalid option */
+export function checkSqliteOptions (options: SqliteStoreOptions): void {
+  assertKnown(options, KNOWN_OPTIONS, 'openSqliteStore')
+  const { path, durability = 'sync', maxFileBytes = Infinity, shards = 1, limits, pace } = options
+  const parts: Array<[name: string, value: unknown, isRight: boolean, must: string]> = [
+    ['path', path, typeof path === 'string' && path !== '', 'the path of a file'],
+    ['durability', durability, ['async', 'sync'].includes(durability), "'async' or 'sync'"],
+    ['maxFileBytes', maxFileBytes, typeof maxFileBytes === 'number' && maxFileBytes > 0,
+      'a number of bytes above 0'],
+    ['shards', shards, Number.isInteger(shards) && shards > 0, 'a whole number above 0'],
+    ['pace', pace, pace === undefined || typeof pace === 'function', 'a function']
+  ]
+  for (const [name, value, isRight, must] of parts) {
+    if (isRight) continue
+    throw new TypeError(`${name} of openSqliteStore must be ${must}, got ${describe(value)}`)
+  }
+  assertBounds(limits, ['maxWalPages', 'maxIdleWalBytes', 'maxQuarantinedBlobs',
+    'minDeadDeltaBytes', 'maxCommitBytes', 'maxCommitBlobs', 'spareDiskBytes', 'maxTrailBytes',
+    'maxStoreCacheBytes'])
+}
+
+/** The block of a small shard is smaller than a page, but its compaction writes whole pages. */
+function pageBytesOf ({ shards = 1 }: SqliteStoreOptions): number {
+  return shards < 1024 ? 4096 : 2048
+}
+
+/**
+ * Adapts the options for the store thread, where blocking does no harm. Maintenance follows its
+ * commit at once. Checkpoints are rarer and longer, which saves disk writes and CPU.
+ */
+export function optionsForThread (options: Omit<SqliteStoreOptions, 'pace'>): SqliteStoreOptions {
+  const limits = { ...options.limits, maxWalPages: options.limits.maxWalPages * 4 }
+  return { ...options, limits, pace: async chunk => chunk() }
+}
+
+/*
+ * The errors of a SQLite store. They carry advice for the operator, and say whether a retry can
+ * help.
+ */
+
+/** The advice for a file that cannot be trusted any more. */
+export const START_OVER =
+  'Move the file and its -wal file aside, and start the node again. It then fetches its ' +
+  'shards from the other replicas. With replicas 1, only a backup can restore them'
+
+export const MIGRATE_FIRST =
+  'Start a node on this data directory once to migrate it. To make a backup first, stop the ' +
+  'old node and copy the directory'
+
+const IN_THE_WAY =
+  'the path of its directory is a file. Give the node another data directory, or move that file'
+const NO_DIRECTORY =
+  'its directory cannot be created. Check the permissions of the parent directory, or give ' +
+  'the node another data directory'
+
+/**
+ * Advice by error code: SQLite's extended or primary result code, or that of the operating system.
+ */
+const ADVICE: { readonly [code: string]: string } = {
+  SQLITE_BUSY:
+    'another process has it open, and a store can belong to only one node. Stop the other ' +
+    'process, or give the node another data directory',
+  SQLITE_FULL:
+    'there is no space left for it. What was stored before is intact, but this node has ' +
+    'later writes only in memory. Free or add disk space',
+  SQLITE_CORRUPT:
+    'the file is damaged. A running node repairs it by itself if the disk has space for a ' +
+    `copy. If the node cannot start: ${START_OVER}`,
+  SQLITE_NOTADB:
+    `this is not a SQLite file, or its header is damaged. Check the path first. ${START_OVER}`,
+  SQLITE_READONLY: 'it cannot be written. Check the permissions of the file and of its directory',
+  SQLITE_CANTOPEN:
+    'it cannot be opened. Check that the path is a file and that this user may read and write it ' +
+    'and its directory',
+  SQLITE_ERROR: `its tables were not created by Millpond, or are damaged. ${START_OVER}`,
+  SQLITE_IOERR_LOCK:
+    'it cannot be locked. Check that this user may write the file and its directory, and ' +
+    'that the file system supports locks',
+  SQLITE_IOERR: 'the disk reported an error. Check the disk and the system log',
+  EEXIST: IN_THE_WAY,
+  ENOTDIR: IN_THE_WAY,
+  EACCES: NO_DIRECTORY,
+  EPERM: NO_DIRECTORY,
+  EROFS: NO_DIRECTORY,
+  ENOSPC: 'there is no space left for its directory. Free or add space'
+}
+/** Failures that end by themselves, or once there is space. All others need an operator. */
+const TRANSIENT = new Set(['SQLITE_BUSY', 'SQLITE_FULL', 'SQLITE_IOERR', 'ENOSPC'])
+
+/**
+ * Creates a StoreError that names the operation, the file and the remedy. A cause that is already a
+ * StoreError is returned unchanged.
+ */
+export function storeError (doing: string, path: string, cause: unknown): StoreError {
+  if (cause instanceof StoreError) return cause
+  const detail = messageOf(cause)
+  const advice = ADVICE[codeOf(cause)]
+  return new StoreError(
+    `cannot ${doing} ${path}: ${advice === undefined ? detail : `${advice} (${detail})`}`,
+    cause
+  )
+}
+
+/**
+ * Like storeError, for opening a store and reading its settings and shards. Nothing was changed,
+ * and only transient failures are retryable.
+ */
+export function openingError (doing: string, path: string, cause: unknown): StoreError {
+  const { message } = storeError(doing, path, cause)
+  return new StoreError(message, cause instanceof StoreError ? cause.cause : cause, {
+    changed: 'no',
+    retryable: TRANSIENT.has(codeOf(cause))
+  })
+}
+
+/**
+ * Identifies the error by the code of its cause, which unlike a class survives the store thread.
+ */
+const SCHEMA_1 = 'MILLPOND_SCHEMA_1'
+
+/** Only a node migrates a store of the first release (sqlite-migration.ts). */
+function schema1Error (path: string): StoreError {
+  return new StoreError(
+    `cannot open the store ${path}: it has schema version 1. ${MIGRATE_FIRST}`,
+    Object.assign(new Error('the store has schema version 1'), { code: SCHEMA_1 }),
+    { changed: 'no', retryable: false }
+  )
+}
+
+export function isSchema1Error (error: unknown): boolean {
+  return error instanceof StoreError && errorCodeOf(error.cause) === SCHEMA_1
+}
+
+export function closedError (doing: string, path: string): StoreError {
+  return new StoreError(`cannot ${doing} the store ${path}: it is closed`, undefined, {
+    changed: 'no',
+    retryable: false
+  })
+}
+
+/**
+ * The key into ADVICE. An extended code such as SQLITE_IOERR_WRITE is reduced to its primary code,
+ * unless it has advice of its own.
+ */
+function codeOf (cause: unknown): string {
+  const code = errorCodeOf(cause)
+  return code in ADVICE ? code : /^SQLITE_[A-Z]+/.exec(code)?.[0] ?? code
+}
+
+/*
+ * Stores the roster when the database has no space for it. A node that does not know which stores
+ * have its data would consider itself complete after a restart. So a file beside the database is
+ * allocated in full from the start (limits.spareDiskBytes) and is overwritten in place, which also
+ * works on a full disk.
+ *
+ *   0, 0, ...                    the database has the roster
+ *   checksum, length, roster     this file has the roster
+ *   anything else                a write was incomplete, and the roster is lost
+ *
+ * Some file systems need new space even for a write in place. There the file is truncated, and
+ * written again in the space that this frees.
+ */
+
+const HEAD_BYTES = 8
+
+class SpareRoster {
+  readonly #path: string
+  readonly #bytes: number
+  #text: string | undefined
+
+  constructor (database: string, bytes: number) {
+    this.#path = `${database}-roster`
+    this.#bytes = bytes
+  }
+
+  /** The roster last written here: undefined while the database has it, and '' if it is lost. */
+  get text (): string | undefined {
+    return this.#text
+  }
+
+  /** Allocates the file beside a new database. @throws if there is no space */
+  begin (): void {
+    writeFileSync(privateFile(this.#path), new Uint8Array(this.#bytes), { flush: true })
+  }
+
+  /** Reads what the previous process left. @throws StoreError */
+  load (): void {
+    if (existsSync(this.#path)) this.#text = spareRosterIn(this.#read())
+    // The database came without this file, as a copy may.
+    else if (!attempt(() => this.begin())) rmSync(this.#path, { force: true })
+  }
+
+  #read (): Buffer {
+    try {
+      return readFileSync(this.#path)
+    } catch (cause) {
+      throw new StoreError(
+        `cannot read ${this.#path}, which is part of the store (${messageOf(cause)}). Check ` +
+          'the permissions of that file',
+        cause
+      )
+    }
+  }
+
+  /** @returns whether there was space for the roster */
+  put (text: string): boolean {
+    const bytes = Buffer.from(text)
+    const head = Buffer.alloc(HEAD_BYTES)
+    head.writeUInt32LE(checksum32(bytes), 0)
+    head.writeUInt32LE(bytes.length, 4)
+    const all = Buffer.concat([head, bytes])
+    const isKept = attempt(() => this.#writeInPlace(all)) ||
+      attempt(() => writeFileSync(privateFile(this.#path), all, { flush: true }))
+    this.#text = isKept ? text : ''
+    return isKept
+  }
+
+  /**
+   * Records that the database has the roster.
+   * @returns false if that failed. This file then stays authoritative, and gets the next roster too
+   */
+  clear (): boolean {
+    attempt(() => {
+      this.#writeInPlace(new Uint8Array(HEAD_BYTES))
+      this.#text = undefined
+      const missing = this.#bytes - statSync(this.#path).size
+      if (missing > 0) appendFileSync(this.#path, new Uint8Array(missing))
+    })
+    return this.#text === undefined
+  }
+
+  #writeInPlace (bytes: Uint8Array): void {
+    const file = openSync(this.#path, 'r+')
+    try {
+      for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at, bytes.length - at, at)
+      fsyncSync(file)
+    } finally {
+      closeSync(file)
+    }
+  }
+}
+
+export function spareRosterIn (file: Buffer): string | undefined {
+  if (file.length < HEAD_BYTES) return ''
+  const [checksum, length] = [file.readUInt32LE(0), file.readUInt32LE(4)]
+  if (checksum === 0 && length === 0) return undefined
+  const text = file.subarray(HEAD_BYTES, HEAD_BYTES + length)
+  return checksum32(text) === checksum ? text.toString() : ''
+}
+
+/** @returns whether it did not throw */
+function attempt (run: () => void): boolean {
+  try {
+    run()
+    return true
+  } catch {
+    return false
+  }
+}
 
 const FILE_HEAD_BYTES = 100
 
@@ -256,7 +566,7 @@ export interface QuarantineRow
 
 export type Transaction = <T>(work: () => T) => T
 
-/** The statements of sqlite-statements.ts, with the types of their parameters and rows. */
+/** The statements of sqlite-schema.ts, with the types of their parameters and rows. */
 export interface Statements {
   /** Runs one transaction. It is shared, because the driver creates four functions per wrapper. */
   readonly atomically: Transaction
@@ -340,4 +650,26 @@ function prepareStatements (db: SqlConnection): Statements {
     quarantined: db.prepare(SQL.quarantined),
     trimQuarantine: db.prepare(SQL.trimQuarantine)
   }
+}
+
+/*
+ * Upgrades a file of an earlier release, in one transaction (SPEC S23). This happens only just
+ * before the first commit, so a refused start leaves a file that the earlier release can still
+ * open.
+ */
+
+export function isMigrated (db: SqliteFile['db']): boolean {
+  return db.pragma('user_version', { simple: true }) === SCHEMA_VERSION
+}
+
+/** @throws the errors of the driver. The file is unchanged then */
+export function migrate ({ db, sql }: Pick<SqliteFile, 'db' | 'sql'>): void {
+  const from = Number(db.pragma('user_version', { simple: true }))
+  if (from === SCHEMA_VERSION) return
+  sql.atomically(() => {
+    for (let version = from; version < SCHEMA_VERSION; version++) {
+      db.exec(MIGRATIONS.get(version) as string)
+    }
+    db.pragma(`user_version = ${SCHEMA_VERSION}`)
+  })
 }

@@ -1,37 +1,206 @@
 /**
  * A Store in one SQLite file per node and cache.
  *
- *   commit   one transaction in the write-ahead log. 'async' survives a killed process and, after a
- *            power failure, may have lost the last commits, never one from the middle. 'sync' also
- *            survives the power failure and pays one fsync per commit.
- *            Commits that the log has lost are damage (commit-count.ts).
- *   shards   reading/read-shards.ts, which also sets damage aside. Before that, a file with a
- *            malformed page is made again (reading/rebuild.ts).
- *   locking  exclusive from open to close; the operating system releases it when the process dies.
+ * - A commit is one transaction in the write-ahead log. With 'async' it survives a killed process.
+ *   A power failure may lose the last commits, but never one from the middle. With 'sync' it also
+ *   survives a power failure, at the cost of one fsync. Commits that the log has lost count as
+ *   damage.
+ * - Reading the shards rebuilds a malformed file, and quarantines damaged blobs
+ *   (sqlite-recovery.ts).
+ * - The file is locked exclusively from open to close. The operating system releases the lock when
+ *   the process dies.
  *
- * Free pages are reused by later commits. Only `erase` gives them back to the file system.
+ * Later commits reuse free pages. Only `erase` returns them to the file system.
  */
-
+import { closeSync, existsSync, openSync, readFileSync, writeSync } from 'node:fs'
+import { checksum32 } from '../../engine/base/hash.js'
 import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { bytesOfPages, isLogAlone, type SqliteFile } from './sqlite-file.js'
-import { closedError, openingError, storeError } from './sqlite-errors.js'
-import { pagesOf } from './wal-pages.js'
-import { extendTrail, removeTrail } from './files/page-trail.js'
-import { OpenFileGuard } from './same-file.js'
-import { SqliteSettings } from './sqlite-settings.js'
-import { checkSqliteOptions, runSoon, type SqliteStoreOptions } from './sqlite-options.js'
-import { readBlockRow } from './blocks/block-table.js'
-import { COMMIT_COUNT, countingCommits, missingCommits } from './commit-count.js'
-import { markDamaged, readQuarantine } from './reading/quarantine.js'
-import { openCheckedFile, isCheckedAtOpen, isCorruption, isSound, rebuilt,
-  removeReplacedFiles } from './reading/rebuild.js'
-import { readContents, readShards } from './reading/read-shards.js'
-import { copyLiveDeltas, dropAllDead, writeBatch, type FileContents } from './sqlite-contents.js'
-import { ANY_SHARD, type QuarantinePage, type Store, type StoreBatch,
+import { ANY_SHARD, bytesInBatch, ROSTER, type QuarantinePage, type Store, type StoreBatch,
   type StoredShard } from '../store.js'
-import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
-import { migrate } from './reading/migrations.js'
+import { settingChecksum } from './checksums.js'
+import { extendTrail, OpenFileGuard, privateFile, removeTrail } from './files.js'
+import { SqliteColdReads } from './sqlite-cold-reads.js'
+import { copyLiveDeltas, dropAllDead, readBlockRow, writeBatch,
+  type FileContents } from './sqlite-contents.js'
+import { bytesOfPages, checkSqliteOptions, closedError, isLogAlone, migrate, openingError, runSoon,
+  START_OVER, storeError, type SqliteFile, type SqliteStoreOptions, type Statements,
+  type Transaction } from './sqlite-file.js'
+import { isCheckedAtOpen, isCorruption, isSound, markDamaged, openCheckedFile, readContents,
+  readQuarantine, readShards, rebuilt, removeReplacedFiles } from './sqlite-recovery.js'
+
+/* Estimates how much a commit adds to SQLite's write-ahead log, to time the next checkpoint. */
+
+/** The unit of limits.maxWalPages, even if the pages of the file are smaller. */
+const PAGE_BYTES = 4096
+
+/**
+ * A rough upper bound. The deltas, the commit count, and each snapshot and cursor lie on a page of
+ * their own, and large ones on several.
+ */
+function pagesOf (batch: StoreBatch): number {
+  const { snapshots, cursors } = batch
+  return 2 + snapshots.length + cursors.length + Math.ceil(bytesInBatch(batch) / PAGE_BYTES)
+}
+
+/* The settings that a SQLite store keeps beside the data. */
+
+class SqliteSettings {
+  readonly #file: SqliteFile
+  readonly #isSynced: boolean
+  readonly #atomically: Transaction
+  /** Whether all settings were verified. */
+  #areIntact = false
+
+  /**
+   * @param isSynced whether each commit of the file gets an fsync
+   * @param atomically runs the transaction that writes a setting
+   */
+  constructor (file: SqliteFile, isSynced: boolean, atomically: Transaction) {
+    this.#atomically = atomically
+    this.#file = file
+    this.#isSynced = isSynced
+  }
+
+  /** @throws StoreError if any setting is damaged */
+  get (name: string): string | undefined {
+    this.#assertIntact()
+    const { spare, sql } = this.#file
+    return (name === ROSTER ? spare.text : undefined) ?? sql.getMeta.get(name)?.value
+  }
+
+  /**
+   * Verifies all settings once. If one name is corrupt, that setting and others would seem unset.
+   */
+  #assertIntact (): void {
+    if (this.#areIntact) return
+    let last = ''
+    for (const { name, value, checksum } of this.#file.sql.allMeta.all()) {
+      if (checksum !== settingChecksum(name, value) || name <= last) {
+        throw new StoreError(
+          `cannot read the store ${this.#file.path}: its setting '${name}' is damaged. ` +
+            START_OVER
+        )
+      }
+      last = name
+    }
+    this.#areIntact = true
+  }
+
+  set (name: string, value: string): void {
+    if (name === ROSTER) this.#setRoster(value)
+    else this.#write(name, value)
+  }
+
+  #setRoster (text: string): void {
+    const { spare } = this.#file
+    // An older roster in the spare file would win if the process were killed in between.
+    const isSpared = spare.text !== undefined && spare.put(text)
+    try {
+      this.#write(ROSTER, text)
+    } catch (error) {
+      if (isSpared || spare.put(text)) return
+      throw error
+    }
+    if (spare.text === undefined || spare.clear() || isSpared) return
+    throw new StoreError(
+      `cannot update the list of known stores in ${this.#file.path}: an older copy in the ` +
+        '-roster file beside it cannot be removed or replaced. Check the disk and the ' +
+        'permissions of that file'
+    )
+  }
+
+  #write (name: string, value: string): void {
+    const { db, sql } = this.#file
+    // All later commits rely on the settings, and after a power cut a node must know from its
+    // roster which stores to wait for. So each setting gets an fsync, whatever the durability.
+    if (!this.#isSynced) db.pragma('synchronous = FULL')
+    try {
+      this.#atomically(() => sql.setMeta.run(name, value, settingChecksum(name, value)))
+    } finally {
+      if (!this.#isSynced) db.pragma('synchronous = NORMAL')
+    }
+  }
+}
+
+/*
+ * Detects commits that are missing from the end of a store (SPEC S2).
+ *
+ * SQLite treats damage in its write-ahead log as the end of the log, and a missing log as an empty
+ * one. The database then looks intact, only older. So each commit is counted twice: in a setting,
+ * as part of its transaction, and afterwards in a small file beside the database. If the count in
+ * the database is lower than that in the file, commits were lost.
+ *
+ * The file is never flushed, and a failure to write it is ignored, because a count that is too low
+ * only hides a loss. It must never be too high, so only flushed commits are counted. With
+ * durability 'async' a power cut may lose the last commits, and that is not damage.
+ */
+
+/** The name of the setting. */
+export const COMMIT_COUNT = 'commits'
+/** The file has the checksum of the count, and the count as a double. */
+const CHECKSUM_BYTES = 4
+const FILE_BYTES = 12
+
+/**
+ * Only for a file in which every commit is flushed.
+ * @returns a function that runs a transaction and counts it
+ */
+function countingCommits (database: string, sql: Statements): Transaction {
+  let count = Math.max(countIn(sql.getMeta.get(COMMIT_COUNT)) ?? 0, countBeside(database))
+  return work => {
+    const text = String(count + 1)
+    const result = sql.atomically(() => {
+      const done = work()
+      sql.setMeta.run(COMMIT_COUNT, text, settingChecksum(COMMIT_COUNT, text))
+      return done
+    })
+    writeCount(`${database}-count`, ++count)
+    return result
+  }
+}
+
+function writeCount (path: string, count: number): void {
+  const bytes = Buffer.alloc(FILE_BYTES)
+  bytes.writeDoubleLE(count, CHECKSUM_BYTES)
+  bytes.writeUInt32LE(checksum32(bytes.subarray(CHECKSUM_BYTES)))
+  try {
+    // Write in place. A file that is truncated first would be empty after a kill.
+    const file = openSync(existsSync(path) ? path : privateFile(path), 'r+')
+    try {
+      writeSync(file, bytes)
+    } finally {
+      closeSync(file)
+    }
+  } catch {
+    // The commit is stored regardless.
+  }
+}
+
+export interface SettingRow {
+  readonly value: string
+  readonly checksum: number
+}
+
+/** @param row the setting COMMIT_COUNT. Damage to it is reported with the other settings */
+export function missingCommits (database: string, row: SettingRow | undefined): number {
+  return Math.max(0, countBeside(database) - (countIn(row) ?? Infinity))
+}
+
+function countIn (row: SettingRow | undefined): number | undefined {
+  if (row === undefined) return 0
+  return row.checksum === settingChecksum(COMMIT_COUNT, row.value) ? Number(row.value) : undefined
+}
+
+function countBeside (database: string): number {
+  try {
+    const bytes = readFileSync(`${database}-count`)
+    const count = bytes.subarray(CHECKSUM_BYTES, FILE_BYTES)
+    return bytes.readUInt32LE() === checksum32(count) ? count.readDoubleLE() : 0
+  } catch {
+    return 0 // normal after a power cut, or for a store of an earlier release
+  }
+}
 
 /**
  * Opens or creates a SQLite store.
@@ -184,7 +353,9 @@ class SqliteStore implements Store {
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
     if (wasteful.length > 0) await this.#maintenance(() => copyLiveDeltas(this.#contents, wasteful))
-    if (this.#walPages >= this.#limits.maxWalPages) await this.#maintenance(() => this.#checkpoint())
+    if (this.#walPages >= this.#limits.maxWalPages) {
+      await this.#maintenance(() => this.#checkpoint())
+    }
   }
 
   /** VACUUM is the only way to clear the free space within pages too. */

@@ -4,8 +4,8 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import test, { type ExecutionContext } from 'ava'
 import { CountingProxy } from '../../bench/repair/counting-proxy.js'
 import { NatsFrames } from '../../bench/repair/nats-frames.js'
-import { subjectsOf } from '../../replication/messages/subjects.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { subjectsOf } from '../../replication/transport/subjects.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 const subjects = subjectsOf('c')
 const message = (head: string, payload: string): string =>

@@ -2,8 +2,7 @@ import test from 'ava'
 import { fitCosts } from '../../bench/sizing/fitting.js'
 import { leastSquares } from '../../bench/sizing/least-squares.js'
 import { recordedObservations } from '../../bench/sizing/sizing.js'
-import { extentOf, type NodeExtent } from '../../cli/sizing/caveats.js'
-import { MEASURED_UP_TO, UNIT_COSTS } from '../../cli/sizing/unit-costs.js'
+import { extentOf, type NodeExtent, MEASURED_UP_TO, UNIT_COSTS } from '../../cli/commands/size.js'
 
 const { simulated, real, check } = recordedObservations()
 const fitOf = (sumOf: (a: number, b: number) => number): number[] =>

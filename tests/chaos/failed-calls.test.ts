@@ -1,7 +1,7 @@
 /** A code that no fault explains is told with the call that shows it. */
 import test from 'ava'
-import { FailedCalls } from '../../chaos/failed-calls.js'
-import { LoadOracle } from '../../chaos/work/truth.js'
+import { FailedCalls } from '../../verification/chaos/findings.js'
+import { LoadOracle } from '../../verification/chaos/oracle.js'
 import { LimitError } from '../../engine/errors.js'
 
 test('an unexpected code is told with its first call, and counted over all processes', async t => {

@@ -1,13 +1,16 @@
 /** A failure of the machine is not blamed on the build. */
 import test from 'ava'
-import { HarnessError, runTool, watchFreeSpace } from '../../chaos/mishap.js'
-import { runScenario } from '../../chaos/scenario.js'
-import { singleFault } from '../../chaos/scenarios/storm.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { HarnessError, runTool, watchFreeSpace } from '../../verification/chaos/scope.js'
+import { runScenario } from '../../verification/chaos/runner.js'
+import { singleFault } from '../../verification/chaos/scenarios-storm.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 test('a tool that ends with a bad status is a mishap', async t => {
   const args = ['-c', 'echo mended; exit 1']
-  await t.throwsAsync(runTool('sh', args), { instanceOf: HarnessError, message: /sh, which failed/ })
+  await t.throwsAsync(runTool('sh', args), {
+    instanceOf: HarnessError,
+    message: /sh, which failed/
+  })
   t.is(await runTool('sh', args, { goodStatus: 1 }), 'mended\n')
 })
 

@@ -1,6 +1,6 @@
 /** A run tells of a broken promise when it is found, and not only with its verdict. */
 import test from 'ava'
-import { RunProgress } from '../../chaos/progress.js'
+import { RunProgress } from '../../verification/chaos/report-recording.js'
 
 function watched (mistakes: readonly string[]) {
   const lines: string[] = []

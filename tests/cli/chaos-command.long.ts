@@ -3,8 +3,8 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { startMillpond } from '../../chaos/machines/millpond.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { startMillpond } from '../../verification/chaos/cluster-nodes.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { output, parseLines } from '../support/millpond-process.js'
 
 test('a run outlives the reader of its progress, and leaves no earlier verdict', async t => {

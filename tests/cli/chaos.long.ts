@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import type { Summary } from '../../chaos/report/summary.js'
+import type { Summary } from '../../verification/chaos/report-output.js'
 import { millpond, parseLines } from '../support/millpond-process.js'
 
 test('a cluster with TLS and least privilege holds under faults (SPEC N5)', async t => {

@@ -10,15 +10,15 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../engine/limits.js'
 import { connect, openNode } from '../../index.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { connectNats } from '../../replication/transport/nats/nats-transport.js'
+import { systemPorts } from '../../node/system.js'
+import { connectNats } from '../../replication/nats/nats-transport.js'
 import { millpond, output, parseLines, startMillpond, startNode,
   type MillpondProcess } from '../support/millpond-process.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
 import { CONFIG, unpack } from '../storage/released/directories.js'
 import { FORGOTTEN_MS } from '../storage/released/expected.js'
 import { temporaryFolder } from '../storage/stores/temporary-folder.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 const ROWS = [
   { sku: 'b', price: 2.5, at: '2024-01-02T00:00:00Z' },

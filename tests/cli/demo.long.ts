@@ -1,6 +1,6 @@
 /** The demo at a small size: what it reports must be so, and its status must say whether it is. */
 import test from 'ava'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { millpond, output, startMillpond } from '../support/millpond-process.js'
 
 interface DemoConsumerReport {

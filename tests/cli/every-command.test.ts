@@ -3,10 +3,10 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { commandsOf } from '../../cli/commands/setup/command-tree.js'
+import { commandsOf } from '../../cli/commands/setup.js'
 import { EXIT } from '../../cli/failure.js'
 import { createProgram } from '../../cli/program.js'
-import type { Command } from '../../cli/shared-options.js'
+import type { Command } from '../../cli/options.js'
 
 const read = (...path: string[]): string => readFileSync(join(import.meta.dirname, ...path), 'utf8')
 const REFUSALS = 'refusals.long.ts'

@@ -1,8 +1,8 @@
 /** `millpond node` with its defaults: where its data is, its name, and when a new cache begins. */
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { startNode } from '../../chaos/machines/millpond.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { startNode } from '../../verification/chaos/cluster-nodes.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { millpond, startMillpond } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'

@@ -1,7 +1,7 @@
 /** Each command that makes a directory, in a place where none can be made. */
 import { existsSync } from 'node:fs'
 import test from 'ava'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { sampleStore } from '../storage/stores/tools/sample-store.js'
 import { startMillpond } from '../support/millpond-process.js'

@@ -1,6 +1,6 @@
 /**
- * `consume` and `groups monitor` as users run them, while nodes and members are killed.
- * The story `everything-killed` (chaos/scenarios/members.ts) kills writers and servers as well.
+ * `consume` and `groups monitor` as users run them, while nodes and members are killed. The story
+ * `everything-killed` (verification/chaos/scenarios-nodes.ts) kills writers and servers as well.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -8,9 +8,9 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import { ConsumerCopy } from '../../chaos/work/consumer-copy.js'
+import { ConsumerCopy } from '../../verification/chaos/load.js'
 import { connect, type Change } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { startMillpond, startNode } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'
 

@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { withClient } from '../../cli/cluster.js'
+import { withClient } from '../../cli/client.js'
 import { failureOf, starting } from '../../cli/failure.js'
 import { run } from '../../cli/program.js'
 import { ConfigError, ConnectionError, MillpondError, StoreError,
@@ -168,7 +168,7 @@ test('a flag that cannot be is status 2 also on the way, and a bug is one at any
 
 test('advice about data directories is given in flags, wherever it comes from', async t => {
   const files = ['node/replica/open-store.ts', 'storage/loading.ts',
-    'storage/stores/sqlite-errors.ts', 'storage/stores/sqlite-file.ts']
+    'storage/stores/sqlite-file.ts', 'storage/stores/sqlite-file.ts']
   for (const file of files) {
     const source = readFileSync(resolve(import.meta.dirname, '../..', file), 'utf8')
     const text = source.replaceAll(/['`] \+\n *['`]/g, '')

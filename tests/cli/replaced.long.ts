@@ -2,7 +2,7 @@
 import test from 'ava'
 import { millpond, output, startMillpond, startNode } from '../support/millpond-process.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 let nats: NatsServer | undefined
 test.before(async () => {

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { askStatus, describeStatus, statusProblems } from '../../cli/commands/status.js'
 import type { MillpondClient } from '../../node/client.js'
-import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { CacheStatus, NodeStatus } from '../../pubsub/protocol/status.js'
 import { ColdCluster } from '../storage/spilling/cold-cluster.js'
 import { CACHE as PRICES, startCluster } from '../support/cluster.js'
 import { DEFAULT_TIMING, NO_MAINTENANCE } from '../support/statuses.js'

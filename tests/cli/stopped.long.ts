@@ -1,6 +1,6 @@
 /** A node that is told to end: its exit status, and the answers of its port meanwhile. */
 import test, { type ExecutionContext } from 'ava'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { startNode, type MillpondProcess } from '../support/millpond-process.js'
 import { startNatsServer } from '../support/nats-server.js'
 

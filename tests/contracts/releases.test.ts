@@ -7,21 +7,20 @@
 import test from 'ava'
 import { digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeHorizon, horizonOf, forgottenOf, purgedVersionOf } from '../../engine/garbage/floor.js'
-import { purgedRemovalOf } from '../../engine/garbage/removals.js'
-import { decodeSchema10Horizon } from '../../engine/garbage/schema-10-floor.js'
+import { encodeHorizon, horizonOf, forgottenOf, purgedVersionOf, purgedRemovalOf,
+  decodeSchema10Horizon } from '../../engine/tombstones/horizon.js'
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
-import { compactWhole } from '../../engine/blocks/fold.js'
-import { hashOfContents } from '../../engine/scrub/tally.js'
+import { compactWhole } from '../../engine/blocks/compaction.js'
+import { hashOfContents } from '../../engine/scrub.js'
 import { intervals } from '../../engine/timing.js'
 import { writeIdentityOf } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
 import type { CacheAccess } from '../../replication/contexts.js'
-import { rosterFrom, rosterText } from '../../replication/roster/roster-text.js'
+import { rosterFrom, rosterText } from '../../replication/groups/roster-state.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { UndiscoveredPeers } from '../../replication/membership/strangers.js'
-import { subjectsOf } from '../../replication/messages/subjects.js'
+import { UndiscoveredPeers } from '../../replication/membership/presence-probe.js'
+import { subjectsOf } from '../../replication/transport/subjects.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
 import { GroupDigests, rootOf } from '../../storage/group-digests.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
@@ -122,7 +121,8 @@ test('the floors and snapshots of schema 10 are still read (SPEC S23)', t => {
       'c3d31922c50b1b63408f400000000000408f4000000000000000000100'
   )
   t.deepEqual(
-    [purgedVersionOf(horizon, 'k'), purgedVersionOf(horizon, 'other', 'price'), purgedVersionOf(horizon, 'other')],
+    [purgedVersionOf(horizon, 'k'), purgedVersionOf(horizon, 'other', 'price'),
+      purgedVersionOf(horizon, 'other')],
     [1000, 900, -1]
   )
   const sketched = horizonIn('0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807')
@@ -150,7 +150,11 @@ test('the grave of a removal has the same bytes for ever', t => {
   const claims = [
     { kind: 'remove', field: 'tags', epoch: 9, element: 'x', writer: 5, sequence: 3 } as const
   ]
-  const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, fieldStates: claims })
+  const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, {
+    expires: 0,
+    late: 0,
+    fieldStates: claims
+  })
   t.is(
     hex(encodeHorizon(horizonOf([removal]))),
     '030107050942000faf7fab72e2e74008000000000000402200000000000000000001ea505c2402' +

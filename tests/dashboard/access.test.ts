@@ -2,10 +2,10 @@
 import { once } from 'node:events'
 import { request, type IncomingMessage } from 'node:http'
 import test from 'ava'
-import { readPageFiles } from '../../dashboard/http/page-files.js'
+import { readPageFiles } from '../../dashboard/routes.js'
 import { createDashboard, type DashboardAction } from '../../dashboard/index.js'
 import { ConfigError, createMetrics, limits, serveMetrics } from '../../index.js'
-import { checkMetrics } from '../../node/observe/process-metrics.js'
+import { checkMetrics } from '../../node/observe/metrics.js'
 import { served, TOKEN, viewerOf } from './served.js'
 
 const READS = ['records', 'query', 'record', 'letters', 'changes', 'hot-keys', 'letter-caches']

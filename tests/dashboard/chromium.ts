@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
-import type { Scope } from '../../chaos/scope.js'
+import type { Scope } from '../../verification/chaos/scope.js'
 import { checkout } from '../support/checkout.js'
 
 /** It may have to install Chromium first. */

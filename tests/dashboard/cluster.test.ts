@@ -1,10 +1,10 @@
 /** The stats of running nodes, as a viewer gets them over HTTP. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import type { HistoryPoint } from '../../dashboard/stats/history.js'
-import type { Overview } from '../../dashboard/stats/overview.js'
+import type { HistoryPoint } from '../../dashboard/stats/collectors.js'
+import type { Overview } from '../../dashboard/stats/cluster-view.js'
 import { connect } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { served, TOKEN } from './served.js'
 
 test('the history has the writes to other nodes, with no viewer there (SPEC W5)', async t => {

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import { connect, permissionsOf, type Role } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { newPlace, newServer } from '../cli/settings/places.js'
 import { startMillpond, startNode } from '../support/millpond-process.js'
 import { TOKEN, viewerOf } from './served.js'

@@ -1,12 +1,12 @@
 /**
  * Retakes the pictures of docs/images, from clusters that it starts itself. It takes a few
- * minutes: `node scripts/run.mjs tests/dashboard/pictures.ts`.
+ * minutes: `node scripts/run.mjs this file`.
  */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Browser, Page } from 'playwright-core'
-import { RunScope, type Scope } from '../../chaos/scope.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { RunScope, type Scope } from '../../verification/chaos/scope.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { checkout } from '../support/checkout.js'
 import { startMillpond } from '../support/millpond-process.js'
 import { button, launch, link, openPage, sees, seesRow } from './chromium.js'

@@ -1,6 +1,6 @@
 /** Queries as people type them: each runs as it is meant, or is a syntax error. */
 import test from 'ava'
-import { parseQuery } from '../../dashboard/records/query-text.js'
+import { parseQuery } from '../../dashboard/records/query-parser.js'
 
 test('conditions are joined by "and" or commas, and texts have any quotes (SPEC W2)', t => {
   const both = { price: { lt: 20 }, country: { eq: 'FR' } }

@@ -2,13 +2,13 @@
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Scope } from '../../chaos/scope.js'
-import type { DetailedRecord } from '../../dashboard/records/one-record.js'
-import type { Overview } from '../../dashboard/stats/overview.js'
+import type { Scope } from '../../verification/chaos/scope.js'
+import type { DetailedRecord } from '../../dashboard/records/records.js'
+import type { Overview } from '../../dashboard/stats/cluster-view.js'
 import { createDashboard, type DashboardOptions } from '../../dashboard/index.js'
 import { createMetrics, createNetwork, openNode, serveMetrics, type Cache,
   type NodeConfig } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 
 export const TOKEN = 'the-token-of-this-test'
 

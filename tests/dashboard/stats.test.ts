@@ -3,10 +3,10 @@ import { setImmediate as turn } from 'node:timers/promises'
 import test from 'ava'
 import { alertsOf, type ADVICE, type Evidence } from '../../dashboard/stats/alerts.js'
 import { EventLog } from '../../dashboard/stats/event-log.js'
-import { bucketCountsOf, History, type HistoryPoint } from '../../dashboard/stats/history.js'
-import { SharedPoll } from '../../dashboard/stats/shared-poll.js'
+import { bucketCountsOf, History, type HistoryPoint,
+  SharedPoll } from '../../dashboard/stats/collectors.js'
 import { limits, TimeoutError } from '../../index.js'
-import { Histograms } from '../../node/observe/histograms.js'
+import { Histograms } from '../../node/observe/metric-definitions.js'
 import { alerts } from '../node/observe/samples.js'
 
 function newClock () {

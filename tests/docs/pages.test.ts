@@ -4,7 +4,7 @@
  */
 import { globSync } from 'node:fs'
 import test from 'ava'
-import { commandsOf } from '../../cli/commands/setup/command-tree.js'
+import { commandsOf } from '../../cli/commands/setup.js'
 import { createProgram } from '../../cli/program.js'
 import { brokenLinks } from '../package/links.js'
 import { checkout } from '../support/checkout.js'

@@ -20,7 +20,7 @@ const SERVER = '127.0.0.1:4222'
 const ENTRIES = {
   '.': 'index',
   './adapters': 'adapters',
-  './testing': 'testing/index',
+  './testing': 'verification/testing/index',
   './connectors': 'connectors/index',
   './yjs': 'connectors/yjs/index',
   './dashboard': 'dashboard/index'

@@ -1,6 +1,6 @@
 /** Field states about counters, maxima and minima, for tests that build entries by hand. */
-import { aggregateOf, headOf, type AggregateName } from '../../engine/fields/aggregate-claims.js'
-import type { FieldState } from '../../engine/fields/kinds.js'
+import { aggregateOf, headOf, type AggregateName } from '../../engine/fields/aggregates.js'
+import type { FieldState } from '../../engine/fields/registry.js'
 import { plainRow } from '../../engine/fields/operation-rows.js'
 
 /** One operation of incarnation 1. It gets its clock with its entry, unless one is given. */

@@ -57,7 +57,8 @@ class Consumer {
       this.versions.set(change.key, change.version)
     }
     this.t.true(
-      covers(cursor.seen, this.cursor.seen) && covers(cursor.readDependency, this.cursor.readDependency),
+      covers(cursor.seen, this.cursor.seen) &&
+        covers(cursor.readDependency, this.cursor.readDependency),
       'the cursor went back'
     )
     // As over the wire: a cursor must survive being written and read.

@@ -1,16 +1,20 @@
 /** Committed cursors that members have taken over at different replicas (SPEC C38). */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { decodeCursor, encodeCursor, reconcile, startOf, type Cursor } from '../../engine/cursor.js'
+import { decodeCursor, encodeCursor, reconcile, startOf, type Cursor,
+  withMember } from '../../engine/cursor.js'
 import { limits } from '../../engine/limits.js'
-import { withMember } from '../../engine/cursor-ancestry.js'
 import { runsWithinBudget } from '../support/properties.js'
 
 /** A member takes the cursor over at a replica, and reads one entry of that replica. */
 function after (cursor: Cursor, replica: number, term: number): Cursor {
   const seen = new Map(cursor.seen).set(replica, (cursor.seen.get(replica) ?? 0) + 1)
   const ancestry = withMember(cursor.ancestry, replica, term)
-  return decodeCursor(encodeCursor({ ...cursor, seen, readDependency: seen, term, ancestry }), 0, limits)
+  return decodeCursor(
+    encodeCursor({ ...cursor, seen, readDependency: seen, term, ancestry }),
+    0,
+    limits
+  )
 }
 
 const isSame = (a: Cursor, b: Cursor): boolean =>

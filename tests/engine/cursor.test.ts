@@ -50,8 +50,10 @@ test('a cursor reads back as it was written', t => {
     const one of [SAMPLE, ON_THE_WAY, { ...SAMPLE, origin: ORIGIN }, {
       ...ON_THE_WAY,
       origin: ORIGIN
-    }, { ...SAMPLE, round: { since: new Map(), until: SAMPLE.readDependency, rotation: new Map() } },
-      startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
+    }, {
+      ...SAMPLE,
+      round: { since: new Map(), until: SAMPLE.readDependency, rotation: new Map() }
+    }, startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
   ) {
     t.true(sameCursor(decodeCursor(encodeCursor(one), 3, limits), one))
   }
@@ -142,7 +144,9 @@ const cursors = fc.record({
     ...one,
     ...origin === null || one.seen.size === 0 ? {} : { origin },
     ...round === null ? {} : { round },
-    readDependency: joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more }).readDependency
+    readDependency:
+      joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more })
+        .readDependency
   })).map(one =>
     // The mark of a forgotten group stands for any cursor.
     one.retired.size === 2 ? forgottenAt(one.shard, one.generation + 1) : one
@@ -169,7 +173,8 @@ test('joining ignores order and repetition, and never goes back (SPEC C3)', asyn
           t.true(sameCursor(joinCursors(joined, one), joined))
           if (one.generation === joined.generation) {
             t.true(
-              comparePositions(joined, one) >= 0 && covers(joined.readDependency, one.readDependency) &&
+              comparePositions(joined, one) >= 0 &&
+                covers(joined.readDependency, one.readDependency) &&
                 covers(joined.readDependency, joined.seen)
             )
           }
@@ -194,7 +199,8 @@ test('a reader that reads on stands further on than before (SPEC C3)', async t =
   await fc.assert(fc.property(cursors, vectors, (one, more) => {
     const later = {
       ...one,
-      seen: joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more }).readDependency
+      seen: joinCursors({ ...one, readDependency: one.seen }, { ...one, readDependency: more })
+        .readDependency
     }
     t.is(comparePositions(later, one) > 0, !sameVector(later.seen, one.seen))
     t.is(Math.sign(comparePositions(one, later)) + Math.sign(comparePositions(later, one)), 0)

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { LargeMap } from '../../engine/large-map.js'
-import { patch } from '../../sim/patch.js'
+import { LargeMap } from '../../engine/collections.js'
+import { patch } from '../../verification/sim/patch.js'
 import { assertProperty } from '../support/properties.js'
 
 const FILE = 'tests/engine/large-map.test.ts'

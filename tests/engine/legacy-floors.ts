@@ -1,10 +1,8 @@
 /** GC horizons as the release with schema 10 left them, once it had forgotten deletes. */
-import { rowsAfter } from '../../engine/archive/archive.js'
-import { BEFORE_ALL, rowsOf } from '../../engine/archive/table.js'
-import { NO_HORIZON } from '../../engine/garbage/floor.js'
-import { joinSketches, NO_SKETCH, sketchOf } from '../../engine/garbage/grave-sketch.js'
+import { rowsAfter, BEFORE_ALL, rowsOf } from '../../engine/tombstones/archive.js'
+import { NO_HORIZON, joinSketches, NO_SKETCH, sketchOf } from '../../engine/tombstones/horizon.js'
 import type { Shard } from '../../engine/shard.js'
-import { finish } from '../../engine/steps.js'
+import { finish } from '../../engine/time-slices.js'
 
 /** Replaces all compacted tombstones of a shard by a sketch with so many cells at most. */
 export function forgetIntoSketch (shard: Shard, cells = 1): void {

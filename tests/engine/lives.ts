@@ -1,15 +1,19 @@
 /** Shards that many processes have written to, and the maintenance that a node does on them. */
-import { compactWriters } from '../../engine/blocks/takeover.js'
+import { compactWriters } from '../../engine/blocks/writer-compaction.js'
 import { changesSince } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor, type Cursor } from '../../engine/cursor.js'
 import { limits as usual, limitsWith } from '../../engine/limits.js'
-import { nextWriterSummary } from '../../engine/merge/closing-eras.js'
+import { nextWriterSummary } from '../../engine/tombstone-gc.js'
 import type { Shard } from '../../engine/shard.js'
 import type { Write } from '../../engine/write/write.js'
 import { NO_ROW } from '../../engine/row/row.js'
 import { openShardWithClock, type TestShard } from './shards.js'
 
-export const FEW_INCARNATIONS = limitsWith({ maxEndedIncarnations: 1, membersPerEra: 2, maxEras: 8 })
+export const FEW_INCARNATIONS = limitsWith({
+  maxEndedIncarnations: 1,
+  membersPerEra: 2,
+  maxEras: 8
+})
 
 export function openWithFewIncarnations (incarnation: number): TestShard {
   return openShardWithClock(incarnation, () => 0, FEW_INCARNATIONS)
@@ -21,7 +25,11 @@ export function plus (key: string, version: number, by: number): Write {
 }
 
 /** A process that makes these writes, of which these shards hear. */
-export function incarnationOf (id: number, writes: readonly Write[], ...hearing: Shard[]): TestShard {
+export function incarnationOf (
+  id: number,
+  writes: readonly Write[],
+  ...hearing: Shard[]
+): TestShard {
   const incarnation = openWithFewIncarnations(id)
   for (const write of writes) incarnation.write(write)
   for (const shard of hearing) shard.merge(incarnation.encode())
@@ -29,9 +37,16 @@ export function incarnationOf (id: number, writes: readonly Write[], ...hearing:
 }
 
 /** @returns the deltas, which the shard has merged */
-export function inherit (shard: Shard, draw: () => number, limits = FEW_INCARNATIONS): Uint8Array[] {
+export function inherit (
+  shard: Shard,
+  draw: () => number,
+  limits = FEW_INCARNATIONS
+): Uint8Array[] {
   const options = { drawIncarnation: draw, limits }
-  return Array.from(compactWriters(shard, shard.known, options), ({ delta }) => merged(shard, delta))
+  return Array.from(
+    compactWriters(shard, shard.known, options),
+    ({ delta }) => merged(shard, delta)
+  )
 }
 
 /**
@@ -41,7 +56,9 @@ export function inherit (shard: Shard, draw: () => number, limits = FEW_INCARNAT
 export function closeWriterSummaries (shard: Shard, limits = FEW_INCARNATIONS): Uint8Array[] {
   shard.retire(shard.known, new Set())
   const writerSummary = nextWriterSummary(shard.horizon, shard.stateVector, limits)
-  return writerSummary === null ? [] : [merged(shard, writerSummary), ...closeWriterSummaries(shard, limits)]
+  return writerSummary === null
+    ? []
+    : [merged(shard, writerSummary), ...closeWriterSummaries(shard, limits)]
 }
 
 function merged (shard: Shard, delta: Uint8Array): Uint8Array {

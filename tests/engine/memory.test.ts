@@ -6,8 +6,8 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
 import { NO_ROW } from '../../engine/row/row.js'
 import { unsetting, checkOperations, type Write } from '../../engine/write/write.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { RecordClock } from '../../replication/writes/record-clock.js'
+import { systemPorts } from '../../node/system.js'
+import { RecordClock } from '../../replication/writes/write-versions.js'
 import { openShard, put } from './shards.js'
 
 const MIB = 2 ** 20

@@ -2,8 +2,8 @@
  * Updates of a newer release, made from those of this one: a kind of field state that is known here
  * stands in them under a code that is not.
  */
-import { decodeCbor, encodeCbor } from '../../engine/bytes/cbor.js'
-import { KINDS } from '../../engine/fields/kinds.js'
+import { decodeCbor, encodeCbor } from '../../engine/base/cbor.js'
+import { KINDS } from '../../engine/fields/registry.js'
 import { MARKS, readWire, writeWire } from '../fuzz/wire.js'
 import { entriesOf } from '../fuzz/wire-mutations.js'
 

@@ -8,7 +8,7 @@ import type { EngineEvent } from '../../engine/events.js'
 import { fieldStatesOf, entriesOf } from '../../engine/record/record.js'
 import { Shard } from '../../engine/shard.js'
 import type { Write } from '../../engine/write/write.js'
-import { differenceToYjs } from '../../sim/checkers/plain-yjs.js'
+import { differenceToYjs } from '../../verification/sim/checks-at-rest.js'
 import type { Fields } from '../../engine/base/values.js'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
 

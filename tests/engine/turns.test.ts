@@ -1,6 +1,6 @@
 import test from 'ava'
 import { intervals } from '../../engine/timing.js'
-import { TimeSlicer, timeSlicerOf } from '../../engine/turns.js'
+import { TimeSlicer, timeSlicerOf } from '../../engine/time-slices.js'
 import type { Ports, Random } from '../../engine/ports.js'
 import { VirtualTime } from '../support/virtual-time.js'
 

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava'
 import { StoreError } from '../../adapters.js'
 import { JsonFileStore } from '../../examples/own-store.js'
 import { openNode } from '../../index.js'
-import { storeContract } from '../../testing/index.js'
+import { storeContract } from '../../verification/testing/index.js'
 import { underAva } from '../contracts/under-ava.js'
 
 function createPlace (): { readonly path: string, readonly remove: () => void } {

@@ -5,8 +5,8 @@ import { chownSync, mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { removeOnTeardown, type Scope } from '../../chaos/scope.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { removeOnTeardown, type Scope } from '../../verification/chaos/scope.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { freePort } from '../support/nats-server.js'
 
 /** The server refuses to run as root. */

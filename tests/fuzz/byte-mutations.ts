@@ -3,7 +3,7 @@
  * buffer makes of an update.
  */
 import { encodeUpdate } from '../../engine/log/update.js'
-import type { SimRandom } from '../../sim/random.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import type { Mutation } from './world.js'
 
 function cut (random: SimRandom, bytes: Uint8Array): [Uint8Array, Uint8Array] {

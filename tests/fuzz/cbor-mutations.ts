@@ -3,9 +3,9 @@
  * seen, so what is forged here is all that stands between the bytes and the records. Rows and
  * extras are written as raw CBOR, which an encoder would not write.
  */
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { limits } from '../../engine/limits.js'
-import type { SimRandom } from '../../sim/random.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import { bytesOf as utf8, MARKS, putOf, readWire, updateOf, type WireEntry } from './wire.js'
 import { entriesOf } from './wire-mutations.js'
 import { drawIncarnation, type Material, type Mutation } from './world.js'

@@ -8,35 +8,32 @@
  */
 import { limits } from '../../engine/limits.js'
 import { isDeepStrictEqual } from 'node:util'
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
-import { decodeBlock } from '../../engine/blocks/block.js'
-import { compactWhole, type CompactedShard } from '../../engine/blocks/fold.js'
-import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
-import { writerSummaryOf } from '../../engine/garbage/eras.js'
-import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../engine/garbage/floor.js'
-import { withDependency } from '../../engine/log/premise.js'
-import { decodeEntries } from '../../engine/log/update.js'
+import { decodeBlock, decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
+import { compactWhole, type CompactedShard } from '../../engine/blocks/compaction.js'
+import { writerSummaryOf } from '../../engine/tombstones/writer-summaries.js'
+import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../engine/tombstones/horizon.js'
+import { withDependency, decodeEntries } from '../../engine/log/update.js'
 import { openShard } from '../engine/shards.js'
 import { decodeCursor, encodeCursor } from '../../engine/cursor.js'
 import { CursorError, EnvelopeError, UpdateRefusedError } from '../../engine/errors.js'
 import { checksum32 } from '../../engine/base/hash.js'
 import { decodeStateVector, encodeStateVector, join } from '../../engine/base/state-vector.js'
-import { ByteWriter } from '../../engine/bytes/byte-writer.js'
+import { ByteWriter } from '../../engine/base/bytes.js'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
-import { decodeWrites, encodeWrites, type DecodedWrite } from '../../engine/write/write-bytes.js'
-import type { Write } from '../../engine/write/write.js'
-import { decodeChanges, encodeChanges } from '../../pubsub/requests/change-bytes.js'
-import { Assembler } from '../../replication/messages/assembler.js'
-import { decodePart, encodeParts, MESSAGE_KINDS,
-  type MessageKind } from '../../replication/messages/envelope.js'
-import { PROBE_BYTES } from '../../engine/sketch/probes.js'
-import { emptySymbols, PRIME, type Symbols } from '../../engine/sketch/symbols.js'
+import { decodeWrites, encodeWrites, type DecodedWrite,
+  type Write } from '../../engine/write/write.js'
+import { decodeChanges, encodeChanges } from '../../pubsub/protocol/codecs.js'
+import { Assembler, decodePart, encodeParts, MESSAGE_KINDS,
+  type MessageKind } from '../../replication/transport/envelope.js'
+import { PROBE_BYTES, emptySymbols, PRIME,
+  type Symbols } from '../../engine/base/rateless-sketch.js'
 import { packDiffs, packVectors, unpackDiffs,
-  unpackVectors } from '../../replication/peers/packed-diffs.js'
+  unpackVectors } from '../../replication/peers/peer-protocol.js'
 import { decodeRoundAnswer, decodeRoundRequest, encodeRoundAnswer, encodeRoundRequest,
-  type RoundResult } from '../../replication/sketch/round-bytes.js'
-import type { SimRandom } from '../../sim/random.js'
+  type RoundResult } from '../../replication/groups/sketches.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import { heartbeatDecoders } from './heartbeats.js'
 import { byteMutations } from './byte-mutations.js'
 import { HOSTILE_ITEMS } from './cbor-mutations.js'
@@ -109,7 +106,9 @@ const ASKED = [[3, encodeStateVector(new Map([[7, 2], [9, 1]]))]] as const
 /** A node packs only its own vectors, and these are in range. */
 function ownVector (random: SimRandom): Uint8Array {
   const incarnations = [7, 9, 2 ** 32 - 1].slice(random.int(0, 3))
-  return encodeStateVector(new Map(incarnations.map(incarnation => [incarnation, random.pick([1, 2, 300, 2 ** 31])])))
+  return encodeStateVector(
+    new Map(incarnations.map(incarnation => [incarnation, random.pick([1, 2, 300, 2 ** 31])]))
+  )
 }
 
 export const decoders: readonly Decoder[] = [

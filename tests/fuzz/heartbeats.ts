@@ -3,17 +3,13 @@
  * the base must refuse a spoiled one, or hand out a heartbeat that the schema takes as it is.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
+import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/base/cbor.js'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
-import { HeartbeatReader } from '../../replication/membership/beats/beat-reader.js'
-import { HeartbeatWriter } from '../../replication/membership/beats/beat-writer.js'
-import { encodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
-import { decodeHeld, encodeHeld } from '../../replication/membership/beats/held-bytes.js'
-import { heartbeatSchema, memberOf, type CacheState,
-  type Heartbeat } from '../../replication/membership/heartbeat.js'
-import { PHASES } from '../../replication/membership/phase-names.js'
-import { SimRandom } from '../../sim/random.js'
+import { HeartbeatReader, HeartbeatWriter, encodeHeartbeat, decodeHeld, encodeHeld, heartbeatSchema,
+  memberOf, type CacheState, type Heartbeat } from '../../replication/membership/heartbeat.js'
+import { PHASES } from '../../replication/membership/phases.js'
+import { SimRandom } from '../../verification/sim/random.js'
 import { cacheStateWith, encodeWhole } from '../support/heartbeats.js'
 import { demand } from './round.js'
 

@@ -5,7 +5,7 @@
  *   npm run fuzz -- --seed N --round R             one round, as a failure names it
  */
 import { parseArgs } from 'node:util'
-import { UsageError, wholeNumber } from '../../sim/usage.js'
+import { UsageError, wholeNumber } from '../../verification/sim/run-commands.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { fuzz, printReport, roundsFor } from './run.js'
 

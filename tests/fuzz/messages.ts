@@ -3,13 +3,13 @@
  * a peer sends them that is broken in its mind and not on the wire. A message that is not
  * understood must be counted, and a request must come to an end.
  */
-import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../engine/base/cbor.js'
 import { limits } from '../../engine/limits.js'
-import { encodeParts } from '../../replication/messages/envelope.js'
+import { encodeParts } from '../../replication/transport/envelope.js'
 import type { ReplicationEvent } from '../../replication/events.js'
-import { Messenger } from '../../replication/messages/messenger.js'
+import { Messenger } from '../../replication/transport/messenger.js'
 import type { IncomingMessage, Transport } from '../../replication/transport/transport.js'
-import type { SimRandom } from '../../sim/random.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import { demand } from './round.js'
 
 const PART_BYTES = 400

@@ -6,7 +6,7 @@
  * again, as the machine may have been busy with something else, and is slow only if it takes that
  * long every time.
  */
-import { SimRandom } from '../../sim/random.js'
+import { SimRandom } from '../../verification/sim/random.js'
 import { tryDecoder } from './decoders.js'
 import { runRound, TRIALS_PER_ROUND, type RoundResult, type Trial } from './round.js'
 

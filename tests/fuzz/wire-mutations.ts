@@ -3,7 +3,7 @@
  * incarnations, counts, lengths, shapes, marks. Bytes changed blindly hardly ever get past the
  * first check; these reach the last.
  */
-import type { SimRandom } from '../../sim/random.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import { drawIncarnation, type Material, type Mutation } from './world.js'
 import { readWire, updateOf, writeWire, type WireEntry, type WireRun, type WireSection,
   type WireUpdate } from './wire.js'

@@ -5,7 +5,7 @@
 import { KindError } from '../../engine/errors.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Fields, Value } from '../../engine/base/values.js'
-import type { SimRandom } from '../../sim/random.js'
+import type { SimRandom } from '../../verification/sim/random.js'
 import { del, openSmallChunkedShard, put, replace, type TestShard } from '../engine/shards.js'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
 

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { MillpondEvent } from '../../node/events.js'
 import { openNode } from '../../node/open-node.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { startNatsServer } from '../support/nats-server.js'
 
 test('a lost connection is told with its server and the reason (SPEC N4)', async t => {

@@ -3,8 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { KindError, TimeoutError, WriteConcernError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { NO_ROW } from '../../engine/row/row.js'
-import { FlushEpoch } from '../../node/cache/write-account.js'
-import { WriteCall } from '../../node/cache/write-call.js'
+import { FlushEpoch, WriteCall } from '../../node/cache/pending-writes.js'
 import { CACHE, startCluster } from '../support/cluster.js'
 
 const recordsOf = (count: number, keys = count) =>

@@ -7,7 +7,7 @@ import os from 'node:os'
 import test from 'ava'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
-import { systemPorts } from '../../node/system-ports.js'
+import { systemPorts } from '../../node/system.js'
 
 const MOST_MS = 2 ** 31 - 1
 

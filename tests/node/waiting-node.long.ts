@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { intervals } from '../../engine/timing.js'
 import { openNode, type MillpondEvent, type NodeConfig } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { LONG_MS, serverFor } from '../replication/transport/nats/servers.js'
 import { freePort } from '../support/nats-server.js'
 

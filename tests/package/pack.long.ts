@@ -49,9 +49,10 @@ test.after.always('clean up', () => {
 test.serial('it contains the product and its documents, and neither sources nor tests', t => {
   for (
     const path of ['dist/index.js', 'dist/index.d.ts', 'dist/adapters.js', 'dist/adapters.d.ts',
-      'dist/testing/index.js', 'dist/testing/index.d.ts', 'dist/sim/index.js',
-      'dist/sim/index.d.ts', 'dist/dashboard/page/index.html', 'dist/connectors/index.js',
-      'dist/connectors/index.d.ts', 'dist/cli/main.js', ...DOCUMENTS]
+      'dist/verification/testing/index.js', 'dist/verification/testing/index.d.ts',
+      'dist/verification/sim/index.js', 'dist/verification/sim/index.d.ts',
+      'dist/dashboard/page/index.html', 'dist/connectors/index.js', 'dist/connectors/index.d.ts',
+      'dist/cli/main.js', ...DOCUMENTS]
   ) {
     t.true(files.includes(path), `${path} is missing`)
   }

@@ -1,9 +1,9 @@
 /** npm and other programs, run as in a user's shell: without what npm tells of this project. */
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { waitFor } from '../../testing/wait-for.js'
-import { READY_MS } from '../../chaos/machines/millpond.js'
-import type { Scope } from '../../chaos/scope.js'
+import { waitFor } from '../../verification/testing/support.js'
+import { READY_MS } from '../../verification/chaos/cluster-nodes.js'
+import type { Scope } from '../../verification/chaos/scope.js'
 
 const OURS = /^(?:npm_(?:package|lifecycle|config_local_prefix)|INIT_CWD$|NODE_OPTIONS$|MILLPOND_)/i
 const RUN_MS = 240_000

@@ -4,11 +4,11 @@
  * does not keep its bound hangs.
  */
 import test from 'ava'
-import { CHAOS_CACHE, Cluster } from '../../chaos/machines/cluster.js'
-import { Link } from '../../chaos/network/link.js'
+import { CHAOS_CACHE, Cluster } from '../../verification/chaos/cluster.js'
+import { Link } from '../../verification/chaos/network-links.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache, CallOptions } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { codesOf, outcomeOf } from './support/outcome.js'
 import { EVERYWHERE, keysOf, NEVER_GONE, outlookOf, PATIENT,
   patientClient } from './support/patient.js'

@@ -3,7 +3,7 @@
  * back, and then the owner goes on and reads its copies: nothing comes back.
  */
 import test from 'ava'
-import { CHAOS_CACHE, Cluster } from '../../chaos/machines/cluster.js'
+import { CHAOS_CACHE, Cluster } from '../../verification/chaos/cluster.js'
 import { codesOf } from './support/outcome.js'
 import { EVERYWHERE, keysOf, NEVER_GONE, PATIENT, patientClient,
   patientStatus } from './support/patient.js'

@@ -1,8 +1,8 @@
 /** Bugs that are planted in the nodes of a real cluster: the chaos suite finds them. */
 import { extname } from 'node:path'
 import test from 'ava'
-import { runScenario } from '../../chaos/scenario.js'
-import { schedule } from '../../chaos/scenarios/storm.js'
+import { runScenario } from '../../verification/chaos/runner.js'
+import { schedule } from '../../verification/chaos/scenarios-storm.js'
 
 /** The bug, and the words in which the verdict tells of it. */
 const BUGS: ReadonlyArray<readonly [bug: string, told: RegExp]> = [

@@ -5,9 +5,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import { CHAOS_CACHE, Cluster } from '../../chaos/machines/cluster.js'
+import { CHAOS_CACHE, Cluster } from '../../verification/chaos/cluster.js'
 import type { Cache } from '../../index.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { unrefused, type Outcome } from './support/outcome.js'
 import { EVERYWHERE, keysOf, PATIENT, patientClient } from './support/patient.js'
 import { settled, startPrograms, type Program } from './support/programs.js'

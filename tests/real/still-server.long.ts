@@ -1,9 +1,9 @@
 /** A NATS server that stands still while a client has much to send to it. */
 import test from 'ava'
 import { limits } from '../../engine/limits.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { connectNats } from '../../replication/transport/nats/nats-transport.js'
-import { waitFor } from '../../testing/wait-for.js'
+import { systemPorts } from '../../node/system.js'
+import { connectNats } from '../../replication/nats/nats-transport.js'
+import { waitFor } from '../../verification/testing/support.js'
 import { startNatsServer } from '../support/nats-server.js'
 import { seededRandom } from '../support/ports.js'
 

@@ -1,5 +1,5 @@
 /** The scenarios of real processes under faults. */
-import { scenarioOf, SCRIPTED_SCENARIOS } from '../../chaos/scenarios/scenarios.js'
+import { scenarioOf, SCRIPTED_SCENARIOS } from '../../verification/chaos/scenarios.js'
 import { IS_THOROUGH } from '../support/thorough.js'
 import { keepTheirPromises } from './support/stories.js'
 

@@ -1,6 +1,6 @@
 /** A program that neither awaits its writes nor gives `onEvent` still learns that they failed. */
 import test from 'ava'
-import { Cluster } from '../../chaos/machines/cluster.js'
+import { Cluster } from '../../verification/chaos/cluster.js'
 import { limits } from '../../index.js'
 import { keysOf, NEVER_GONE, PATIENT } from './support/patient.js'
 import { startPrograms } from './support/programs.js'

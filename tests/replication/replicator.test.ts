@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../engine/limits.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
-import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
+import { InProcessNetwork } from '../../replication/transport/in-process-network.js'
 import { cacheStateWith, encodeWhole, heartbeatWith } from '../support/heartbeats.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { alike, openReplica, type Replica } from '../support/replica.js'
@@ -175,7 +175,8 @@ test('more batches lost than are kept are repaired by digests', async t => {
 test('a difference that no gap shows is found by digests (SPEC R4)', async t => {
   const { a, b, time, write, untilAlike } = await open(t)
   // No heartbeat shows b the final root. Otherwise b would take itself for the one that is ahead,
-  // because it is not told of the drop, and would leave the repair to a (digest-watch.ts).
+  // because it is not told of the drop, and would leave the repair to a
+  // (replication/repair/repair-scheduler.ts).
   a.lose = subject => subject.includes('.hb.')
   await write(a, 60)
   await untilAlike(100)

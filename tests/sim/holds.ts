@@ -1,7 +1,6 @@
 /** Seeds of the simulation in tests: one that fails says how it is run again. */
 import type { ExecutionContext } from 'ava'
-import type { SeedPool } from '../../sim/many/seed-pool.js'
-import type { SeedOutcome } from '../../sim/many/seed-task.js'
+import type { SeedPool, SeedOutcome } from '../../verification/sim/seed-pool.js'
 
 export async function holds (
   t: ExecutionContext,

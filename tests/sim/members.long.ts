@@ -1,14 +1,12 @@
 /** Members whose handlers fail now and then, under simulated faults and with planted bugs. */
 import test from 'ava'
 import type { Change } from '../../engine/changes.js'
-import { Coordinator } from '../../pubsub/groups/coordinator.js'
-import { CoordinatedGroups } from '../../pubsub/groups/served-groups.js'
-import { KeyedWork } from '../../pubsub/handling/keyed-work.js'
-import { OpenBatches } from '../../pubsub/handling/open-batches.js'
-import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
-import type { RequestBody } from '../../pubsub/requests/request-protocol.js'
-import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
-import { patch, type Undo } from '../../sim/patch.js'
+import { Coordinator, CoordinatedGroups } from '../../pubsub/server/coordinator.js'
+import { KeyedWork, OpenBatches } from '../../pubsub/consumer/handle.js'
+import { RequestServer } from '../../pubsub/server/request-server.js'
+import type { RequestBody } from '../../pubsub/protocol/requests.js'
+import { simulate, SimulationError, type SimulatedProcess } from '../../verification/sim/index.js'
+import { patch, type Undo } from '../../verification/sim/patch.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
 
 const SEEDS = Number(process.env['MILLPOND_SEEDS'] ?? 4)

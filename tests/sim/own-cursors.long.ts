@@ -1,8 +1,8 @@
 /** Programs with `from` under simulated faults, and the same with planted bugs. */
 import test from 'ava'
-import { StartCursors } from '../../pubsub/consumer/start-cursors.js'
-import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
-import { patch } from '../../sim/patch.js'
+import { StartCursors } from '../../pubsub/consumer/start-position.js'
+import { simulate, SimulationError, type SimulatedProcess } from '../../verification/sim/index.js'
+import { patch } from '../../verification/sim/patch.js'
 
 const SEEDS = Number(process.env['MILLPOND_SEEDS'] ?? 6)
 

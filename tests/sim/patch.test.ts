@@ -1,6 +1,6 @@
 // Two worlds that run at once end in any order, and their replacements of methods with them.
 import test from 'ava'
-import { patch } from '../../sim/patch.js'
+import { patch } from '../../verification/sim/patch.js'
 
 class Greeter {
   greet (): string {

@@ -1,6 +1,6 @@
 /** Programs of others under simulated faults (millpond/sim): what they break is found. */
 import test from 'ava'
-import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
+import { simulate, SimulationError, type SimulatedProcess } from '../../verification/sim/index.js'
 
 /** Writes each record once, until the faults are over. */
 async function write ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { OutcomeUnknownError, UnavailableError } from '../../engine/errors.js'
 import { simulate, SimulationError, type SimulatedProcess,
-  type SimulationOptions } from '../../sim/index.js'
+  type SimulationOptions } from '../../verification/sim/index.js'
 
 async function writer ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {
   while (!isOver()) {

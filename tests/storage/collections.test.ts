@@ -1,7 +1,7 @@
 import test from 'ava'
-import { encodeHorizon, NO_HORIZON } from '../../engine/garbage/floor.js'
+import { encodeHorizon, NO_HORIZON } from '../../engine/tombstones/horizon.js'
 import { limitsWith } from '../../engine/limits.js'
-import { finish } from '../../engine/steps.js'
+import { finish } from '../../engine/time-slices.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { loadAll, openShardSet } from '../support/open-shard-set.js'
 
@@ -55,7 +55,10 @@ test('a restart after any step finds the shard as it was (SPEC S13)', async t =>
     const steps = a.shards.collecting(0, options)
     for (let i = 0; i < count; i++) steps.next()
     const [was, is] = [a.shards.open(0), await restarted()]
-    t.deepEqual([is.encode(), encodeHorizon(is.horizon)], [was.encode(), encodeHorizon(was.horizon)])
+    t.deepEqual(
+      [is.encode(), encodeHorizon(is.horizon)],
+      [was.encode(), encodeHorizon(was.horizon)]
+    )
     left.add(is.liveEntries)
   }
   t.deepEqual([...left], [100, 96, 92, 88])

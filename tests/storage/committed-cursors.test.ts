@@ -9,7 +9,14 @@ const at = (shard: number, seen: Record<number, number>, generation = 0): Cursor
   const vector = new Map(
     Object.entries(seen).map(([incarnation, clock]) => [Number(incarnation), clock])
   )
-  return { shard, generation, seen: vector, readDependency: vector, horizon: new Map(), retired: new Map() }
+  return {
+    shard,
+    generation,
+    seen: vector,
+    readDependency: vector,
+    horizon: new Map(),
+    retired: new Map()
+  }
 }
 
 const open = (

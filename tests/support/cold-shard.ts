@@ -2,11 +2,10 @@
  * Shards that are cold without a store that could read them: a row is taken from the shard in
  * memory, and then stands in its place.
  */
-import { NO_HORIZON } from '../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../engine/tombstones/horizon.js'
 import { digestOf } from '../../engine/base/state-vector.js'
-import type { ColdShard } from '../../storage/residency/residency.js'
+import { type ColdShard, ShardAccess } from '../../storage/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import { ShardAccess } from '../../storage/residency/shard-access.js'
 
 /** The row of a shard with nothing in it, and what a test sets of it. */
 export function coldRow (shard: number, parts: Partial<ColdShard> = {}): ColdShard {
@@ -67,7 +66,8 @@ export const NEVER_SPILLED = {
   isInSplit: () => false,
   materializer: { fallBehind: () => {} },
   ...Object.fromEntries(
-    (['takesAtOnce', 'withShard', 'withEachShard', 'during', 'withCursors', 'assertCapacity'] as const)
+    (['takesAtOnce', 'withShard', 'withEachShard', 'during', 'withCursors',
+      'assertCapacity'] as const)
       .map(name => [name, ShardAccess.prototype[name].bind(null)])
   )
 }

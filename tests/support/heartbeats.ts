@@ -1,7 +1,6 @@
 /** Heartbeats of made-up nodes. A test names only the fields that matter to it. */
-import { HeartbeatWriter } from '../../replication/membership/beats/beat-writer.js'
-import { encodeHeartbeat } from '../../replication/membership/beats/compact-beat.js'
-import type { CacheState, Heartbeat } from '../../replication/membership/heartbeat.js'
+import { HeartbeatWriter, encodeHeartbeat, type CacheState,
+  type Heartbeat } from '../../replication/membership/heartbeat.js'
 
 export function cacheStateWith (given: Partial<CacheState> = {}): CacheState {
   return {

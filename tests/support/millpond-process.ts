@@ -1,9 +1,13 @@
-/** The command line as a user starts it, run to its end; chaos/machines/millpond.ts starts it. */
+/**
+ * The command line as a user starts it, run to its end; verification/chaos/cluster-nodes.ts starts
+ * it.
+ */
 import type { ExecutionContext } from 'ava'
 import { startMillpond, startNode as startAsGiven,
-  type Ended } from '../../chaos/machines/millpond.js'
+  type Ended } from '../../verification/chaos/cluster-nodes.js'
 
-export { startMillpond, type Ended, type MillpondProcess } from '../../chaos/machines/millpond.js'
+export { startMillpond, type Ended,
+  type MillpondProcess } from '../../verification/chaos/cluster-nodes.js'
 
 /** The reason of a failure may stand at the end of standard output, behind many records. */
 const LAST_CHARACTERS = 4000

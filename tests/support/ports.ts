@@ -6,8 +6,8 @@
  * MILLPOND_SEED.
  */
 import type { Ports, Random } from '../../engine/ports.js'
-import { systemPorts } from '../../node/system-ports.js'
-import { SimRandom } from '../../sim/random.js'
+import { systemPorts } from '../../node/system.js'
+import { SimRandom } from '../../verification/sim/random.js'
 
 export function seededRandom (seed: number): Random {
   return new SimRandom(seed)

@@ -3,7 +3,7 @@
  * second sooner than source does.
  */
 import { fileURLToPath } from 'node:url'
-import { fileOf } from '../../chaos/machines/millpond.js'
+import { fileOf } from '../../verification/chaos/cluster-nodes.js'
 
 /** @param path from the root of the tree, ending with `.js` @returns the arguments of node */
 export function scriptOf (path: string): readonly string[] {

@@ -1,5 +1,5 @@
 /** Parts of the status of a node that is idle, and has not repaired or scrubbed anything. */
-import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { CacheStatus, NodeStatus } from '../../pubsub/protocol/status.js'
 
 export const NO_MAINTENANCE: Pick<
   CacheStatus,

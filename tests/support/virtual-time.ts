@@ -7,7 +7,7 @@
  * timers never fire again.
  */
 import type { Ports, Random, Timers } from '../../engine/ports.js'
-import { dueMs } from '../../sim/world/scheduler.js'
+import { dueMs } from '../../verification/sim/world-time.js'
 import { seededRandom } from './ports.js'
 
 const START_MS = Date.UTC(2024, 0, 1)

@@ -3,9 +3,9 @@
 import test from 'ava'
 import { createNetwork, MemoryDisk, type IncomingMessage, type Store,
   type Transport } from '../../adapters.js'
-import { SuiteTimeout } from '../../testing/patience.js'
-import { storeContract, transportContract, type StorePlace } from '../../testing/index.js'
-import { readAll } from '../../testing/store-batches.js'
+import { SuiteTimeout, readAll } from '../../verification/testing/support.js'
+import { storeContract, transportContract,
+  type StorePlace } from '../../verification/testing/index.js'
 
 type Declared = [title: string, run: () => Promise<void>]
 

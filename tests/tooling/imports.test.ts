@@ -30,8 +30,8 @@ const CLEAN: Record<string, string> = {
     `import type { Held } from '../engine/doc.js'\nexport type Store = { held: Held }`,
   'storage/stores/sqlite-store.ts':
     `import { copyFileSync, mkdirSync } from 'node:fs'\nexport const make = mkdirSync`,
-  'testing/suite.ts':
-    `import type { Store } from '../storage/store.js'\nexport type Suite = (store: Store) => void`,
+  'verification/testing/suite.ts':
+    `import type { Store } from '../../storage/store.js'\nexport type Suite = (store: Store) => void`,
   'replication/transport.ts': `export type Transport = { subject: string }`,
   'node/open.ts':
     "import type { Store } from '../storage/store.js'\nexport const open = (store: Store): Store " +
@@ -78,14 +78,14 @@ const MISTAKES: { readonly [name: string]: readonly [Record<string, string>, Reg
       `import type { Transport } from '../replication/transport.js'\nexport type Bad = Transport`
   }, /direction-storage: storage\/type\.ts → replication\/transport\.ts/],
   'a wrong direction between the folders of a layer': [{
-    'replication/repair/repairs.ts': `export type Repairs = 1`,
+    'replication/repair/repair-scheduler.ts': `export type Repairs = 1`,
     'replication/deltas/bad.ts':
-      `import type { Repairs } from '../repair/repairs.js'\nexport type Bad = Repairs`
+      `import type { Repairs } from '../repair/repair-scheduler.js'\nexport type Bad = Repairs`
   }, /direction-replication-deltas: replication\/deltas\/bad\.ts → replication\/repair/],
   'a folder without a place among those of its layer': [{
     'engine/misc/thing.ts': `export const thing = 1`,
     'engine/misplaced.ts': `export { thing } from './misc/thing.js'`
-  }, /rooms-of-engine: engine\/misplaced\.ts → engine\/misc\/thing\.ts/],
+  }, /folders-of-engine: engine\/misplaced\.ts → engine\/misc\/thing\.ts/],
   'a wrong direction in a re-export': [{
     'storage/again.ts': `export type { Transport } from '../replication/transport.js'`
   }, /direction-storage: storage\/again\.ts/],
@@ -98,14 +98,15 @@ const MISTAKES: { readonly [name: string]: readonly [Record<string, string>, Reg
   }, /direction-node: node\/tested\.ts/],
   'the product importing a contract suite': [{
     'storage/suited.ts':
-      `import type { Suite } from '../testing/suite.js'\nexport type Suited = Suite`
-  }, /direction-storage: storage\/suited\.ts → testing\/suite\.ts/],
+      `import type { Suite } from '../verification/testing/suite.js'\nexport type Suited = Suite`
+  }, /direction-storage: storage\/suited\.ts → verification\/testing\/suite\.ts/],
   'the library importing a contract suite': [{
-    'adapters.ts': `export type { Suite } from './testing/suite.js'`
-  }, /direction-index: adapters\.ts → testing\/suite\.ts/],
+    'adapters.ts': `export type { Suite } from './verification/testing/suite.js'`
+  }, /direction-index: adapters\.ts → verification\/testing\/suite\.ts/],
   'a contract suite importing what is built on the port': [{
-    'testing/bad.ts': `import { open } from '../node/open.js'\nexport const bad = open`
-  }, /direction-testing: testing\/bad\.ts → node\/open\.ts/],
+    'verification/testing/bad.ts':
+      `import { open } from '../../node/open.js'\nexport const bad = open`
+  }, /direction-testing: verification\/testing\/bad\.ts → node\/open\.ts/],
   'a second importer of a package': [{
     'node/yjs.ts': `import { Doc } from 'yjs'\nexport const bad = Doc`
   }, /yjs: imported by engine\/doc\.ts, node\/yjs\.ts/],

@@ -1,7 +1,7 @@
 /** The mistakes of a load generator can be held against the faults. */
 import test from 'ava'
-import { byRunClock, modelMs } from '../../../chaos/crew/chapter.js'
-import { describe, type Op } from '../../../sim/model.js'
+import { byRunClock, modelMs } from '../../../verification/chaos/load-workloads.js'
+import { describe, type Op } from '../../../verification/sim/oracle-registers.js'
 
 test('a write is told by the clock of the run', t => {
   const beganMs = Date.UTC(2027, 0)

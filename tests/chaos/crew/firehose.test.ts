@@ -1,7 +1,7 @@
 /** A firehose overwrites its records again and again, and still finds each write that was lost. */
 import test from 'ava'
-import { checkBursts, type Burst } from '../../../chaos/crew/bursts.js'
-import { BLOCKS, Firehose, keysOfBlock } from '../../../chaos/crew/firehose.js'
+import { checkBursts, type Burst, BLOCKS, Firehose,
+  keysOfBlock } from '../../../verification/chaos/load-workloads.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { UnavailableError } from '../../../engine/errors.js'
 

@@ -3,8 +3,8 @@ import { appendFile, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { History } from '../../../chaos/crew/history.js'
-import { Model } from '../../../sim/model.js'
+import { History } from '../../../verification/chaos/load-workloads.js'
+import { Model } from '../../../verification/sim/oracle-registers.js'
 
 const PLACE = 'crew0-0/c'
 const call = { place: PLACE, concern: 'majority', needed: 2, submittedMs: 1 } as const

@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { faultOf } from '../../../chaos/faults/faults.js'
-import { Link } from '../../../chaos/network/link.js'
-import type { ScenarioContext } from '../../../chaos/scenario.js'
-import { SimRandom } from '../../../sim/random.js'
+import { faultOf } from '../../../verification/chaos/scenarios-storm.js'
+import { Link } from '../../../verification/chaos/network-links.js'
+import type { ScenarioContext } from '../../../verification/chaos/runner.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 
 /** Does the fault to a link to an echo. Each pause sends a byte, and each put two records. */
 async function isDone (t: ExecutionContext, name: string, isBroken: boolean): Promise<unknown> {

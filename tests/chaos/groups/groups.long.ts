@@ -4,10 +4,10 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import test from 'ava'
-import { Cluster } from '../../../chaos/machines/cluster.js'
-import { PacedGroups } from '../../../chaos/groups/groups.js'
-import { SimRandom } from '../../../sim/random.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { Cluster } from '../../../verification/chaos/cluster.js'
+import { PacedGroups } from '../../../verification/chaos/load-generator.js'
+import { SimRandom } from '../../../verification/sim/random.js'
+import { waitFor } from '../../../verification/testing/support.js'
 
 test('a consumer that crashes is a mistake, although the next one reads everything', async t => {
   const cluster = await Cluster.start(t, { nodes: ['a'], replicas: 1, shards: 8, groups: 2 })

@@ -1,8 +1,8 @@
 /** The batches of several members are judged together, by the calls of the load generator. */
 import test from 'ava'
-import { checkBatches } from '../../../chaos/groups/members.js'
+import { checkBatches } from '../../../verification/chaos/load-generator.js'
 import type { Change } from '../../../engine/changes.js'
-import { Model } from '../../../sim/model.js'
+import { Model } from '../../../verification/sim/oracle-registers.js'
 
 const KEY = 'crew0-0.c.r.1'
 const model = new Model()

@@ -1,8 +1,7 @@
 /** The processes of nodes in the chaos suite. */
 import test from 'ava'
-import { startNode } from '../../../chaos/machines/millpond.js'
-import { nodeArgs } from '../../../chaos/machines/node-command.js'
-import { RunScope } from '../../../chaos/scope.js'
+import { startNode, nodeArgs } from '../../../verification/chaos/cluster-nodes.js'
+import { RunScope } from '../../../verification/chaos/scope.js'
 import { startNatsServer } from '../../support/nats-server.js'
 
 test('a run that is to end early waits for no node to become ready', async t => {

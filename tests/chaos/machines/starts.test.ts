@@ -1,6 +1,6 @@
 /** The part of a start that is held to the bound of a recovery. */
 import test from 'ava'
-import { NodeStarts } from '../../../chaos/machines/starts.js'
+import { NodeStarts } from '../../../verification/chaos/cluster-nodes.js'
 
 /** Node `a` is spawned at 0 and ready at 20 s; `b` starts beside it. */
 async function catchUpMs (joins: ReadonlyArray<readonly [node: string, atMs: number]>, slowMs = 0) {

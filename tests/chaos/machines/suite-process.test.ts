@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import test, { type ExecutionContext } from 'ava'
-import { SuiteProcess } from '../../../chaos/machines/suite-process.js'
+import { SuiteProcess } from '../../../verification/chaos/suite-process.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 
 async function started (t: ExecutionContext, program: string): Promise<SuiteProcess<string>> {

@@ -2,8 +2,8 @@
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { Link } from '../../../chaos/network/link.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { Link } from '../../../verification/chaos/network-links.js'
+import { waitFor } from '../../../verification/testing/support.js'
 
 /** A server that sends back what it gets, a link to it, and a socket over that. */
 async function echoed (t: ExecutionContext) {

@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import test from 'ava'
-import { NatsCluster } from '../../../chaos/network/nats-cluster.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { NatsCluster } from '../../../verification/chaos/network-nats.js'
+import { waitFor } from '../../../verification/testing/support.js'
 
 test('a server that ends unasked is told of, also after it was started again', async t => {
   const nats = await NatsCluster.start(t, 1)
@@ -14,7 +14,9 @@ test('a server that ends unasked is told of, also after it was started again', a
   await waitFor(() => !nats.at(0).isRunning, 'the server to end')
   await nats.at(0).kill()
   await nats.restart(0)
-  t.throws(() => nats.assertNoServerFailed(), { message: /nats-server 0 exited, although no fault/ })
+  t.throws(() => nats.assertNoServerFailed(), {
+    message: /nats-server 0 exited, although no fault/
+  })
 })
 
 test('a server whose port was taken meanwhile is told of', async t => {

@@ -3,7 +3,7 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { Evidence, alertsIn } from '../../../chaos/report/evidence.js'
+import { Evidence, alertsIn } from '../../../verification/chaos/report-recording.js'
 
 test('the log of a run is kept, and its stores only after a mistake', async t => {
   const run = await mkdtemp(join(tmpdir(), 'millpond-run-'))

@@ -1,9 +1,7 @@
 /** The figures of a report follow from its samples and faults. */
 import test from 'ava'
-import { pageOf } from '../../../chaos/report/page.js'
-import { summaryOf } from '../../../chaos/report/summary.js'
-import { reportText } from '../../../chaos/report/text.js'
-import type { Verdict } from '../../../chaos/scenario.js'
+import { pageOf, summaryOf, reportText } from '../../../verification/chaos/report-output.js'
+import type { Verdict } from '../../../verification/chaos/runner.js'
 
 type Sample = Verdict['samples'][number]
 type Span = Verdict['spans'][number]

@@ -1,6 +1,6 @@
 /** The judge of a program that writes its records in turn looks at each of them. */
 import test from 'ava'
-import { lostWrites } from '../../../chaos/scenarios/programs.js'
+import { lostWrites } from '../../../verification/chaos/scenarios-nodes.js'
 
 test('each record shows its last acknowledged write, or a later one', t => {
   t.deepEqual(lostWrites([6, 7, 5], 7), [])

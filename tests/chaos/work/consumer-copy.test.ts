@@ -1,6 +1,6 @@
 import test from 'ava'
-import { CallLog } from '../../../chaos/work/call-log.js'
-import { ConsumerCopy } from '../../../chaos/work/consumer-copy.js'
+import { CallLog } from '../../../verification/chaos/oracle.js'
+import { ConsumerCopy } from '../../../verification/chaos/load.js'
 
 const put = (key: string, shard: number, state: number) => ({
   key,

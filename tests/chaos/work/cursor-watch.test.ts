@@ -1,6 +1,6 @@
 /** One cursor that goes back once is found. */
 import test from 'ava'
-import { CursorWatch, type NodeCursors } from '../../../chaos/work/cursor-watch.js'
+import { CursorWatch, type NodeCursors } from '../../../verification/chaos/oracle.js'
 
 function after (...nodes: readonly NodeCursors[]): string {
   const watch = new CursorWatch()

@@ -1,8 +1,7 @@
 /** A kind of call that never succeeds is a mistake, however many others do. */
 import test from 'ava'
-import { makeEveryCall } from '../../../chaos/work/every-call.js'
-import { scanned } from '../../../chaos/work/final-reads.js'
-import { LoadOracle } from '../../../chaos/work/truth.js'
+import { makeEveryCall, scanned } from '../../../verification/chaos/oracle-final-checks.js'
+import { LoadOracle } from '../../../verification/chaos/oracle.js'
 import { UnavailableError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { openNode } from '../../../node/open-node.js'

@@ -1,8 +1,8 @@
 /** A query that leaves a record out is found. */
 import test from 'ava'
 import { finalEncodings, otherReadings, scanned,
-  wrongQueries } from '../../../chaos/work/final-reads.js'
-import type { Cluster } from '../../../chaos/machines/cluster.js'
+  wrongQueries } from '../../../verification/chaos/oracle-final-checks.js'
+import type { Cluster } from '../../../verification/chaos/cluster.js'
 import type { Where } from '../../../engine/query/query.js'
 import type { Cache } from '../../../node/cache/cache.js'
 

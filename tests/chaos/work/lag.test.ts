@@ -1,6 +1,6 @@
 /** The chaos suite excuses a stale read only where SPEC R27 does. */
 import test from 'ava'
-import { CONFIRMED_EVERY_MS, StalenessBound, LAG_MS } from '../../../chaos/work/lag.js'
+import { CONFIRMED_EVERY_MS, StalenessBound, LAG_MS } from '../../../verification/chaos/oracle.js'
 
 const lagOf = (isByAll: boolean, ...timesMs: readonly number[]): StalenessBound => {
   const lag = new StalenessBound()

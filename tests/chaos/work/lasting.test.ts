@@ -1,6 +1,6 @@
 /** A record that expires is looked for before its time is up. */
 import test from 'ava'
-import { EXPIRY_TTL_MS, putAndCheckExpiry } from '../../../chaos/work/lasting.js'
+import { EXPIRY_TTL_MS, putAndCheckExpiry } from '../../../verification/chaos/load.js'
 import { TimedTruth } from './timed-truth.js'
 
 /** @param lastsMs how long the record is there @param meanwhile is called in each pause */

@@ -1,6 +1,6 @@
 /** The chaos suite tells where one cache shows something of another. */
 import test, { type ExecutionContext } from 'ava'
-import { IsolationCheck } from '../../../chaos/work/neighbour.js'
+import { IsolationCheck } from '../../../verification/chaos/oracle-final-checks.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { openNode } from '../../../node/open-node.js'
 

@@ -1,10 +1,10 @@
 /** The reader of the chaos suite tells of answers that are too old, or that lack a record. */
 import test from 'ava'
-import { LAG_MS } from '../../../chaos/work/lag.js'
-import { Reader } from '../../../chaos/work/reader.js'
+import { LAG_MS } from '../../../verification/chaos/oracle.js'
+import { Reader } from '../../../verification/chaos/load.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { TimedTruth } from './timed-truth.js'
 
 /** State 1 of `r` is older than the lag, and state 2 is not. */

@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
-import { line, lineOf, DeliveryLog, stateOf } from '../../../chaos/work/shown.js'
+import { line, lineOf, DeliveryLog,
+  stateOf } from '../../../verification/chaos/oracle-deliveries.js'
 
 async function fileOf (t: ExecutionContext, lines: readonly string[]): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'millpond-shown-'))

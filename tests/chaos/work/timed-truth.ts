@@ -1,5 +1,5 @@
 /** A Truth whose clock a test sets. */
-import { LoadOracle } from '../../../chaos/work/truth.js'
+import { LoadOracle } from '../../../verification/chaos/oracle.js'
 
 export class TimedTruth extends LoadOracle {
   atMs = 0

@@ -1,7 +1,7 @@
 /** The judge of the chaos suite finds each kind of mistake, and excuses none that it should not. */
 import test from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
-import { LoadOracle } from '../../../chaos/work/truth.js'
+import { LoadOracle } from '../../../verification/chaos/oracle.js'
 
 const judge = (truth: LoadOracle, records: Readonly<Record<string, Fields>>): string[] =>
   truth.judge(new Map(Object.entries(records)))

@@ -1,6 +1,6 @@
 /** The line with which an import breaks off. The wait for stores is too long for a real one. */
 import test from 'ava'
-import { interruptionMessage } from '../../../cli/commands/files/import.js'
+import { interruptionMessage } from '../../../cli/commands/export-import.js'
 import { RemoteError, WriteConcernError } from '../../../engine/errors.js'
 
 const own = new WriteConcernError('durable 2', 1, 2, 1617)
@@ -23,5 +23,8 @@ test('any other break keeps its words (SPEC I6)', t => {
     interruptionMessage('interrupted', 'k'),
     /^interrupted; part of the export is stored\. .*--after='k'/
   )
-  t.regex(interruptionMessage('interrupted', undefined), /^interrupted before .*\. Run the import again$/)
+  t.regex(
+    interruptionMessage('interrupted', undefined),
+    /^interrupted before .*\. Run the import again$/
+  )
 })

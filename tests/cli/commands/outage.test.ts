@@ -1,6 +1,6 @@
 /** How often `consume --until-idle` reads again, with a link whose answers the test times. */
 import test from 'ava'
-import { IdleEndCheck } from '../../../cli/commands/outage.js'
+import { IdleEndCheck } from '../../../cli/commands/consume.js'
 import { intervals } from '../../../engine/timing.js'
 import { limits, type MillpondEvent } from '../../../index.js'
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Placement } from '../../../replication/membership/placement.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { millpond, startMillpond, startNode } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'

@@ -1,6 +1,6 @@
 /** Fields and conditions as a user types them. */
 import test from 'ava'
-import { fieldsOfTerms, whereOfTerms } from '../../../cli/commands/records/terms.js'
+import { fieldsOfTerms, whereOfTerms } from '../../../cli/commands/records.js'
 
 test('a value is JSON where it reads as such, and no number is rounded (SPEC I7)', t => {
   t.deepEqual(

@@ -1,9 +1,9 @@
 /** `millpond consume --until-idle` where the cluster cannot say whether something is new. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { Link } from '../../../chaos/network/link.js'
+import { Link } from '../../../verification/chaos/network-links.js'
 import { connect, openNode } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { startMillpond } from '../../support/millpond-process.js'
 import { newServer } from '../settings/places.js'
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import test from 'ava'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { startMillpond, startNode } from '../../support/millpond-process.js'
 import { freePort, startNatsServer } from '../../support/nats-server.js'
 

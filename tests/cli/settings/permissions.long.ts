@@ -2,12 +2,12 @@
 import test, { type ExecutionContext } from 'ava'
 import { connect, limits, type Cache, type MillpondClient,
   type MillpondError } from '../../../index.js'
-import { systemPorts } from '../../../node/system-ports.js'
-import { patternTokens } from '../../../replication/membership/strangers.js'
-import { Messenger } from '../../../replication/messages/messenger.js'
-import { subjectsOf } from '../../../replication/messages/subjects.js'
-import { connectNats } from '../../../replication/transport/nats/nats-transport.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { systemPorts } from '../../../node/system.js'
+import { patternTokens } from '../../../replication/membership/presence-probe.js'
+import { Messenger } from '../../../replication/transport/messenger.js'
+import { subjectsOf } from '../../../replication/transport/subjects.js'
+import { connectNats } from '../../../replication/nats/nats-transport.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { output, startNode } from '../../support/millpond-process.js'
 import { newPlace, newServer } from './places.js'
 

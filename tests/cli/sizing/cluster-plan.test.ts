@@ -1,8 +1,7 @@
 import test from 'ava'
-import { beyondLimits, beyondMeasured } from '../../../cli/sizing/caveats.js'
-import { planCluster, USABLE_SHARE, type SizeRequest } from '../../../cli/sizing/cluster-plan.js'
-import { resourcesOf, INCREMENT_COSTS } from '../../../cli/sizing/unit-costs.js'
-import { groupedBy } from '../../../engine/base/grouped.js'
+import { beyondLimits, beyondMeasured, planCluster, USABLE_SHARE, type SizeRequest, resourcesOf,
+  INCREMENT_COSTS } from '../../../cli/commands/size.js'
+import { groupedBy } from '../../../engine/base/collections.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Placement } from '../../../replication/membership/placement.js'
 

@@ -1,7 +1,7 @@
 import test from 'ava'
-import { sizeAnswer, sizeText, type SizeAnswer } from '../../../cli/commands/setup/size.js'
+import { sizeAnswer, sizeText, type SizeAnswer } from '../../../cli/commands/size.js'
 import { roundCount } from '../../../cli/flags.js'
-import { heapOfStored } from '../../../engine/cold/heap-bytes.js'
+import { heapOfStored } from '../../../engine/cold/heap-size.js'
 import { millpond } from '../../support/millpond-process.js'
 
 test('a count may end with k, M or B, and has to be whole', t => {

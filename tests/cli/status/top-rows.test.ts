@@ -1,7 +1,7 @@
 /** The rates of `millpond top`, between looks that no cluster could be made to give on time. */
 import test from 'ava'
-import { topRowsOf, type TimedNodes } from '../../../cli/status/top-rows.js'
-import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
+import { topRowsOf, type TimedNodes } from '../../../cli/commands/status.js'
+import type { NodeStatus } from '../../../pubsub/protocol/status.js'
 
 function look (atMs: number, incarnation: number, hits: number, held: number[][]): TimedNodes {
   const offers = {

@@ -3,7 +3,7 @@
  */
 import { PassThrough } from 'node:stream'
 import test from 'ava'
-import { progressLine, startProgress } from '../../../cli/terminal/progress.js'
+import { progressLine, startProgress } from '../../../cli/progress.js'
 
 function terminal (isTTY: boolean): PassThrough & { isTTY: boolean, columns: number } {
   return Object.assign(new PassThrough({ encoding: 'utf8' }), { isTTY, columns: 120 })

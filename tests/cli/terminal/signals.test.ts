@@ -1,6 +1,6 @@
 /** npm, `timeout` and a terminal may each pass on one signal, so a command gets copies of it. */
 import test from 'ava'
-import { onInterrupt } from '../../../cli/signals.js'
+import { onInterrupt } from '../../../cli/terminal.js'
 
 test('a copy of a signal is still heard when the command has wound up', t => {
   const before = process.listeners('SIGINT')

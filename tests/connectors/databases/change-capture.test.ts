@@ -6,7 +6,7 @@ import Database from 'better-sqlite3'
 import { ChangeCapture, Sink, type ChangeCaptureOptions,
   type TableMapping } from '../../../connectors/index.js'
 import type { Fields } from '../../../index.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { startCluster } from '../../support/cluster.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { markOf, numbersBelow, through } from '../common/pipelines.js'

@@ -1,9 +1,9 @@
 import test from 'ava'
 import Database from 'better-sqlite3'
-import { ClaimedShards } from '../../../connectors/databases/claimed-shards.js'
-import { sqliteDatabase } from '../../../connectors/databases/sqlite.js'
+import { ClaimedShards } from '../../../connectors/databases/database-sink.js'
+import { sqliteDatabase } from '../../../connectors/databases/cursor-database.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { textOfCursors } from '../../../pubsub/cursors/cursor-text.js'
+import { textOfCursors } from '../../../pubsub/cursors.js'
 
 const topology = new Topology({ shards: 4, groups: 1, history: 's' })
 const TEXT = textOfCursors({ cache: 'c', topology }, [])
@@ -15,7 +15,11 @@ function sinks () {
   const of = (owner: string) => new ClaimedShards(database, { name: 'n', owner })
   const store = async (owner: string): Promise<number[]> => {
     const found: number[] = []
-    await database.store({ name: 'n', owner }, CHILDREN, async (_, owned) => void found.push(...owned))
+    await database.store(
+      { name: 'n', owner },
+      CHILDREN,
+      async (_, owned) => void found.push(...owned)
+    )
     return found
   }
   return { a: of('a'), b: of('b'), store }

@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava'
 import Database from 'better-sqlite3'
 import { DatabaseSink, MapItems, Mark, Source, sqliteDatabase, type CursorDatabase,
   type SourceRecord } from '../../../connectors/index.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { fill } from '../../pubsub/cursors/reading.js'
 import { startCluster } from '../../support/cluster.js'
 

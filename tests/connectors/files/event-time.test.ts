@@ -1,7 +1,7 @@
 /** Event times: those that need no format, and those in a format or zone that the user names. */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { parseEventTime } from '../../../connectors/files/event-time.js'
+import { parseEventTime } from '../../../connectors/files/values.js'
 import { timeReader } from '../../../connectors/files/time-formats.js'
 
 test('event times are ISO 8601, UTC unless they say otherwise', t => {

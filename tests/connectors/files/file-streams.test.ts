@@ -6,7 +6,7 @@ import { finished, pipeline } from 'node:stream/promises'
 import * as fc from 'fast-check'
 import test, { type ExecutionContext } from 'ava'
 import { FileSink, FileSource } from '../../../connectors/index.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { runsWithinBudget } from '../../support/properties.js'
 import { markOf, through } from '../common/pipelines.js'
 

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ExecutionContext } from 'ava'
-import { readEvents } from '../../../cli/event-source.js'
+import { readEvents } from '../../../cli/commands/ingest.js'
 import type { FileRow, RowFormat } from '../../../connectors/files/row-types.js'
 import { readRows, type RowSource } from '../../../connectors/files/rows.js'
 

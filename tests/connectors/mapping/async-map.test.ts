@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream'
 import test, { type ExecutionContext } from 'ava'
 import { AsyncMap, type ByKeyOptions } from '../../../connectors/index.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { openNode } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
 import { markOf, numbersBelow, through } from '../common/pipelines.js'

@@ -1,7 +1,7 @@
 /** Requesters and responders, each in a process of its own. All times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import { Requester, Responder, type Respond } from '../../../connectors/index.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { Cluster } from '../../support/cluster.js'
 import { numbersBelow, through } from '../common/pipelines.js'
 

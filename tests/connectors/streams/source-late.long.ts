@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import test from 'ava'
 import { connect, openNode } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { startNatsServer } from '../../support/nats-server.js'
 
 const moduleAt = (path: string): string => JSON.stringify(import.meta.resolve(path))

@@ -65,7 +65,7 @@ for (const options of [{ prefix: 'k' }, { keys: ['k1', 'k2', 'k3'] }]) {
 
 test('a mirror leaves out a field that Yjs cannot hold, and goes on', async t => {
   const { cache, shown } = await start(t, { prefix: 'c' })
-  void cache.put('car', { price: 1, constructor: 'Ferrari' } as Fields)
+  void cache.put('car', { price: 1, constructor: 'Ferrari' })
   t.deepEqual(await shown(), { car: { price: 1 } })
 })
 

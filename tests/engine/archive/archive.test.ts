@@ -3,10 +3,8 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import { archiveOf, EMPTY_ARCHIVE, findTombstone, joinArchives, rowsAfter, withPagesLoaded,
-  type TombstoneArchive } from '../../../engine/archive/archive.js'
-import { DirectoryBuilder } from '../../../engine/archive/pages.js'
-import { BEFORE_ALL, bytesOfTable, readTable, ROW_BYTES, rowsOf, sliceOf, tableOf,
-  type TombstoneTable } from '../../../engine/archive/table.js'
+  type TombstoneArchive, DirectoryBuilder, BEFORE_ALL, bytesOfTable, readTable, ROW_BYTES, rowsOf,
+  sliceOf, tableOf, type TombstoneTable } from '../../../engine/tombstones/archive.js'
 import { hashOfText } from '../../../engine/base/hash.js'
 import { assertProperty } from '../../support/properties.js'
 

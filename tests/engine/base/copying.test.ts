@@ -1,11 +1,12 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInThisContext } from 'node:vm'
 import test from 'ava'
-import { objectWithCapacity } from '../../../engine/base/copying.js'
+import { objectWithCapacity } from '../../../engine/base/values.js'
 
 const VALUES: readonly unknown[] = ['text', 7, 0.5, true, null, [1], { a: 1 }]
 
-const copyOf = (fields: object) => Object.assign(objectWithCapacity(Object.keys(fields).length), fields)
+const copyOf = (fields: object) =>
+  Object.assign(objectWithCapacity(Object.keys(fields).length), fields)
 
 function fieldsOf (count: number, seed: number): Record<string, unknown> {
   return Object.fromEntries(

@@ -1,6 +1,6 @@
 import test from 'ava'
-import { frozenCopy } from '../../../engine/base/adopting.js'
-import { detachedText } from '../../../engine/base/own-text.js'
+import { frozenCopy } from '../../../engine/base/values.js'
+import { detachedText } from '../../../engine/base/bytes.js'
 
 test('a text of its own is the same text', t => {
   for (const text of ['', 'short', 'größer als dreizehn Zeichen', '🛒'.repeat(10)]) {

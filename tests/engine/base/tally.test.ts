@@ -1,6 +1,6 @@
 /** Many events are told as one number a second, and none of them is lost. */
 import test from 'ava'
-import { ThrottledCounter } from '../../../engine/base/tally.js'
+import { ThrottledCounter } from '../../../engine/async/timers.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('events of one second are told together, those of the next ones apart', async t => {

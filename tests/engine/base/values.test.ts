@@ -1,7 +1,7 @@
 import test from 'ava'
-import { encodeCbor } from '../../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../../engine/base/cbor.js'
 import { Entry } from '../../../engine/record/entry.js'
-import { decodeEntry, encodeEntry } from '../../../engine/record/entry-bytes.js'
+import { decodeEntry, encodeEntry } from '../../../engine/record/entry-codec.js'
 import { LimitError, ValueError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { approximateBytes, checkFields, checkKey, measuredBytes, type Fields,

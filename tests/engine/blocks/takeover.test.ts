@@ -4,10 +4,11 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
-import { NO_HORIZON } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
-import { closeWriterSummaries, inherit, incarnationOf, openWithFewIncarnations, plus } from '../lives.js'
+import { closeWriterSummaries, inherit, incarnationOf, openWithFewIncarnations,
+  plus } from '../lives.js'
 import { assertWhole, del, dump, openShard, put, replace } from '../shards.js'
 
 function replicas () {
@@ -23,8 +24,18 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
     field: 'top',
     value: 7
   }, { kind: 'increment', field: 'once', by: 3, once: true }] as const
-  incarnationOf(11, [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }], a, b)
-  incarnationOf(12, [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }], a, b)
+  incarnationOf(
+    11,
+    [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }],
+    a,
+    b
+  )
+  incarnationOf(
+    12,
+    [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }],
+    a,
+    b
+  )
   const [records, entries] = [dump(a), a.liveEntries]
   const twice = (
     shard: Shard,
@@ -124,7 +135,9 @@ test('takeovers and eras at any points of a history change no record (SPEC E29, 
     for (const [at, delta] of play(steps, false).deltas.entries()) {
       for (const shard of [plain, target, peer]) shard.merge(delta)
       if (takes[at % takes.length] === true) {
-        for (const each of [...inherit(target, () => 7000 - at), ...closeWriterSummaries(target)]) peer.merge(each)
+        for (const each of [...inherit(target, () => 7000 - at), ...closeWriterSummaries(target)]) {
+          peer.merge(each)
+        }
       }
       assert.deepEqual(
         [dump(target), dump(peer), peer.digest],

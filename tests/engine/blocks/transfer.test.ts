@@ -4,7 +4,7 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { asOneUpdate, IncomingDiff, leastDiffBytes,
   sendBlocks } from '../../../engine/blocks/transfer.js'
-import { canPatch } from '../../../engine/garbage/floor.js'
+import { canPatch } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import type { Shard } from '../../../engine/shard.js'
 import { assertProperty } from '../../support/properties.js'

@@ -1,6 +1,5 @@
 import test from 'ava'
-import { ByteReader } from '../../../engine/bytes/byte-reader.js'
-import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
+import { ByteReader, ByteWriter } from '../../../engine/base/bytes.js'
 
 function written (write: (writer: ByteWriter) => void): Uint8Array {
   const writer = ByteWriter.begin()

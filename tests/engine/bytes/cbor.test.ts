@@ -1,9 +1,8 @@
 /** Values and texts come back from CBOR as they were written. */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { ByteReader } from '../../../engine/bytes/byte-reader.js'
-import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
-import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
+import { ByteReader, ByteWriter } from '../../../engine/base/bytes.js'
+import { decodeCbor, encodeCbor } from '../../../engine/base/cbor.js'
 import { ValueReader } from '../../../engine/row/value-reader.js'
 import { encodeValues } from '../../../engine/row/value-writer.js'
 

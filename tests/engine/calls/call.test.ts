@@ -1,7 +1,7 @@
 /** The time of a call, and its end by its caller. */
 import { getEventListeners } from 'node:events'
 import test from 'ava'
-import { beginCall, checkCall, unlessAborted } from '../../../engine/calls/call.js'
+import { beginCall, checkCall, unlessAborted } from '../../../engine/async/call.js'
 
 const clock = { monotonicMs: () => 1000 }
 

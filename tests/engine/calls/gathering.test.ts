@@ -1,6 +1,6 @@
 /** Things leave at once after quiet, and together under load. */
 import test from 'ava'
-import { Linger } from '../../../engine/calls/gathering.js'
+import { Linger } from '../../../engine/async/timers.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 async function runsIn100Ms (perMs: number, intervalMs = 10): Promise<number> {

@@ -1,7 +1,7 @@
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import test from 'ava'
-import { TransientValueMap } from '../../../engine/calls/passing-map.js'
+import { TransientValueMap } from '../../../engine/base/collections.js'
 
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as (how?: { type: 'minor' }) => void

@@ -1,7 +1,7 @@
 /** Options that no call reads are refused by name. */
 import { runInNewContext } from 'node:vm'
 import test from 'ava'
-import { assertKnown, knownNames } from '../../../engine/checks/known.js'
+import { assertKnown, knownNames } from '../../../engine/checks/arguments.js'
 
 const known = new Set(['group', 'ratePerSecond', 'batchSize'])
 

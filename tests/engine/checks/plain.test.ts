@@ -1,6 +1,6 @@
 /** Values in words: whatever a program passes, the message comes. */
 import test from 'ava'
-import { describe, isPlainObject } from '../../../engine/checks/plain.js'
+import { describe, isPlainObject } from '../../../engine/checks/arguments.js'
 import { asError, messageOf } from '../../../engine/base/thrown.js'
 
 const { proxy: revoked, revoke } = Proxy.revocable({}, {})

@@ -5,7 +5,7 @@
 import { counter, type CounterKind } from '../../../engine/fields/aggregates.js'
 import type { FieldKindDefinition } from '../../../engine/fields/kind.js'
 import { KINDS, type FieldState, type FieldKind, type Kinds,
-  type Operation } from '../../../engine/fields/kinds.js'
+  type Operation } from '../../../engine/fields/registry.js'
 
 type Same<A, B> = [A] extends [B] ? [B] extends [A] ? true : false : false
 function same<A, B> (_: Same<A, B>): void {}

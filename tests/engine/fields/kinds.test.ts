@@ -1,14 +1,12 @@
 /** The registry of field kinds, and the form of every kind of field state in bytes. */
-import { aggregateOf, headOf } from '../../../engine/fields/aggregate-claims.js'
+import { aggregateOf, headOf, counter } from '../../../engine/fields/aggregates.js'
 import { plainRow } from '../../../engine/fields/operation-rows.js'
 import { fieldsOf } from '../../../engine/record/reading.js'
 import test from 'ava'
-import { counter } from '../../../engine/fields/aggregates.js'
-import { KINDS, type FieldState } from '../../../engine/fields/kinds.js'
-import { fieldStateOfCode, codeOf, FIELD_KINDS, findKindOfOperation, kindOf,
-  kindOfOperation } from '../../../engine/fields/lookup.js'
+import { KINDS, type FieldState, fieldStateOfCode, codeOf, FIELD_KINDS, findKindOfOperation, kindOf,
+  kindOfOperation } from '../../../engine/fields/registry.js'
 import { Entry } from '../../../engine/record/entry.js'
-import { decodeEntry, encodeEntry } from '../../../engine/record/entry-bytes.js'
+import { decodeEntry, encodeEntry } from '../../../engine/record/entry-codec.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 
@@ -114,7 +112,8 @@ test('a code that no kind has stands for nothing, whatever it looks like', t => 
 
 test('the order in which kinds are read, where a field was used as several, never changes', t => {
   t.deepEqual(Object.keys(KINDS), ['sequenced', 'set', 'counter', 'max', 'min', 'document'])
-  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).rank), [2, 2, 1, 1, 3, 4, 0, 0, 5, 5, 5])
+  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).rank), [2, 2, 1, 1, 3, 4, 0, 0,
+    5, 5, 5])
 })
 
 test('a schema may declare registers and every kind of the registry', t => {
@@ -123,8 +122,8 @@ test('a schema may declare registers and every kind of the registry', t => {
 })
 
 test('claims and operations find their kind; names that only look like one find none', t => {
-  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).name), ['counter', 'counter', 'set', 'set',
-    'max', 'min', 'sequenced', 'sequenced', 'document', 'document', 'document'])
+  t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).name), ['counter', 'counter',
+    'set', 'set', 'max', 'min', 'sequenced', 'sequenced', 'document', 'document', 'document'])
   t.is(kindOfOperation('increment').name, 'counter')
   t.is(findKindOfOperation('remove'), findKindOfOperation('add'))
   for (

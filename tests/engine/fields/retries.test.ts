@@ -2,7 +2,7 @@
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { NO_ROW } from '../../../engine/row/row.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 import { openShardWithClock, type TestShard } from '../shards.js'
 
 const HOUR = 3_600_000 * VERSION_UNITS_PER_MS

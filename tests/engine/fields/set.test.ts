@@ -4,7 +4,7 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { meet } from '../../../engine/base/state-vector.js'
-import { canPatch } from '../../../engine/garbage/floor.js'
+import { canPatch } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import { statesOfField } from '../../../engine/record/record.js'
 import { NO_ROW } from '../../../engine/row/row.js'
@@ -36,13 +36,21 @@ test('replicas agree on a set, whenever each of them purges a removal (SPEC E2, 
     const all = [1, 2, 3].map(id => openShardWithClock(id, () => now, limits, MIN_AGE_MS))
     /** By writer, the number of its last add, until a removal has seen that. */
     const added = new Map<number, number>()
-    const operate = (takers: readonly TestShard[], kind: 'add' | 'remove', entered: WriteIdentity) => {
+    const operate = (
+      takers: readonly TestShard[],
+      kind: 'add' | 'remove',
+      entered: WriteIdentity
+    ) => {
       const operations = [{ kind, field: 'tags', element: 'x' }]
       const write = { key: 'k', version: ++now, stamp: now, row: NO_ROW, operations, entered }
       for (const shard of takers) {
         if (shard.standingAbove(write) > 0) continue
         if (kind === 'add') added.set(entered.writer, entered.sequence)
-        for (const fieldState of kind === 'add' ? [] : statesOfField(shard.index.get('k'), 'tags')) {
+        for (
+          const fieldState of kind === 'add'
+            ? []
+            : statesOfField(shard.index.get('k'), 'tags')
+        ) {
           if (fieldState.kind !== 'add' || fieldState.writer === WITH_ID.writer) continue
           if (added.get(fieldState.writer) === fieldState.sequence) added.delete(fieldState.writer)
         }

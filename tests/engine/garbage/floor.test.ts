@@ -3,10 +3,10 @@
  * E21).
  */
 import test from 'ava'
-import { mostRows } from '../../../engine/archive/archive.js'
+import { mostRows } from '../../../engine/tombstones/archive.js'
 import { hash32 } from '../../../engine/base/hash.js'
 import { decodeHorizon, encodeHorizon, horizonOf, isPurged, joinHorizons,
-  type Horizon } from '../../../engine/garbage/floor.js'
+  type Horizon } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -55,7 +55,10 @@ test('of two graves of a name the later one stays, in whichever order they are j
     const purged = (stamp: number): boolean =>
       isPurged(horizon, { key: 'k', version: 10, stamp }, 'v')
     t.deepEqual([29, 30].map(purged), [true, false])
-    t.deepEqual(encodeHorizon(decodeHorizon(encodeHorizon(horizon), limits)), encodeHorizon(horizon))
+    t.deepEqual(
+      encodeHorizon(decodeHorizon(encodeHorizon(horizon), limits)),
+      encodeHorizon(horizon)
+    )
   }
 })
 

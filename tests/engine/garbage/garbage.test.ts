@@ -3,12 +3,10 @@
  * back.
  */
 import test, { type ExecutionContext } from 'ava'
-import { canPatch, decodeHorizon, encodeHorizon, horizonOf,
-  NO_HORIZON } from '../../../engine/garbage/floor.js'
-import { sketchOf } from '../../../engine/garbage/grave-sketch.js'
-import { writerSummaryOf } from '../../../engine/garbage/eras.js'
-import { archiveOf } from '../../../engine/archive/archive.js'
-import { tableOf } from '../../../engine/archive/table.js'
+import { canPatch, decodeHorizon, encodeHorizon, horizonOf, NO_HORIZON,
+  sketchOf } from '../../../engine/tombstones/horizon.js'
+import { writerSummaryOf } from '../../../engine/tombstones/writer-summaries.js'
+import { archiveOf, tableOf } from '../../../engine/tombstones/archive.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { changesSince } from '../../../engine/changes.js'
@@ -16,7 +14,7 @@ import { startOf, type Cursor } from '../../../engine/cursor.js'
 import { digestOf, join, meet, type StateVector } from '../../../engine/base/state-vector.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
 import { seedsWithinBudget } from '../../support/properties.js'
-import { compactWhole } from '../../../engine/blocks/fold.js'
+import { compactWhole } from '../../../engine/blocks/compaction.js'
 import { decodeSnapshot } from '../../../engine/blocks/snapshot.js'
 import { assertWhole, del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
@@ -208,7 +206,9 @@ test('a floor is the same after a journey as bytes', t => {
     forgotten: 12,
     newest: 1.7e15
   }]
-  for (const horizon of horizons) t.deepEqual(decodeHorizon(encodeHorizon(horizon), limits), horizon)
+  for (const horizon of horizons) {
+    t.deepEqual(decodeHorizon(encodeHorizon(horizon), limits), horizon)
+  }
   for (
     const bytes of [new Uint8Array(0), Uint8Array.of(200), Uint8Array.of(1, 0, 5),
       Uint8Array.of(1, 0, 0, 0, 200, 200, 2)]

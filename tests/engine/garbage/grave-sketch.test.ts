@@ -1,10 +1,9 @@
 /** The sketch of forgotten compacted tombstones errs in one direction only (SPEC E28). */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { ByteReader } from '../../../engine/bytes/byte-reader.js'
-import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
+import { ByteReader, ByteWriter } from '../../../engine/base/bytes.js'
 import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSketch,
-  type TombstoneSketch } from '../../../engine/garbage/grave-sketch.js'
+  type TombstoneSketch } from '../../../engine/tombstones/horizon.js'
 import { assertProperty } from '../../support/properties.js'
 
 const Graves = fc.array(

@@ -7,7 +7,7 @@
  * time: state vectors name entries. For fields that are more than registers it follows the headings
  * in engine/fields/, and shares only the decoder of rows with them.
  */
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor } from '../../../engine/base/cbor.js'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { readRows } from '../../../engine/fields/operation-rows.js'
 import { MARKS, readWire, textOf, type WireEntry, type WireUpdate } from '../../fuzz/wire.js'
@@ -143,7 +143,8 @@ function compareNumbers (a: LoggedFieldState, b: LoggedFieldState): number {
 function isCopy (fieldState: LoggedFieldState, all: readonly LoggedFieldState[]): boolean {
   return fieldState.id !== undefined && all.some(other =>
     other.id === fieldState.id &&
-    (fieldState.epoch - other.epoch || other.of - fieldState.of || other.clock - fieldState.clock) > 0
+    (fieldState.epoch - other.epoch || other.of - fieldState.of || other.clock - fieldState.clock) >
+      0
   )
 }
 

@@ -2,9 +2,9 @@ import { limits } from '../../../engine/limits.js'
 import test from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
 import { AS_OBJECT, ShardLog } from '../../../engine/log/log.js'
-import { entriesIn, runsOf, type Run } from '../../../engine/log/run.js'
+import { entriesIn, runsOf, type Run } from '../../../engine/log/update.js'
 import { rowOf } from '../../../engine/row/row.js'
-import { RecordTable } from '../../../engine/table/record-table.js'
+import { RecordTable } from '../../../engine/record/record-table.js'
 
 function entriesAt (incarnation: number, ...clocks: number[]): Entry[] {
   return clocks.map(clock =>

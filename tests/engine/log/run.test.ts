@@ -1,6 +1,6 @@
 import test from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
-import { runFrom, runsOf } from '../../../engine/log/run.js'
+import { runFrom, runsOf } from '../../../engine/log/update.js'
 import { rowOf } from '../../../engine/row/row.js'
 
 const entriesAt = (...clocks: number[]): Entry[] =>

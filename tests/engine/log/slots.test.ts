@@ -1,6 +1,6 @@
 import test from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { Slots } from '../../../engine/log/slots.js'
+import { Slots } from '../../../engine/log/log.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 
 function append (slots: Slots, first: number, count: number): void {

@@ -3,17 +3,20 @@ import test from 'ava'
 import { changesSince } from '../../../engine/changes.js'
 import { comparePositions, encodeCursor, joinCursors, mayLackDeletes,
   startOf } from '../../../engine/cursor.js'
-import { canPatch, decodeHorizon, encodeHorizon } from '../../../engine/garbage/floor.js'
+import { canPatch, decodeHorizon, encodeHorizon } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import type { Shard } from '../../../engine/shard.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
-import { closeWriterSummaries, FEW_INCARNATIONS, inherit, incarnationOf, openWithFewIncarnations, pageOf, plus } from '../lives.js'
+import { closeWriterSummaries, FEW_INCARNATIONS, inherit, incarnationOf, openWithFewIncarnations,
+  pageOf, plus } from '../lives.js'
 import { assertWhole, del, dump, openShard, put } from '../shards.js'
 
 /** Each life overwrites what the one before has written. */
 function pass (from: number, count: number, ...shards: Shard[]): void {
-  for (let id = from; id < from + count; id++) incarnationOf(id, [put('last', id, { id })], ...shards)
+  for (let id = from; id < from + count; id++) {
+    incarnationOf(id, [put('last', id, { id })], ...shards)
+  }
 }
 
 function dropAll (shard: Shard): void {

@@ -1,10 +1,10 @@
 /** A shard and entries that a newer release wrote: refused by name, and read once that can be. */
 import test from 'ava'
-import { encodeCbor } from '../../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../../engine/base/cbor.js'
 import { NewerReleaseError } from '../../../engine/errors.js'
 import type { EngineEvent } from '../../../engine/events.js'
 import { limits } from '../../../engine/limits.js'
-import { decodeEntry } from '../../../engine/record/entry-bytes.js'
+import { decodeEntry } from '../../../engine/record/entry-codec.js'
 import { MARKS, sized } from '../../fuzz/wire.js'
 import { UNKNOWN_CODE, withUnknownKind } from '../newer-release.js'
 import { assertWhole, dump, openShard, openShardWithClock, put, del,
@@ -65,9 +65,9 @@ test('an entry of more parts than this release knows is of a newer one (SPEC E26
 
 test('a claim that begins as no claim of any release begins is no entry at all', t => {
   for (
-    const fieldState of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711, 7, 0,
-      1], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price', 0,
-      1], ['0', 'price', 0, 1], [null, 'price', 0, 1], 7, null]
+    const fieldState of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711,
+      7, 0, 1], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price',
+      0, 1], ['0', 'price', 0, 1], [null, 'price', 0, 1], 7, null]
   ) t.is(decode(claimed(fieldState)), null, JSON.stringify(fieldState))
 })
 

@@ -5,7 +5,7 @@
  */
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
-import { decodeHorizon, encodeHorizon } from '../../../engine/garbage/floor.js'
+import { decodeHorizon, encodeHorizon } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'

@@ -1,6 +1,6 @@
 /** The keys of one page, found without sorting all keys of a shard. */
 import test from 'ava'
-import { firstKeys } from '../../../engine/query/first-keys.js'
+import { firstKeys } from '../../../engine/query/key-order.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 
 test('the first keys after any position are those of the sorted list (SPEC E20)', t => {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { LargeMap } from '../../../engine/large-map.js'
+import { LargeMap } from '../../../engine/collections.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { KeyOrder } from '../../../engine/query/key-order.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 import { assertProperty } from '../../support/properties.js'
 
 const FEW = limitsWith({ maxItemsPerStep: 1, maxKeysPerPage: 4 })

@@ -3,8 +3,8 @@
  * take.
  */
 import test from 'ava'
-import type { FieldState } from '../../../engine/fields/kinds.js'
-import { wideRecordOf, lastOf, type WideRecord } from '../../../engine/record/crowds.js'
+import type { FieldState } from '../../../engine/fields/registry.js'
+import { wideRecordOf, lastOf, type WideRecord } from '../../../engine/record/wide-record.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { fieldsOf } from '../../../engine/record/reading.js'
 import { admit, fieldStatesOf, entriesOf, removeEntry, type AdmitSinks,
@@ -37,7 +37,13 @@ test('a record of many claims is the same in every order of its entries (SPEC E1
       const row = isRegister && below(30) > 0
         ? rowOf({ [below(3) === 0 ? 'b' : 'c']: clock })
         : NO_ROW
-      return { version: below(300), clock, row, isRegister, fieldStates: isRegister ? [] : fieldStates }
+      return {
+        version: below(300),
+        clock,
+        row,
+        isRegister,
+        fieldStates: isRegister ? [] : fieldStates
+      }
     })
     const outcomes = [0, 1, 2].map(() => {
       const index: Index = new Map()

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
-import { EntryList } from '../../../engine/record/entry-list.js'
+import { EntryList } from '../../../engine/record/wide-record.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
-import { decodeEntry, encodeEntry } from '../../../engine/record/entry-bytes.js'
+import { decodeEntry, encodeEntry } from '../../../engine/record/entry-codec.js'
 import { limits } from '../../../engine/limits.js'
 import type { Value } from '../../../engine/base/values.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'

@@ -6,7 +6,7 @@ import { fieldsIn, NO_ROW } from '../../../engine/row/row.js'
 import { openShard, put } from '../shards.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import type { Transport } from '../../../replication/transport/transport.js'
-import { TimeSlicer } from '../../../engine/turns.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
 
 async function withLargeSet (t: ExecutionContext) {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
@@ -27,7 +27,10 @@ test('one element of a large set is found without the others (SPEC B9)', async t
 
 test('a loop of reads of a large set gives way once the turn is over (SPEC B6)', async t => {
   const { time, cache } = await withLargeSet(t)
-  const isOver = Object.getOwnPropertyDescriptor(TimeSlicer.prototype, 'isOver') as PropertyDescriptor
+  const isOver = Object.getOwnPropertyDescriptor(
+    TimeSlicer.prototype,
+    'isOver'
+  ) as PropertyDescriptor
   TimeSlicer.prototype.isOver = () => true
   let reads = 0
   const all = Array.from({ length: 8 }, () => cache.get('k').then(() => reads++))

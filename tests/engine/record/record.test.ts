@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
-import type { FieldState } from '../../../engine/fields/kinds.js'
+import type { FieldState } from '../../../engine/fields/registry.js'
 import { fieldsOf, isDeleted, versionOf } from '../../../engine/record/reading.js'
 import { admit, fieldStatesOf, entriesOf, type AdmitSinks,
   type Index } from '../../../engine/record/record.js'
@@ -172,7 +172,9 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
       }
       const fieldStates = [fieldState(), ...below(2) === 0 ? [fieldState()] : []]
       return [...dot,
-        fieldStates.filter((one, at) => fieldStates.findIndex(other => other.field === one.field) === at)]
+        fieldStates.filter((one, at) =>
+          fieldStates.findIndex(other => other.field === one.field) === at
+        )]
     })
     assertOrderIrrelevant(t, drafts, describeSeed(seed))
   }

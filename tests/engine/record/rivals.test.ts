@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { remainderAfterMerge } from '../../../engine/fields/claims.js'
-import type { FieldState } from '../../../engine/fields/kinds.js'
-import { kindOf } from '../../../engine/fields/lookup.js'
-import { competitorsOf } from '../../../engine/record/rivals.js'
+import { remainderAfterMerge, type FieldState, kindOf } from '../../../engine/fields/registry.js'
+import { competitorsOf } from '../../../engine/record/record.js'
 import { assertProperty } from '../../support/properties.js'
 import { batchOf } from '../aggregates.js'
 
@@ -36,7 +34,14 @@ test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, 
 test('an add has no rival among the adds of other elements (SPEC B9)', t => {
   const adds = Array.from(
     { length: 128 },
-    (_, element): FieldState => ({ kind: 'add', field: 's', epoch: 1, element, writer: 1, sequence: 1 })
+    (_, element): FieldState => ({
+      kind: 'add',
+      field: 's',
+      epoch: 1,
+      element,
+      writer: 1,
+      sequence: 1
+    })
   )
   t.deepEqual(competitorsOf(adds[7] as FieldState, adds), [adds[7]])
 })

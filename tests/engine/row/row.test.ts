@@ -1,6 +1,6 @@
 import test from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { READS_BEFORE_CONSTRUCTOR } from '../../../engine/row/constructors.js'
+import { READS_BEFORE_CONSTRUCTOR } from '../../../engine/row/shape.js'
 import { checkedRow, fieldsIn, filterRow, NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 const FIELDS = { price: 2.5, tags: ['a', { b: null }], gone: undefined, name: 'Lampe für außen' }

@@ -1,8 +1,7 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { ByteReader } from '../../../engine/bytes/byte-reader.js'
-import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
-import { readShapes, ShapeTable } from '../../../engine/row/shape-table.js'
+import { ByteReader, ByteWriter } from '../../../engine/base/bytes.js'
+import { readShapes, ShapeTable } from '../../../engine/row/row.js'
 import { shapeOf, type Shape } from '../../../engine/row/shape.js'
 
 // Names that come once fill the walk by which shapes are found, and it is begun again. A table that

@@ -1,12 +1,12 @@
 /** Values in a row: read back by the row reader, and by the general CBOR decoder. */
 import { isDeepStrictEqual } from 'node:util'
 import test from 'ava'
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor } from '../../../engine/base/cbor.js'
 import type { Value } from '../../../engine/base/values.js'
 import { fieldsIn, rowOf } from '../../../engine/row/row.js'
 import { ValueReader } from '../../../engine/row/value-reader.js'
 import { encodeValues } from '../../../engine/row/value-writer.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 
 const ODD: readonly Value[] = [

@@ -1,11 +1,9 @@
 /** The sketch, its probes, and the search for the items that differ. */
 import test from 'ava'
 import { hashOfText, hexOf } from '../../../engine/base/hash.js'
-import { GroupSketch, itemOf, type ItemKind } from '../../../engine/sketch/group-sketch.js'
-import { peel } from '../../../engine/sketch/peeling.js'
-import { estimateDifferences } from '../../../engine/sketch/probes.js'
-import { differenceOf, emptySymbols, PRIME, type Symbols } from '../../../engine/sketch/symbols.js'
-import { SimRandom } from '../../../sim/random.js'
+import { GroupSketch, itemOf, type ItemKind, peel, estimateDifferences, differenceOf, emptySymbols,
+  PRIME, type Symbols } from '../../../engine/base/rateless-sketch.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 
 const SHARDS = Array.from({ length: 3000 }, (_, shard) => shard)

@@ -1,12 +1,12 @@
 import test from 'ava'
 import { forgottenAt, isStart, startOf, type Cursor } from '../../../engine/cursor.js'
-import { writerSummaryOf, expandWriterSummaries } from '../../../engine/garbage/eras.js'
-import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../../engine/garbage/floor.js'
+import { writerSummaryOf,
+  expandWriterSummaries } from '../../../engine/tombstones/writer-summaries.js'
+import { decodeHorizon, encodeHorizon, NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
-import { inheritCursors } from '../../../engine/split/inherited-cursors.js'
-import { shiftedHorizon } from '../../../engine/split/shifting.js'
-import { Generations, isHistory } from '../../../engine/topology/generations.js'
-import { isSameTopology, Topology } from '../../../engine/topology/topology.js'
+import { inheritCursors, shiftedHorizon } from '../../../engine/split.js'
+import { Generations, isHistory, isSameTopology,
+  Topology } from '../../../engine/topology/topology.js'
 
 /** Shards 1 and 2 are merged into 3. */
 const MERGED = new Topology({ shards: 1, groups: 1, history: 'sm' })
@@ -49,7 +49,11 @@ test('the cursors of siblings stand side by side, and a start takes both (SPEC R
 
 test('a shifted floor still tells the members of its eras (SPEC R60)', t => {
   const writerSummary = writerSummaryOf(new Map([[70, 5], [90, 2]]))
-  const horizon = { ...NO_HORIZON, below: new Map([[writerSummary.id, writerSummary.height]]), eras: [writerSummary] }
+  const horizon = {
+    ...NO_HORIZON,
+    below: new Map([[writerSummary.id, writerSummary.height]]),
+    eras: [writerSummary]
+  }
   const { eras, below } = decodeHorizon(encodeHorizon(shiftedHorizon(horizon, 1)), limits)
   const all = expandWriterSummaries(eras, below)
   t.deepEqual([71, 91, 70, writerSummary.id].map(id => all.get(id)), [5, 2, undefined, undefined])

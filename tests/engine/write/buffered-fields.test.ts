@@ -1,6 +1,6 @@
 /** The next write of a feed takes the object of its last one. A replica makes new ones. */
 import test from 'ava'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { assertWhole, del, dump, openSmallChunkedShard, put, replace } from '../shards.js'
 

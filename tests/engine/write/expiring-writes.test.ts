@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { isEmpty } from '../../../engine/archive/archive.js'
-import { LAST_SECOND } from '../../../engine/archive/table.js'
-import { compactWriters } from '../../../engine/blocks/takeover.js'
-import { canPatch } from '../../../engine/garbage/floor.js'
+import { isEmpty, LAST_SECOND } from '../../../engine/tombstones/archive.js'
+import { compactWriters } from '../../../engine/blocks/writer-compaction.js'
+import { canPatch } from '../../../engine/tombstones/horizon.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 import { unsetting, type Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
 import { assertWhole, del, dump, openShardWithClock, put, replace,
@@ -119,7 +118,9 @@ for (const isCopied of [false, true]) {
     for (const shard of all) shard.flush()
     settle()
     if (isCopied) {
-      const copies = [...compactWriters(away, away.stateVector, { drawIncarnation: () => 9, limits })]
+      const copies = [
+        ...compactWriters(away, away.stateVector, { drawIncarnation: () => 9, limits })
+      ]
       t.true(copies.length > 0)
       for (const { delta } of copies) away.merge(delta)
     }

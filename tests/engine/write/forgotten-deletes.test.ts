@@ -6,13 +6,13 @@ import test from 'ava'
 import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import { EventTooOldError } from '../../../engine/errors.js'
-import type { Operation } from '../../../engine/fields/kinds.js'
-import { purgedVersionOf } from '../../../engine/garbage/floor.js'
+import type { Operation } from '../../../engine/fields/registry.js'
+import { purgedVersionOf } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
@@ -105,7 +105,9 @@ test('expiries are forgotten apart from deletes, counted from their end (SPEC E2
   collect(shard)
   const remembered = (expiryS: number): number[] => {
     finish(shard.forgetting({ ...NEVER, expiryS }))
-    return ['expired', 'unset before', 'deleted'].map(key => purgedVersionOf(shard.horizon, key, 'v'))
+    return ['expired', 'unset before', 'deleted'].map(key =>
+      purgedVersionOf(shard.horizon, key, 'v')
+    )
   }
   t.deepEqual(remembered(NOW / SECOND), [5, 5, 5])
   t.deepEqual(remembered(Infinity), [-1, 5, 5])

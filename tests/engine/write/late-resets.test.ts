@@ -1,11 +1,11 @@
 /** Operations that were taken where a reset of an earlier date was not known yet (SPEC E18). */
 import test from 'ava'
-import type { Operation } from '../../../engine/fields/kinds.js'
+import type { Operation } from '../../../engine/fields/registry.js'
 import { limits } from '../../../engine/limits.js'
 import type { Write } from '../../../engine/write/write.js'
 import { del, openShard, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 
 const increment = (by: number): Operation => ({ kind: 'increment', field: 'n', by })
 const sequenced = (value: number, field = 'n'): Operation => ({

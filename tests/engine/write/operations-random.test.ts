@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { KindError } from '../../../engine/errors.js'
-import type { Operation } from '../../../engine/fields/kinds.js'
+import type { Operation } from '../../../engine/fields/registry.js'
 import type { Write } from '../../../engine/write/write.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
 import { assertWhole, dump, openShard, type TestShard } from '../shards.js'
@@ -16,7 +16,7 @@ function run (t: ExecutionContext, seed: number): void {
   const below = (end: number): number => random.uint32() % end
   const pick = <T>(items: readonly T[]): T => items[below(items.length)] as T
   const replicas = [1, 2, 3].map(incarnation => openShard(incarnation))
-  // Records of many field states have an index (record/crowds.ts).
+  // Records of many field states have an index (engine/record/wide-record.ts).
   const [elements, most] = seed % 8 === 0 ? [150, 40] : [3, 2]
   let count = 0
   const draw = (): Write => {

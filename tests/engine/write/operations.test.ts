@@ -1,13 +1,12 @@
 /** Counters, sets, maxima, minima and sequenced fields on shards that write apart and merge. */
 import test from 'ava'
-import type { Operation } from '../../../engine/fields/kinds.js'
+import type { Operation } from '../../../engine/fields/registry.js'
 import { limits } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { KindError, LimitError } from '../../../engine/errors.js'
 import { assertWhole, del, dump, openShard, put, replace, type TestShard } from '../shards.js'
-import { checkBody } from '../../../engine/write/write.js'
+import { checkBody, type Write } from '../../../engine/write/write.js'
 import type { ExecutionContext } from 'ava'
-import type { Write } from '../../../engine/write/write.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 let version = 1000

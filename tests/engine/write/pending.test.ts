@@ -1,7 +1,7 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { Entry } from '../../../engine/record/entry.js'
-import { PendingEntries } from '../../../engine/write/pending.js'
+import { PendingEntries } from '../../../engine/shard-state.js'
 import { rowOf } from '../../../engine/row/row.js'
 
 const entry = (key: string): Entry => new Entry(key, 1, 1, rowOf({ a: 1 }), false)

@@ -1,6 +1,6 @@
 /** The bound of a record, with bounds that a test reaches. */
 import test from 'ava'
-import type { Operation } from '../../../engine/fields/kinds.js'
+import type { Operation } from '../../../engine/fields/registry.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import { unsetting, type Write } from '../../../engine/write/write.js'

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { KindError } from '../../../engine/errors.js'
-import type { Operation } from '../../../engine/fields/kinds.js'
+import type { Operation } from '../../../engine/fields/registry.js'
 import { writeIdentityOf, type WriteIdentity, type Write } from '../../../engine/write/write.js'
 import { forgetIntoSketch } from '../legacy-floors.js'
 import { del, dump, openShard, openShardWithClock, put, type TestShard } from '../shards.js'
@@ -113,7 +113,8 @@ test('an add with an id that was long on its way is dated anew, by a slow clock 
   shard.write(operation(minute * MINUTE + 1, remove('y')))
   minute = 30
   shard.collect({ stable: shard.stateVector, before: minute * MINUTE, forcedBefore: 0 })
-  const call = (version: number): Write => operation(version, add('x'), writeIdentityOf('message 17'))
+  const call = (version: number): Write =>
+    operation(version, add('x'), writeIdentityOf('message 17'))
   t.is(shard.standingAbove(call(minute * MINUTE)), 0)
   const above = shard.standingAbove(call(25 * MINUTE))
   t.true(above > 25 * MINUTE)

@@ -1,8 +1,7 @@
 import test from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { decodeWrites, encodeWrites } from '../../../engine/write/write-bytes.js'
-import type { Write } from '../../../engine/write/write.js'
+import { decodeWrites, encodeWrites, type Write } from '../../../engine/write/write.js'
 
 const SENDER = 7
 const WRITES: readonly Write[] = [

@@ -1,7 +1,7 @@
 /** A topic is replayed long after its deletes, through a restart and a new replica. */
 import test from 'ava'
 import type { Cache } from '../../../node/cache/cache.js'
-import type { WriteOptions } from '../../../node/cache/write-options.js'
+import type { WriteOptions } from '../../../node/cache/write-arguments.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
 const TIMING = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }

@@ -1,6 +1,6 @@
 /** Deletes that are only on disk hide old events, wherever their shard goes (SPEC E28). */
 import test, { type ExecutionContext } from 'ava'
-import { rowsInMemory } from '../../../engine/archive/archive.js'
+import { rowsInMemory } from '../../../engine/tombstones/archive.js'
 import { StoreError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
 import type { Store } from '../../../storage/store.js'

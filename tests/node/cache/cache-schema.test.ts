@@ -5,7 +5,7 @@
 import test from 'ava'
 import { limits, openNode, type Schema } from '../../../index.js'
 import { ConfigError, KindError } from '../../../engine/errors.js'
-import { FieldKinds } from '../../../node/cache/cache-schema.js'
+import { FieldKinds } from '../../../node/cache/schema.js'
 
 test('a schema that cannot be one is refused by name, and nothing of it is kept', t => {
   const kinds = new FieldKinds('offers', limits)

@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import * as Y from 'yjs'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import type { Exported } from '../../../pubsub/portable/exported.js'
+import type { Exported } from '../../../pubsub/admin/export-format.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 
 const TIMING = { tombstoneMinAgeMs: 1000, collectIntervalMs: 500 }

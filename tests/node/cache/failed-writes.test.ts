@@ -3,7 +3,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { RemoteError, UnavailableError, WriteConcernError,
   WritesFailedError } from '../../../engine/errors.js'
-import { FlushEpoch } from '../../../node/cache/write-account.js'
+import { FlushEpoch } from '../../../node/cache/pending-writes.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
 async function failureOf (work: Promise<unknown>): Promise<WritesFailedError | undefined> {

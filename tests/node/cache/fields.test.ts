@@ -5,7 +5,7 @@
 import test from 'ava'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { NO_FAULTS } from '../../../replication/transport/in-process/faults.js'
+import { NO_FAULTS } from '../../../replication/transport/in-process-network.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 
 const SECOND = 1000

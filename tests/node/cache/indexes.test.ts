@@ -2,9 +2,9 @@
 import test from 'ava'
 import { connect, createNetwork } from '../../../index.js'
 import { limits } from '../../../engine/limits.js'
-import type { Inside } from '../../../node/inside.js'
-import { systemPorts } from '../../../node/system-ports.js'
-import { queryRecords } from '../../../pubsub/requests/ask/query-records.js'
+import type { Inside } from '../../../node/wiring.js'
+import { systemPorts } from '../../../node/system.js'
+import { queryRecords } from '../../../pubsub/client/queries.js'
 import { Router } from '../../../replication/membership/router.js'
 import { setting, settled, TIMING } from '../../contracts/cluster-contract.js'
 

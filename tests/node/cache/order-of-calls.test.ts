@@ -4,10 +4,10 @@ import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type Cache, type Fields, type MillpondError,
   type WriteOptions } from '../../../index.js'
 import { intervals } from '../../../engine/timing.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { startCluster } from '../../support/cluster.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
-import { RecentAdds } from '../../../node/cache/recent-adds.js'
+import { RecentAdds } from '../../../node/cache/write-dispatcher.js'
 
 async function openCaches (t: ExecutionContext): Promise<Cache[]> {
   const network = createNetwork()

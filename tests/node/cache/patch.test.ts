@@ -3,8 +3,8 @@ import test from 'ava'
 import { KindError, LimitError, ValueError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { FieldKinds, type Schema } from '../../../node/cache/cache-schema.js'
-import { splitPatch } from '../../../node/cache/patch.js'
+import { FieldKinds, type Schema } from '../../../node/cache/schema.js'
+import { splitPatch } from '../../../node/cache/write-arguments.js'
 
 function kindsOf (schema: Schema = {}): FieldKinds {
   const kinds = new FieldKinds('prices', limits)

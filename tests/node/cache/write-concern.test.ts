@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import type { Cache } from '../../../node/cache/cache.js'
-import type { WriteOptions } from '../../../node/cache/write-options.js'
+import type { WriteOptions } from '../../../node/cache/write-arguments.js'
 import { MillpondError, WriteConcernError } from '../../../engine/errors.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'

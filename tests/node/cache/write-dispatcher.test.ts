@@ -1,19 +1,18 @@
 /** The way a write takes from where it enters, and the answer its writer gets. */
 import { limits } from '../../../engine/limits.js'
-import { RecordClock } from '../../../replication/writes/record-clock.js'
+import { RecordClock } from '../../../replication/writes/write-versions.js'
 import test from 'ava'
 import { KindError, OutcomeUnknownError, StoreError, TimeoutError,
   WriteConcernError } from '../../../engine/errors.js'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
-import type { Phase } from '../../../replication/membership/phase-names.js'
-import type { WriteCall } from '../../../node/cache/write-call.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { type Phase, acceptsWrite } from '../../../replication/membership/phases.js'
+import type { WriteCall } from '../../../node/cache/pending-writes.js'
+import { systemPorts } from '../../../node/system.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { acceptsWrite } from '../../../replication/groups/taken-in.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }

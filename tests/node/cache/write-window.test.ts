@@ -1,8 +1,8 @@
 /** Writes beyond the window of a cache. All times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { timeSlicerOf } from '../../../engine/turns.js'
-import { guardedPorts } from '../../../node/guards/guarded-ports.js'
+import { timeSlicerOf } from '../../../engine/time-slices.js'
+import { guardedPorts } from '../../../node/guards/ports.js'
 import { Cluster, startCluster } from '../../support/cluster.js'
 
 const WINDOW = 8

@@ -1,6 +1,6 @@
 /** Nodes and clients whose wall clocks are wrong, by minutes and by a day. Time is virtual. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Transport } from '../../../replication/transport/transport.js'

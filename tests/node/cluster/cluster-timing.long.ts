@@ -3,9 +3,9 @@
  * by the slowest. Time is virtual.
  */
 import test from 'ava'
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor } from '../../../engine/base/cbor.js'
 import { limits } from '../../../engine/limits.js'
-import { decodePart } from '../../../replication/messages/envelope.js'
+import { decodePart } from '../../../replication/transport/envelope.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 
 const SLOW = { heartbeatMs: 4000, failureTimeoutMs: 12_000 }

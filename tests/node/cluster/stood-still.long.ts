@@ -1,7 +1,7 @@
 /** A process that stands still for longer than the failure timeout, and goes on. */
 import test from 'ava'
 import { connect, type MillpondEvent } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { startMillpond } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'
 

@@ -2,8 +2,7 @@
 import test from 'ava'
 import { WriteConcernError } from '../../../engine/errors.js'
 import type { Store } from '../../../storage/store.js'
-import type { Cluster } from '../../support/cluster.js'
-import { startCluster } from '../../support/cluster.js'
+import { type Cluster, startCluster } from '../../support/cluster.js'
 
 const SLOW_STORES = { timing: { storeIntervalMs: 1000 } }
 

@@ -5,7 +5,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type Ports } from '../../../index.js'
 import { systemPorts } from '../../../adapters.js'
-import { guardedPorts } from '../../../node/guards/guarded-ports.js'
+import { guardedPorts } from '../../../node/guards/ports.js'
 import { revoked, throwing, unhandledRejections, untyped } from '../../support/replaced-adapters.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 

@@ -1,7 +1,7 @@
 import test from 'ava'
-import { FairQueue } from '../../../node/life/fair-queue.js'
+import { FairQueue } from '../../../node/lifecycle/node-server.js'
 import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/time-slices.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** A queue whose turn is used up. */

@@ -1,9 +1,9 @@
 /** A node is ready once it has all that it should hold; whoever waits for that is told. */
 import test from 'ava'
-import { Readiness } from '../../../node/life/readiness.js'
+import { Readiness } from '../../../node/lifecycle/local-node.js'
 import { StoreError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/turns.js'
+import { timeSlicerOf } from '../../../engine/time-slices.js'
 import type { Store } from '../../../storage/store.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import { CACHE, startCluster } from '../../support/cluster.js'

@@ -1,8 +1,8 @@
 /** Requests whose answers wait for a store, as commits and imports do. */
 import test from 'ava'
-import { NodeServer, type NodeServerParts } from '../../../node/life/serving.js'
-import type { NodeContext } from '../../../node/node-context.js'
-import { subjectsOf } from '../../../replication/messages/subjects.js'
+import { NodeServer, type NodeServerParts } from '../../../node/lifecycle/node-server.js'
+import type { NodeContext } from '../../../node/context.js'
+import { subjectsOf } from '../../../replication/transport/subjects.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('requests count against their bound until they are answered (SPEC B1)', async t => {

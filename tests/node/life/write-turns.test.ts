@@ -1,8 +1,8 @@
 /** Batches of writes that arrive together are taken over several turns of the event loop. */
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { TimeSlicer } from '../../../engine/turns.js'
-import { patch } from '../../../sim/patch.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
+import { patch } from '../../../verification/sim/patch.js'
 import { startCluster } from '../../support/cluster.js'
 
 test('batches wait for a turn with room, and those beyond the bound come again (B6)', async t => {

@@ -1,6 +1,6 @@
 /** A program that has a node of its own finds its own writes, also while the data moves. */
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { startCluster } from '../../support/cluster.js'
 
 for (const pauseMs of [2, 6, 10]) {

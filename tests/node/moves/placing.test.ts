@@ -1,6 +1,6 @@
 /** The place of a node is changed while it runs, and is written to. */
 import test, { type ExecutionContext } from 'ava'
-import { groupsLeftAt } from '../../../cli/commands/placing/drain.js'
+import { groupsLeftAt } from '../../../cli/commands/admin.js'
 import type { PlaceChange } from '../../../index.js'
 import { CACHE, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf, startZones } from '../zones/zoned-cluster.js'

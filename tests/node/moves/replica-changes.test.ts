@@ -1,6 +1,6 @@
 /** The number of replicas of a cache is changed while it runs, and is written to. */
 import test, { type ExecutionContext } from 'ava'
-import { isChanged } from '../../../cli/commands/placing/replicas.js'
+import { isChanged } from '../../../cli/commands/admin.js'
 import { StoreError } from '../../../engine/errors.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'

@@ -48,7 +48,9 @@ test('nodes that come back one by one under load need 18 round trips (SPEC R19)'
   for (; roundTrips < 100 && lacks(); roundTrips++) {
     const back = names[roundTrips / 2]
     if (back !== undefined) network.reconnect(back)
-    for (let i = 0; i < 20; i++) puts.push(cluster.cache('c').put(`k${puts.length}`, { roundTrips }))
+    for (let i = 0; i < 20; i++) {
+      puts.push(cluster.cache('c').put(`k${puts.length}`, { roundTrips }))
+    }
     await time.advance(ROUND_TRIP_MS)
   }
   await time.wait(Promise.all(puts))

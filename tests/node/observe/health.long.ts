@@ -1,7 +1,7 @@
 /** Troubles that leave a process running and connected, as its health tells them. */
 import test from 'ava'
 import { connect, health, openNode, StoreError } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { Cluster } from '../../support/cluster.js'
 import { startNatsServer } from '../../support/nats-server.js'
 

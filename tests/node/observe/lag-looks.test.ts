@@ -2,9 +2,8 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { LagSampler } from '../../../node/observe/lag-looks.js'
-import { storeSizes } from '../../../node/observe/store-sizes.js'
-import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
+import { LagSampler, storeSizes } from '../../../node/lifecycle/vitals.js'
+import type { MonitoredGroup } from '../../../pubsub/admin/consumer-groups.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 function looking () {

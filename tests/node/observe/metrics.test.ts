@@ -6,9 +6,9 @@ import { createMetricSet } from '../../../node/observe/metrics.js'
 import type { MillpondEvent } from '../../../node/events.js'
 import { EventTooOldError, StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { systemPorts } from '../../../node/system.js'
 import { samplesOf } from './samples.js'
-import type { ConsumerStatus, NodeStatus } from '../../../pubsub/requests/status-protocol.js'
+import type { ConsumerStatus, NodeStatus } from '../../../pubsub/protocol/status.js'
 import { DEFAULT_TIMING, NO_MAINTENANCE } from '../../support/statuses.js'
 
 const EVENTS: {

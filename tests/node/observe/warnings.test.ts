@@ -1,8 +1,8 @@
 import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
 import { connect, createNetwork, openNode } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
-import { warningListener } from '../../../node/observe/warnings.js'
+import { waitFor } from '../../../verification/testing/support.js'
+import { warningListener } from '../../../node/events.js'
 
 test('the first failed write of a code is a warning, and warnings are bounded (SPEC B5)', t => {
   const told: string[] = []

@@ -1,8 +1,8 @@
 /** Failed writes in a turn that is over: a program may exit right after its close. */
 import test from 'ava'
-import { TimeSlicer } from '../../../engine/turns.js'
-import { WriteFailures } from '../../../node/observe/write-failures.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
+import { WriteFailures } from '../../../node/cache/pending-writes.js'
+import { systemPorts } from '../../../node/system.js'
 
 test('failures wait for the next turn, and never beyond a close (SPEC B5)', async t => {
   const turns = Object.assign(new TimeSlicer(systemPorts), { isOver: () => true })

@@ -8,9 +8,8 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
 import { openNode } from '../../../node/open-node.js'
-import { startWorker } from '../../../storage/stores/thread/start-worker.js'
-import { sharedStoreThread, StoreThread } from '../../../storage/stores/thread/store-thread.js'
-import { ThreadedStore } from '../../../storage/stores/thread/threaded-store.js'
+import { startWorker, sharedStoreThread, StoreThread,
+  ThreadedStore } from '../../../storage/stores/threaded-store.js'
 import { replace } from '../../support/replaced-adapters.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 

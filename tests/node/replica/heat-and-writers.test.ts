@@ -3,7 +3,7 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheReplica } from '../../../node/replica/cache-replica.js'
-import { HotKeys } from '../../../node/replica/hot-keys.js'
+import { HotKeys } from '../../../node/replica/stats.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 const replicaOf = (cluster: Cluster, node: string) =>

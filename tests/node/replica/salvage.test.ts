@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type MillpondNode,
   type NodeConfig } from '../../../index.js'
-import type { Inside } from '../../../node/inside.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import type { Inside } from '../../../node/wiring.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { openBare } from '../../storage/stores/drivers/bare-file.js'
 
@@ -47,7 +47,8 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
   // Damage to a block of an unfinished compaction would lose nothing.
   await waitFor(
-    () => insides.every(({ replicas }) => replicas.get('c')?.replicator.shards.isCompacting === false),
+    () =>
+      insides.every(({ replicas }) => replicas.get('c')?.replicator.shards.isCompacting === false),
     'the compaction'
   )
   await Promise.all(nodes.map(node => node.close()))

@@ -1,12 +1,11 @@
 /** The notes about a shard hold for its child shards, also beside notes of their own. */
 import test from 'ava'
 import { Mark, Source } from '../../../connectors/index.js'
-import { Watermark } from '../../../connectors/streams/watermark.js'
+import { Watermark } from '../../../connectors/streams/source.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import type { Exported } from '../../../pubsub/portable/exported.js'
-import { CopySources } from '../../../replication/scrub/copy-sources.js'
-import { ScrubFindings } from '../../../replication/scrub/findings.js'
+import type { Exported } from '../../../pubsub/admin/export-format.js'
+import { CopySources, ScrubFindings } from '../../../replication/maintenance/scrub-comparison.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 

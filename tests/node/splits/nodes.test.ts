@@ -1,7 +1,8 @@
 /** Nodes and their stores in a split. */
 import test from 'ava'
 import { StoreError } from '../../../engine/errors.js'
-import { conflictBetween, isCompatibleConfig } from '../../../replication/membership/cache-shape.js'
+import { conflictBetween,
+  isCompatibleConfig } from '../../../replication/membership/cache-config.js'
 import { CACHE, type Cluster } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'

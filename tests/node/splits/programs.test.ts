@@ -4,7 +4,7 @@ import { CACHE } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { ImportLog } from '../../../pubsub/portable/import-log.js'
+import { ImportLog } from '../../../pubsub/admin/import.js'
 
 test('a reset of a group across a split goes to the cursor that was given (SPEC R66)', async t => {
   const { cluster, client, cache } = await splitCluster(t)

@@ -3,7 +3,7 @@ import test from 'ava'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, halfImported, splitCluster } from './split-cluster.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import type { Exported } from '../../../pubsub/portable/exported.js'
+import type { Exported } from '../../../pubsub/admin/export-format.js'
 
 const ALL = SPLIT_KEYS.toSorted()
 

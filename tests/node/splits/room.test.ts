@@ -1,6 +1,6 @@
 /** Splits and merges beside a node whose budget has no room for the child shards. */
 import test, { type ExecutionContext } from 'ava'
-import { reshardingObstacles } from '../../../cli/commands/placing/obstacles.js'
+import { reshardingObstacles } from '../../../cli/commands/admin.js'
 import { limits, type Limits } from '../../../engine/limits.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'

@@ -1,7 +1,7 @@
 /** A cluster with records, whose shards a test doubles. */
 import type { ExecutionContext } from 'ava'
 import type { Cache, ConsumeOptions, NodeConfig } from '../../../index.js'
-import type { Exported } from '../../../pubsub/portable/exported.js'
+import type { Exported } from '../../../pubsub/admin/export-format.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 

@@ -1,9 +1,9 @@
 /** Contexts on their way along a record: through coalescing, replicas and backlogs. */
 import test from 'ava'
-import { encodeCbor } from '../../../engine/bytes/cbor.js'
+import { encodeCbor } from '../../../engine/base/cbor.js'
 import { createNetwork, limits, limitsWith, type Cache, type Change } from '../../../index.js'
-import { decodePart, encodeParts } from '../../../replication/messages/envelope.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { decodePart, encodeParts } from '../../../replication/transport/envelope.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { linksOf, next, puts, spans, tapped, traced, writesOf } from './traced.js'
 
 function keysOfOneShard (cache: Cache, count: number): string[] {

@@ -2,10 +2,10 @@
 import test from 'ava'
 import { connect } from '@nats-io/transport-node'
 import { limits, type Cache } from '../../../index.js'
-import { systemPorts } from '../../../node/system-ports.js'
-import { connectNats } from '../../../replication/transport/nats/nats-transport.js'
+import { systemPorts } from '../../../node/system.js'
+import { connectNats } from '../../../replication/nats/nats-transport.js'
 import type { IncomingMessage } from '../../../replication/transport/transport.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { startNatsServer } from '../../support/nats-server.js'
 import { idOf, next, spans, traced, writesOf } from './traced.js'
 

@@ -5,7 +5,7 @@ import * as conventions from '@opentelemetry/semantic-conventions/incubating'
 import test from 'ava'
 import { createNetwork, limitsWith, openNode, type Cache } from '../../../index.js'
 import manifest from '../../../package.json' with { type: 'json' }
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import { idOf, linksOf, next, sdk, spans, tapped, traced, tracer, writesOf } from './traced.js'
 
 const hasTraces = (bytes: Uint8Array): boolean => Buffer.from(bytes).includes('traces')

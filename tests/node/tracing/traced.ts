@@ -3,10 +3,10 @@ import { trace } from '@opentelemetry/api'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor, type ReadableSpan,
   type SpanProcessor } from '@opentelemetry/sdk-trace-node'
 import type { ExecutionContext } from 'ava'
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor } from '../../../engine/base/cbor.js'
 import { connect, createNetwork, limits, openNode, type Cache, type Change, type MillpondNode,
   type Network, type NodeConfig, type Wiring } from '../../../index.js'
-import { decodePart } from '../../../replication/messages/envelope.js'
+import { decodePart } from '../../../replication/transport/envelope.js'
 import { settled, TIMING } from '../../contracts/cluster-contract.js'
 
 const exporter = new InMemorySpanExporter()

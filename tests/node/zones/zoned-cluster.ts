@@ -4,9 +4,9 @@
  */
 import type { ExecutionContext } from 'ava'
 import type { Cache } from '../../../node/cache/cache.js'
-import type { Messenger } from '../../../replication/messages/messenger.js'
-import { BYTES_OF } from '../../../replication/peers/answer-bytes.js'
-import { decodeRoundAnswer } from '../../../replication/sketch/round-bytes.js'
+import type { Messenger } from '../../../replication/transport/messenger.js'
+import { BYTES_OF } from '../../../replication/peers/peer-protocol.js'
+import { decodeRoundAnswer } from '../../../replication/groups/sketches.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 
 /** Of the value of each record that `write` makes: the rest of a diff is little beside it. */

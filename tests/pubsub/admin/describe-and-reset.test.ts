@@ -1,5 +1,5 @@
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { startCold } from '../../storage/spilling/cold-cluster.js'
 import { CACHE, startCluster } from '../../support/cluster.js'

@@ -4,9 +4,9 @@ import * as fc from 'fast-check'
 import { decodeCursor, encodeCursor, forgottenAt, joinCursors, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import { limits } from '../../../engine/limits.js'
-import type { Inside } from '../../../node/inside.js'
+import type { Inside } from '../../../node/wiring.js'
 import type { CacheReplica } from '../../../node/replica/cache-replica.js'
-import { commitCursors } from '../../../pubsub/requests/answer/committed.js'
+import { commitCursors } from '../../../pubsub/server/group-cursors.js'
 import { startCluster } from '../../support/cluster.js'
 import { fill, keysOf, lastCursor, read } from '../cursors/reading.js'
 

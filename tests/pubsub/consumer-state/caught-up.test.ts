@@ -4,8 +4,8 @@ import { limits } from '../../../engine/limits.js'
 import { hintCheckIntervalMs } from '../../../engine/timing.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { CaughtUp } from '../../../pubsub/consumer-state/caught-up.js'
-import { MemberShare } from '../../../pubsub/consumer-state/share.js'
+import { CaughtUp } from '../../../pubsub/consumer/shard-reader.js'
+import { MemberShare } from '../../../pubsub/consumer/share.js'
 
 test('a member is not caught up while an assignment waits for its next batch (SPEC C17)', t => {
   const share = new MemberShare(new Topology({ shards: 2, groups: 2 }), () => {})

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { ConsumerReport } from '../../../pubsub/consumer-state/consumer-report.js'
+import { ConsumerReport } from '../../../pubsub/consumer/scope.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import type { PubsubEvent } from '../../../pubsub/events.js'
 

@@ -1,6 +1,6 @@
 import test from 'ava'
 import * as fc from 'fast-check'
-import { PositionHistory } from '../../../pubsub/consumer-state/position-history.js'
+import { PositionHistory } from '../../../pubsub/consumer/positions.js'
 
 test('each batch has the cursors of its time, and the shards that moved before it', async t => {
   const rounds = fc.array(fc.array(fc.nat(199), { maxLength: 12 }), { maxLength: 30 })

@@ -4,7 +4,7 @@ import { encodeCursor } from '../../../engine/cursor.js'
 import { digestOf } from '../../../engine/base/state-vector.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { Positions } from '../../../pubsub/consumer-state/positions.js'
+import { Positions } from '../../../pubsub/consumer/positions.js'
 
 const TOPOLOGY = new Topology({ shards: 8, groups: 4 })
 

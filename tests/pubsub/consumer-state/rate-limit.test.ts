@@ -1,6 +1,6 @@
 /** The token bucket, on a clock that only moves when told. */
 import test from 'ava'
-import { RateLimit } from '../../../pubsub/consumer-state/rate-limit.js'
+import { RateLimit } from '../../../pubsub/pacing.js'
 
 function open (perSecond: number) {
   let nowMs = 0

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { ShardBits } from '../../../pubsub/consumer-state/shard-bits.js'
+import { ShardBits } from '../../../pubsub/consumer/positions.js'
 
 test('each shard counts once, also at the ends of a word', t => {
   const bits = new ShardBits()

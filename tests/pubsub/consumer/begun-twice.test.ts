@@ -1,6 +1,6 @@
 /** A consumer group that begins on both sides of a cut. In seed 371 it never heard of a delete. */
 import test, { type ExecutionContext } from 'ava'
-import { attemptCommit } from '../../../pubsub/consumer/commit-batch.js'
+import { attemptCommit } from '../../../pubsub/consumer/consumer.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 import { acceptResets } from '../cursors/reading.js'

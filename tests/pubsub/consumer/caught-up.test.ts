@@ -1,6 +1,6 @@
 /** When a first load, or a reading after a reset, is complete. */
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster } from '../../support/cluster.js'
 import { acceptResets } from '../cursors/reading.js'

@@ -2,16 +2,16 @@
  * Committing from one consumer: to whom, in how many messages, and what a missing replica means.
  */
 import test from 'ava'
-import type { Call } from '../../../engine/calls/call.js'
+import type { Call } from '../../../engine/async/call.js'
 import { encodeCursor, startOf } from '../../../engine/cursor.js'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { Commits } from '../../../pubsub/consumer/commits.js'
-import type { ShardCursor } from '../../../pubsub/cursors/cursor-text.js'
-import { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
+import type { ShardCursor } from '../../../pubsub/cursors.js'
+import { ConsumerScope } from '../../../pubsub/consumer/scope.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
-import type { RequestBody } from '../../../pubsub/requests/request-protocol.js'
+import type { RequestBody } from '../../../pubsub/protocol/requests.js'
 
 const SHAPE = { shards: 8, groups: 2 }
 const CURSORS = Array.from(
@@ -41,7 +41,12 @@ function committing (
         if (refusing.has(replica)) throw new UnavailableError('not here')
         return []
       },
-      askReplica: async (_: unknown, group: number, _op: string, request: RequestBody<'commit'>) => {
+      askReplica: async (
+        _: unknown,
+        group: number,
+        _op: string,
+        request: RequestBody<'commit'>
+      ) => {
         anywhere.push([group, shardsIn(request)])
         if (replicas[group]?.length === 0) throw new UnavailableError('no holder')
         return []

@@ -1,15 +1,14 @@
 /** A consumer that goes over to a merged shard. */
 import test from 'ava'
 import { encodeCursor, startOf } from '../../../engine/cursor.js'
-import { LazySet } from '../../../engine/lazy-collections.js'
+import { LazySet } from '../../../engine/collections.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { CaughtUp } from '../../../pubsub/consumer-state/caught-up.js'
-import { Positions } from '../../../pubsub/consumer-state/positions.js'
-import type { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
-import type { CursorSearch } from '../../../pubsub/consumer/cursor-search.js'
-import { followSplit } from '../../../pubsub/consumer/follow-split.js'
-import { ShardReader } from '../../../pubsub/consumer/shard-reader.js'
+import { CaughtUp, ShardReader } from '../../../pubsub/consumer/shard-reader.js'
+import { Positions } from '../../../pubsub/consumer/positions.js'
+import type { ConsumerScope } from '../../../pubsub/consumer/scope.js'
+import type { CursorSearch } from '../../../pubsub/consumer/start-position.js'
+import { followSplit } from '../../../pubsub/consumer/consumer.js'
 
 test('an untold reset of one sibling has the merged shard read anew (SPEC R64)', t => {
   const positions = new Positions(new Topology({ shards: 4, groups: 1, history: 's' }), limits)

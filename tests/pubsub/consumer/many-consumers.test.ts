@@ -1,11 +1,11 @@
 /** The consumers of one process share their watch, and take turns to ask. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 import { intervals } from '../../../engine/timing.js'
-import { RequestSlots } from '../../../pubsub/consumer-state/asking-slots.js'
-import { AwaitedNodes } from '../../../pubsub/requests/ask/awaited-nodes.js'
+import { RequestSlots } from '../../../pubsub/pacing.js'
+import { AwaitedNodes } from '../../../pubsub/client/request-client.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 

@@ -5,7 +5,7 @@
 import test from 'ava'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import type { ConsumerEvent } from '../../../pubsub/events.js'
-import type { ConsumerStatus } from '../../../pubsub/requests/status-protocol.js'
+import type { ConsumerStatus } from '../../../pubsub/protocol/status.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 const GROUP = 'repricer'

@@ -1,6 +1,6 @@
 /** Consumers that begin at `latest`, or at a time. */
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { ColdCluster, startCold } from '../../storage/spilling/cold-cluster.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'

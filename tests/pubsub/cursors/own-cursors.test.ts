@@ -1,10 +1,10 @@
 /** Programs that keep their cursors themselves. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { forgottenAt } from '../../../engine/cursor.js'
 import type { CacheReplica } from '../../../node/replica/cache-replica.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
-import { textOfCursors } from '../../../pubsub/cursors/cursor-text.js'
+import { textOfCursors } from '../../../pubsub/cursors.js'
 import { CACHE, startCluster, type Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { fill, keysOf, lastCursor, read } from './reading.js'
 import { Topology } from '../../../engine/topology/topology.js'

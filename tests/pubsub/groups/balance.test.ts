@@ -1,7 +1,7 @@
 import test from 'ava'
 import * as fc from 'fast-check'
 import { Topology } from '../../../engine/topology/topology.js'
-import { balance } from '../../../pubsub/groups/balance.js'
+import { balance } from '../../../pubsub/server/coordinator.js'
 
 const takers = (names: readonly number[]) =>
   names.map(name => ({ name: `m${name}`, near: new Set([name, name + 1]) }))

@@ -2,8 +2,8 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import type { MemberHeartbeat } from '../../../pubsub/groups/member-protocol.js'
-import { CoordinatedGroups } from '../../../pubsub/groups/served-groups.js'
+import type { MemberHeartbeat } from '../../../pubsub/protocol/membership.js'
+import { CoordinatedGroups } from '../../../pubsub/server/coordinator.js'
 
 function served (firstSinceMs = 0) {
   const time = { nowMs: 0, sequence: 0 }

@@ -1,11 +1,11 @@
 /** A function for each change: order, retries, dead letters, and the ways to end. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import type { Value } from '../../../engine/base/values.js'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { TimeSlicer } from '../../../engine/turns.js'
-import { patch } from '../../../sim/patch.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
+import { patch } from '../../../verification/sim/patch.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { fill, keysOf, read } from '../cursors/reading.js'
 

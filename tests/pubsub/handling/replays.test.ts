@@ -1,10 +1,10 @@
 /** Replays of dead letters, from the request at the coordinator to the handler of a member. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import type { Change } from '../../../engine/changes.js'
-import { consumerPartsOf, type ConsumerParts } from '../../../node/cache/reading/consumer-parts.js'
-import type { HandleOptions } from '../../../pubsub/handling/handle-options.js'
-import { coordinatorsOf } from '../../../pubsub/member/member-beats.js'
+import { consumerPartsOf, type ConsumerParts } from '../../../node/cache/internals.js'
+import type { HandleOptions } from '../../../pubsub/consumer/handle.js'
+import { coordinatorsOf } from '../../../pubsub/consumer/member.js'
 import { ColdCluster } from '../../storage/spilling/cold-cluster.js'
 import { CACHE } from '../../support/cluster.js'
 

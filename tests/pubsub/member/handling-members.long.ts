@@ -1,7 +1,7 @@
 /** Members that call a function for each change, while their shards move. All times are virtual. */
 import test from 'ava'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
-import type { HandleOptions, Handling } from '../../../pubsub/handling/handle-options.js'
+import type { HandleOptions, Handling } from '../../../pubsub/consumer/handle.js'
 import { Members } from './members.js'
 
 test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)', async t => {

@@ -1,6 +1,6 @@
 /** Members of the group `g` in virtual time, each in a process of its own, and what they read. */
 import type { ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { ShardLostError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { ConsumedBatch, ConsumeOptions } from '../../../pubsub/consumer/options.js'

@@ -4,7 +4,7 @@ import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { startOf } from '../../../engine/cursor.js'
 import { openShard, put } from '../../engine/shards.js'
-import { decodeChanges, encodeChanges } from '../../../pubsub/requests/change-bytes.js'
+import { decodeChanges, encodeChanges } from '../../../pubsub/protocol/codecs.js'
 
 const whole = (key: string, version: number, fields: Parameters<typeof rowOf>[0]) => {
   const row = rowOf(fields)

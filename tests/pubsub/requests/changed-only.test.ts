@@ -1,6 +1,6 @@
 /** A copy that is made of the changed fields alone. */
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { startCluster } from '../../support/cluster.js'
 

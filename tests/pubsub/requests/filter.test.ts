@@ -1,6 +1,6 @@
 /** Consumers that want some changes only, or small batches. */
 import test, { type ExecutionContext } from 'ava'
-import type { Filter } from '../../../pubsub/requests/filter.js'
+import type { Filter } from '../../../pubsub/protocol/filter.js'
 import { startCluster } from '../../support/cluster.js'
 import { fill, keysOf, read } from '../cursors/reading.js'
 

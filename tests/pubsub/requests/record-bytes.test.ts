@@ -2,7 +2,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { decodeRecords, decodeRows, encodeRecords,
-  encodeRows } from '../../../pubsub/requests/record-bytes.js'
+  encodeRows } from '../../../pubsub/protocol/codecs.js'
 
 const RECORDS = [
   { key: 'a', row: rowOf({ price: 1.5, tags: ['x'] }), version: 1_700_000_000_000_000 },

@@ -1,6 +1,6 @@
 /** Watches, and the near cache that stands on one. */
 import test from 'ava'
-import type { WatchOptions } from '../../../pubsub/views/watch.js'
+import type { WatchOptions } from '../../../pubsub/consumer/watch.js'
 import { startCluster } from '../../support/cluster.js'
 import { fill } from '../cursors/reading.js'
 

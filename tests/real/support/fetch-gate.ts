@@ -5,7 +5,7 @@
  */
 import { once } from 'node:events'
 import { Exchange } from '../../../replication/repair/exchange.js'
-import { patch } from '../../../sim/patch.js'
+import { patch } from '../../../verification/sim/patch.js'
 
 const opened = once(process.stdin, 'data')
 process.stdin.once('end', () => process.exit(1)) // the test is gone

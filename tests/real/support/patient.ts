@@ -2,16 +2,17 @@
  * Clients and times for tests that are not about speed. A busy machine fails none of their calls,
  * and a call that keeps no other bound than the longest one hangs.
  */
-import { CHAOS_CACHE, type Cluster } from '../../../chaos/machines/cluster.js'
-import { CHAOS } from '../../../chaos/network/logins.js'
-import { ClusterHealth, type ClusterHealthParts } from '../../../chaos/machines/outlook.js'
-import type { Scope } from '../../../chaos/scope.js'
+import { CHAOS_CACHE, type Cluster, ClusterHealth,
+  type ClusterHealthParts } from '../../../verification/chaos/cluster.js'
+import { CHAOS } from '../../../verification/chaos/network-nats.js'
+import type { Scope } from '../../../verification/chaos/scope.js'
 import { connect, type ClientConfig, type MillpondClient, type NodeStatus,
   type OnMillpondEvent } from '../../../index.js'
-import { waitFor } from '../../../testing/wait-for.js'
-// A test that hangs is ended with a signal: its servers and nodes must end with it.
+import { waitFor } from '../../../verification/testing/support.js'
 import '../../support/nats-server.js'
 import { outcomeOf, type Outcome } from './outcome.js'
+
+// A test that hangs is ended with a signal: its servers and nodes must end with it.
 
 /** Far above what a slow machine needs. */
 export const PATIENT = { timeoutMs: 90_000 } as const
@@ -59,6 +60,14 @@ export async function patientStatus (client: MillpondClient, node: string): Prom
 }
 
 /** Of these nodes, whoever started them. */
-export function outlookOf (nodes: readonly string[], statusOf: ClusterHealthParts['statusOf']): ClusterHealth {
-  return new ClusterHealth({ cache: CHAOS_CACHE, nodes: () => nodes, starting: new Set(), statusOf })
+export function outlookOf (
+  nodes: readonly string[],
+  statusOf: ClusterHealthParts['statusOf']
+): ClusterHealth {
+  return new ClusterHealth({
+    cache: CHAOS_CACHE,
+    nodes: () => nodes,
+    starting: new Set(),
+    statusOf
+  })
 }

@@ -1,6 +1,6 @@
 /** A program with a node inside, which makes the calls that its test asks for (programs.ts). */
-import { CHAOS_CACHE } from '../../../chaos/machines/cluster.js'
-import { endWithSuite } from '../../../chaos/end-with-suite.js'
+import { CHAOS_CACHE } from '../../../verification/chaos/cluster.js'
+import { endWithSuite } from '../../../verification/chaos/suite-process.js'
 import { openNode, WritesFailedError, type MillpondEvent, type NodeConfig,
   type WriteOptions } from '../../../index.js'
 import { outcomeOf, type Outcome } from './outcome.js'

@@ -1,8 +1,7 @@
 /** Stories of real processes under faults as tests, each with a seed of its own. */
 import test from 'ava'
-import { summaryOf } from '../../../chaos/report/summary.js'
-import { reportText } from '../../../chaos/report/text.js'
-import { runScenario, type Scenario } from '../../../chaos/scenario.js'
+import { summaryOf, reportText } from '../../../verification/chaos/report-output.js'
+import { runScenario, type Scenario } from '../../../verification/chaos/runner.js'
 import { pickSeed } from '../../support/ports.js'
 
 export function keepTheirPromises (scenarios: readonly Scenario[]): void {

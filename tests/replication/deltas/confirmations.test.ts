@@ -1,9 +1,8 @@
 /** Confirmations: those that the transport drops are counted and made up for by digests. */
 import test from 'ava'
 import type { CacheContext } from '../../../replication/contexts.js'
-import type { Acks } from '../../../replication/deltas/acks.js'
-import { Confirmations } from '../../../replication/deltas/confirmations.js'
-import { subjectsOf } from '../../../replication/messages/subjects.js'
+import { type Acks, Confirmations } from '../../../replication/deltas/acks.js'
+import { subjectsOf } from '../../../replication/transport/subjects.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 

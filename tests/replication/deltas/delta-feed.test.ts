@@ -1,10 +1,10 @@
 /** Which nodes are sent the deltas of a placement group. Time is virtual. */
 import test from 'ava'
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor } from '../../../engine/base/cbor.js'
 import { limits } from '../../../engine/limits.js'
 import type { DeltaMessage } from '../../../replication/deltas/outbox.js'
-import { decodePart } from '../../../replication/messages/envelope.js'
-import { tokenFromEnd } from '../../../replication/messages/subjects.js'
+import { decodePart } from '../../../replication/transport/envelope.js'
+import { tokenFromEnd } from '../../../replication/transport/subjects.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 /** Collects `<receiver> <group>` of every batch that is published from now on. */

@@ -1,8 +1,8 @@
 /** When a cache is flushed: once for all that waits, later under load, and not after the end. */
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
-import { timeSlicerOf } from '../../../engine/turns.js'
-import { FlushSchedule } from '../../../replication/deltas/flush-schedule.js'
+import { timeSlicerOf } from '../../../engine/time-slices.js'
+import { FlushSchedule } from '../../../replication/deltas/flush.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 

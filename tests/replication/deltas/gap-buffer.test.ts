@@ -1,5 +1,5 @@
 import test from 'ava'
-import { GapBuffer } from '../../../replication/deltas/gap-buffer.js'
+import { GapBuffer } from '../../../replication/deltas/inbox.js'
 
 const [ONE, OTHER] = [{}, {}]
 

@@ -1,7 +1,6 @@
 /** One flush, also where it has to give way before all is logged. */
 import test from 'ava'
-import { logAndPublish,
-  type LogAndPublishParts } from '../../../replication/deltas/log-and-publish.js'
+import { logAndPublish, type LogAndPublishParts } from '../../../replication/deltas/flush.js'
 
 // Under load there is always more to log: publishing had waited for the end, and never came.
 test('what a flush has logged is published, and its writers are told (SPEC B6)', t => {

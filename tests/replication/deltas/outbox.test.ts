@@ -4,11 +4,10 @@ import { EnvelopeError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import type { DeltaMessage } from '../../../replication/deltas/outbox.js'
-import { Outbox, type DeltaBatch } from '../../../replication/deltas/outbox.js'
+import { type DeltaMessage, Outbox, type DeltaBatch } from '../../../replication/deltas/outbox.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
 import type { HeldGroup, Member } from '../../../replication/membership/heartbeat.js'
-import { subjectsOf } from '../../../replication/messages/subjects.js'
+import { subjectsOf } from '../../../replication/transport/subjects.js'
 
 /**
  * An outbox of two placement groups, over a connection that refuses batches of the first.

@@ -1,7 +1,7 @@
 /** Confirmations from the store: one wait for many, and again where the store failed. */
 import test from 'ava'
 import type { View } from '../../../replication/contexts.js'
-import { StoredConfirmations } from '../../../replication/deltas/stored-confirmations.js'
+import { StoredConfirmations } from '../../../replication/deltas/acks.js'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'

@@ -6,7 +6,9 @@ import { checkConcern, needsDisk, replicasNeeded, describeConcern,
 test('each write concern needs its number of replicas, and some need disks', t => {
   const needs = (concerns: readonly WriteConcern[]) =>
     concerns.map(concern =>
-      `${describeConcern(concern)}: ${replicasNeeded(concern, 3)}${needsDisk(concern) ? ' disks' : ''}`
+      `${describeConcern(concern)}: ${replicasNeeded(concern, 3)}${
+        needsDisk(concern) ? ' disks' : ''
+      }`
     )
   t.deepEqual(needs(['in-sync', 'buffered', 'durable', 'majority', 'all', 1, 2, 3]), ['in-sync: 1',
     'buffered: 1', 'durable: 1 disks', 'majority: 2', 'all: 3', '1: 1', '2: 2', '3: 3'])

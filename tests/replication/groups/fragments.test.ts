@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { CacheContext } from '../../../replication/contexts.js'
 import { HeldGroups } from '../../../replication/groups/held-groups.js'
-import type { GroupEvent } from '../../../replication/groups/phases.js'
+import type { GroupEvent } from '../../../replication/membership/phases.js'
 
 function isFragmentAfter (...events: ReadonlyArray<GroupEvent | 'fetched'>): boolean {
   const context = {

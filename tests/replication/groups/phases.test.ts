@@ -1,7 +1,7 @@
 /** The table of phases: the ways a group can go, and that no other leads out of a phase. */
 import test from 'ava'
-import { isLeavingOrStray, isInSync, PHASES } from '../../../replication/membership/phase-names.js'
-import { nextState, type GroupEvent, type GroupState } from '../../../replication/groups/phases.js'
+import { isLeavingOrStray, isInSync, PHASES, nextState, type GroupEvent,
+  type GroupState } from '../../../replication/membership/phases.js'
 
 const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'proven', 'cut-off',
   'left-behind', 'handed-over']
@@ -89,5 +89,10 @@ test('an event that changes nothing returns the very state, with what it remembe
 
 test('a group that begins to sync again has heard nobody', t => {
   const syncing = nextState({ phase: 'stray' }, 'owned')
-  t.deepEqual(syncing, { phase: 'syncing', heard: new Set(), told: new Set(), allDiscovered: false })
+  t.deepEqual(syncing, {
+    phase: 'syncing',
+    heard: new Set(),
+    told: new Set(),
+    allDiscovered: false
+  })
 })

@@ -99,7 +99,8 @@ test('a node that has left counts for a while, and not for ever (SPEC T3)', t =>
 
 // Four starts of a machine that was a day ahead ended all records with an hour to live.
 test('a machine that comes back under ever new names has one vote (SPEC T3)', t => {
-  const wrongs = [() => 86_400_000, () => -120_000, (incarnation: number) => -1e12 - incarnation * 60_000]
+  const wrongs = [() => 86_400_000, () => -120_000,
+    (incarnation: number) => -1e12 - incarnation * 60_000]
   for (const wrongMs of wrongs) {
     const { own, time, hear, off } = world()
     for (let incarnation = 0; incarnation < 8; incarnation++) {

@@ -1,7 +1,7 @@
 /** Silence is judged behind everything that has arrived. */
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
-import { HeartbeatQueue } from '../../../replication/membership/hearing.js'
+import { HeartbeatQueue } from '../../../replication/membership/failure-detector.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('heartbeats that wait for their turn are read before silence is judged (R15)', async t => {

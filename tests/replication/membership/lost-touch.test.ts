@@ -1,7 +1,7 @@
 /** The nodes that a process lost with its network: each has its time to be heard afterwards. */
 import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
-import { OutageTracker } from '../../../replication/membership/lost-touch.js'
+import { OutageTracker } from '../../../replication/membership/failure-detector.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const TIMEOUT_MS = 1500

@@ -3,8 +3,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { memberOf } from '../../../replication/membership/heartbeat.js'
 import { heartbeatWith } from '../../support/heartbeats.js'
-import { startTimeOf, StartTimes } from '../../../replication/membership/name-starts.js'
-import { NameGuard } from '../../../replication/membership/own-name.js'
+import { startTimeOf, StartTimes, NameGuard } from '../../../replication/membership/membership.js'
 
 const member = (id: string, beganMs: number, incarnation = 1) =>
   memberOf(id, heartbeatWith({ incarnation, beganMs }), 0)

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import type { Membership } from '../../../replication/membership/membership.js'
-import { PHASES, type Phase } from '../../../replication/membership/phase-names.js'
+import { PHASES, type Phase } from '../../../replication/membership/phases.js'
 import { noReplica, Router, type Self } from '../../../replication/membership/router.js'
 
 const shape = { shards: 1, groups: 1, replicas: 1 }
@@ -30,7 +30,11 @@ test('holders are asked in the order of what they are sure to have (SPEC R18)', 
   for (const [place, own] of order.entries()) {
     const withSelf: string[] = [...order]
     withSelf.splice(place, 0, 'self')
-    t.deepEqual(routerAmong(PHASES, own).replicas(0), withSelf, 'among equals this node comes first')
+    t.deepEqual(
+      routerAmong(PHASES, own).replicas(0),
+      withSelf,
+      'among equals this node comes first'
+    )
   }
 })
 

@@ -2,9 +2,8 @@
 import test from 'ava'
 import { EnvelopeError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import { Assembler } from '../../../replication/messages/assembler.js'
-import { decodePart, encodeParts, MESSAGE_KINDS, type MessageKind,
-  type Part } from '../../../replication/messages/envelope.js'
+import { Assembler, decodePart, encodeParts, MESSAGE_KINDS, type MessageKind,
+  type Part } from '../../../replication/transport/envelope.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 
 const content = Uint8Array.from({ length: 100 }, (_, i) => i * 7)

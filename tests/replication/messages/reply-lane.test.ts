@@ -2,7 +2,7 @@
 import test from 'ava'
 import { ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { ReplyQueue } from '../../../replication/messages/reply-lane.js'
+import { ReplyQueue } from '../../../replication/transport/messenger.js'
 
 const LIMITS = {
   maxSmallReplyBytes: 2,

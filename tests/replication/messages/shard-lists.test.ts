@@ -1,6 +1,7 @@
 /** Lists on their way: bounded in number and in bytes, and nothing of them is left out. */
 import test from 'ava'
-import { asManyAsFit, mayHaveMore, splitIntoRequests } from '../../../replication/messages/shard-lists.js'
+import { asManyAsFit, mayHaveMore,
+  splitIntoRequests } from '../../../replication/transport/envelope.js'
 
 const CAPACITY = { maxItemsPerRequest: 4, maxDiffReplyBytes: 100 }
 const listOf = (...sizes: number[]): Array<[shard: number, cursor: Uint8Array]> =>

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { HandOver, type HandOverParts } from '../../../replication/moves/hand-over.js'
+import { HandOver, type HandOverParts } from '../../../replication/rebalance/handover.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** @param lacks how often the owner lacks something before it has it */

@@ -1,6 +1,6 @@
 /** Work that many ask for runs once at a time, and misses nobody. */
 import test from 'ava'
-import { CoalescingRunner } from '../../../replication/moves/one-at-a-time.js'
+import { CoalescingRunner } from '../../../replication/rebalance/group-moves.js'
 
 test('work that is asked for while it runs is done once more', async t => {
   const ends: Array<() => void> = []

@@ -2,7 +2,8 @@
 import { setImmediate as roundTrip } from 'node:timers/promises'
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { PartitionResync, type PartitionResyncParts } from '../../../replication/moves/reunite.js'
+import { PartitionResync,
+  type PartitionResyncParts } from '../../../replication/rebalance/group-moves.js'
 
 /** The requests that were under way together, trip by trip, and the replicas that count. */
 async function roundTripsWith (peers: readonly string[], silent = '', late = '') {
@@ -44,7 +45,8 @@ async function roundTripsWith (peers: readonly string[], silent = '', late = '')
 
 test('a few holders are asked side by side, and one is fetched from first (SPEC R19)', async t => {
   t.deepEqual(await roundTripsWith(['a', 'b', 'c', 'd']), {
-    roundTrips: ['roster a, roster b, roster c', 'fetch a', 'fetch b, fetch c, roster d', 'fetch d'],
+    roundTrips: ['roster a, roster b, roster c', 'fetch a', 'fetch b, fetch c, roster d',
+      'fetch d'],
     exchanged: ['a', 'b', 'c', 'd']
   })
 })

@@ -1,8 +1,8 @@
 /** Placement groups are fetched chunk by chunk, and marked until then. */
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
-import { fetchGroups } from '../../../replication/moves/whole-fetch.js'
-import { MovingGroups } from '../../../replication/repair/moving-groups.js'
+import { fetchGroups } from '../../../replication/rebalance/group-moves.js'
+import { MovingGroups } from '../../../replication/repair/exchange.js'
 
 /** Fetches 30 groups; the exchange of the chunk with group 8 fails with this. */
 async function fetching (failure: Error | null, answers = 1, grown = { groups: 0 }) {

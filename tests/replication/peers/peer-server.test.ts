@@ -1,12 +1,11 @@
 /** Answers of a size that travels, whatever is asked for (SPEC R4). */
-import { rowsPerChunk } from '../../../replication/peers/tombstone-transfer.js'
+import { rowsPerChunk, packVectors, unpackDiffs,
+  type DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { packVectors, unpackDiffs } from '../../../replication/peers/packed-diffs.js'
-import type { DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { del, openShard, put } from '../../engine/shards.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'

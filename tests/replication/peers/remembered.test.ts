@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { CachePeers } from '../../../replication/groups/cache-peers.js'
-import { StoreRegistration } from '../../../replication/peers/remembered.js'
+import { StoreRegistration } from '../../../replication/writes/local-writes.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const peer = { id: 'b', incarnation: 2 }

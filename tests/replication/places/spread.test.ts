@@ -1,6 +1,6 @@
 /** The words of status and the page on zones and hosts. */
 import test from 'ava'
-import { spreadOf } from '../../../replication/places/spread.js'
+import { spreadOf } from '../../../replication/membership/placement.js'
 
 const nodesOf = (...ids: string[]) => ids.map(id => ({ id, zone: id[0], host: id[1] }))
 

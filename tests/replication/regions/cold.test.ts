@@ -1,6 +1,6 @@
 /** Regions with more data than memory: what crosses a link is no reason to read a whole shard. */
 import test from 'ava'
-import { coldReadsBy } from '../../../storage/cold-reads.js'
+import { coldReadsBy } from '../../../storage/store.js'
 import { TWO, World } from './world.js'
 
 test('a cold shard takes the diffs of another region, and stays cold (SPEC R51, S16)', async t => {

@@ -1,9 +1,8 @@
 /** Two regions whose real nats-servers are joined by a gateway. */
 import test from 'ava'
-import { freePort } from '../../../chaos/network/free-port.js'
-import { startNatsServer } from '../../../chaos/network/nats-server.js'
+import { freePort, startNatsServer } from '../../../verification/chaos/network-nats.js'
 import { openNode } from '../../../node/open-node.js'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 
 test('increments cross a gateway in both directions (SPEC R57)', async t => {
   const ports = { eu: await freePort(), us: await freePort() }

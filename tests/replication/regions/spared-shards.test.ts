@@ -2,7 +2,7 @@
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { TombstonePins } from '../../../replication/upkeep/spared-shards.js'
+import { TombstonePins } from '../../../replication/maintenance/stability.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const ROUND_MS = 60_000

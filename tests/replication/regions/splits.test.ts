@@ -2,8 +2,8 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { RegionServer } from '../../../replication/regions/region-server.js'
-import { patch } from '../../../sim/patch.js'
-import { ParentSweep } from '../../../storage/splitting/parent-sweep.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { ParentSweep } from '../../../storage/split-sweep.js'
 import { CACHE } from '../../support/cluster.js'
 import { TWO, World } from './world.js'
 
@@ -200,7 +200,9 @@ test.serial('a cache is merged only while it is not shared, in each region (SPEC
   t.true(world.countOf('era-closed', 'us') > 0)
   for (const [incarnation, node] of ['eu1', 'us1'].entries()) {
     await restart(node, false)
-    for (let n = 0; n < 8; n++) await world.time.wait(world.cache(node).delete(`life${incarnation}-${n}`))
+    for (let n = 0; n < 8; n++) {
+      await world.time.wait(world.cache(node).delete(`life${incarnation}-${n}`))
+    }
     await world.time.wait(world.cache(node).increment('k', 'sum'))
     await world.time.advance(4000)
     await change(world, node, 'merge', 1)

@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava'
 import type { Fields } from '../../../engine/base/values.js'
 import type { NodeConfig } from '../../../node/config.js'
-import { groupsThatDiffer, type CacheStatus } from '../../../pubsub/requests/status-protocol.js'
+import { groupsThatDiffer, type CacheStatus } from '../../../pubsub/protocol/status.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 
 export const TWO = { eu: ['us'], us: ['eu'] }

@@ -4,7 +4,7 @@ import { limits } from '../../../engine/limits.js'
 import type { MissingBatches } from '../../../replication/deltas/inbox.js'
 import type { CachePeers } from '../../../replication/groups/cache-peers.js'
 import type { Member } from '../../../replication/membership/heartbeat.js'
-import { CatchUp } from '../../../replication/repair/catch-up.js'
+import { CatchUp } from '../../../replication/repair/repair-scheduler.js'
 
 const NONE: MissingBatches = { state: 'none' }
 const SOME: MissingBatches = { state: 'from', sequence: 4, batches: 1 }
@@ -40,7 +40,9 @@ function replicas () {
   const failed: string[] = []
   const whole = async (
     extendsTimeout: (group: number) => boolean = () => true
-  ): Promise<number[]> => [...await catchUp.whole([1, 2], extendsTimeout, peer => failed.push(peer))]
+  ): Promise<number[]> => [
+    ...await catchUp.whole([1, 2], extendsTimeout, peer => failed.push(peer))
+  ]
   return { missing, silent, resting, asked, failed, whole }
 }
 

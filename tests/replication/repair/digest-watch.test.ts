@@ -2,7 +2,7 @@
 import test from 'ava'
 import { intervals } from '../../../engine/timing.js'
 import type { HeldGroup } from '../../../replication/membership/heartbeat.js'
-import { DigestWatch } from '../../../replication/repair/digest-watch.js'
+import { DigestWatch } from '../../../replication/repair/repair-scheduler.js'
 
 const theirs = (root: string): HeldGroup => ({ sequence: 1, root, cursorRoot: '', phase: 'ready' })
 

@@ -1,18 +1,18 @@
 /** One exchange: what its caller may rely on afterwards. */
 import test from 'ava'
 import { encodeStateVector } from '../../../engine/base/state-vector.js'
-import { NO_HORIZON } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { startOf } from '../../../engine/cursor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { intervals } from '../../../engine/timing.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { systemPorts } from '../../../node/system.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
 import { roundOf, scriptedExchange } from './scripted-exchange.js'
-import { OfferedShards } from '../../../replication/peers/named-shards.js'
-import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
-import { CursorFetch, type CursorFetchParts } from '../../../replication/rounds/cursor-fetch.js'
+import { OfferedShards, PeerServer,
+  type PeerServerParts } from '../../../replication/peers/peer-server.js'
+import { CursorFetch, type CursorFetchParts } from '../../../replication/repair/sketch-round.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 

@@ -6,7 +6,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
+import { InProcessNetwork } from '../../../replication/transport/in-process-network.js'
 import { withUnknownKind } from '../../engine/newer-release.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { alike, openReplica, type Replica } from '../../support/replica.js'
@@ -33,7 +33,8 @@ function age ({ replicator: { shards } }: Replica): () => void {
   const merge = shards.merge.bind(shards)
   const reset = shards.reset.bind(shards)
   shards.merge = (shard, update: Uint8Array) => merge(shard, withUnknownKind(update))
-  shards.reset = (shard, update: Uint8Array, horizon) => reset(shard, withUnknownKind(update), horizon)
+  shards.reset = (shard, update: Uint8Array, horizon) =>
+    reset(shard, withUnknownKind(update), horizon)
   return () => {
     shards.merge = merge
     shards.reset = reset

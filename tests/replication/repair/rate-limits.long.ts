@@ -1,7 +1,7 @@
 /** Nodes that fetch under limits. Bytes are counted where they arrive; all times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import type { NodeConfig } from '../../../index.js'
-import { StatusTotals } from '../../../node/observe/totals.js'
+import { StatusTotals } from '../../../node/observe/metrics.js'
 import { CACHE, Cluster, startCluster, type ClusterOptions } from '../../support/cluster.js'
 import { slowLink } from '../../support/links/slow-link.js'
 

@@ -5,7 +5,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
-import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
+import { InProcessNetwork } from '../../../replication/transport/in-process-network.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { alike, openReplica, type Replica } from '../../support/replica.js'
 import { VirtualTime } from '../../support/virtual-time.js'

@@ -1,7 +1,7 @@
 /** Peers and placement groups that are left alone for a while. */
 import test from 'ava'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { RepairBackoff } from '../../../replication/repair/repair-rest.js'
+import { RepairBackoff } from '../../../replication/repair/exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 test('a group rests once a peer that has to fetch first does not (SPEC R14)', async t => {

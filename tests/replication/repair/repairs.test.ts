@@ -3,11 +3,11 @@ import test from 'ava'
 import { RemoteError, UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { systemPorts } from '../../../node/system.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
-import { PeerOrder } from '../../../replication/peers/repair-turns.js'
-import { RepairScheduler, type RepairSchedulerParts } from '../../../replication/repair/repairs.js'
+import { PeerOrder, RepairScheduler,
+  type RepairSchedulerParts } from '../../../replication/repair/repair-scheduler.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const NOBODY_NEAR = { nearerThan: () => new Map(), isOnTime: () => true, distanceTo: () => 2 }

@@ -1,7 +1,7 @@
 /** An exchange on made-up parts, whose rounds and diffs the test provides. */
 import type { CacheContext } from '../../../replication/contexts.js'
 import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
-import type { RoundComparison } from '../../../replication/rounds/sketch-trips.js'
+import type { RoundComparison } from '../../../replication/repair/sketch-round.js'
 
 export function scriptedExchange (context: CacheContext, parts: ExchangeParts): Exchange {
   return new Exchange(context, {

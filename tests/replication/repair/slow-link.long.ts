@@ -1,7 +1,7 @@
 /** A node joins over a narrow link. All times are virtual. */
 import test, { type ExecutionContext } from 'ava'
 import { describeStatus } from '../../../cli/commands/status.js'
-import { setStatus } from '../../../node/observe/gauges.js'
+import { setStatus } from '../../../node/observe/metric-definitions.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
 import { slowLink } from '../../support/links/slow-link.js'
 

@@ -1,8 +1,7 @@
 /** Which stores had a placement group: who is missed, for how long, and what is written down. */
 import test from 'ava'
-import type { NodeStore } from '../../../replication/roster/node-stores.js'
-import type { RosterHas, RosterNode } from '../../../replication/roster/roster-node.js'
-import { Roster } from '../../../replication/roster/roster.js'
+import type { NodeStore, RosterHas, RosterNode } from '../../../replication/groups/roster-state.js'
+import { Roster } from '../../../replication/groups/roster.js'
 
 const store = (node: string, durable = true, id = `disk of ${node}`): NodeStore => ({
   id,

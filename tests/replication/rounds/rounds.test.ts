@@ -44,7 +44,10 @@ test('where most shards differ their values travel, in bounded rounds (SPEC R32)
   await cluster.time.wait(Promise.all(some.map(key => cluster.cache('c').put(key, FIELDS))), 'puts')
   await settle()
   const rounds = roundTrips.filter(roundTrip => roundTrip !== 'pull at a')
-  t.true(rounds.length >= 3 && rounds.every(roundTrip => roundTrip === 'values at a'), rounds.join())
+  t.true(
+    rounds.length >= 3 && rounds.every(roundTrip => roundTrip === 'values at a'),
+    rounds.join()
+  )
   t.is(figures('b').repairedShards['no-gap'], 900)
 })
 
@@ -72,8 +75,10 @@ test('a round ends with values where no symbols keep up with the writes (SPEC R3
   const receive = inbox.receive.bind(inbox)
   inbox.receive = (node, ...rest) => node === 'b' ? 'whole' : receive(node, ...rest)
   await differ(5)
-  t.deepEqual(roundTrips.filter(roundTrip => roundTrip.endsWith('at a')).slice(0, 2), ['symbols at a',
-    'values at a'])
+  t.deepEqual(roundTrips.filter(roundTrip => roundTrip.endsWith('at a')).slice(0, 2), [
+    'symbols at a',
+    'values at a'
+  ])
 })
 
 test('a node that restarts sends no state vector of an equal shard (SPEC R32)', async t => {

@@ -1,8 +1,8 @@
 /** Three nodes whose answers to each other a test can watch and change. */
 import type { ExecutionContext } from 'ava'
-import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor, encodeCbor } from '../../../engine/base/cbor.js'
 import type { PeerRequest } from '../../../replication/peers/peer-protocol.js'
-import { decodeRoundAnswer } from '../../../replication/sketch/round-bytes.js'
+import { decodeRoundAnswer } from '../../../replication/groups/sketches.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
 
 export const SHARDS = 1000

@@ -2,11 +2,11 @@
 import test from 'ava'
 import { encodeCursor, startOf } from '../../../engine/cursor.js'
 import { limits } from '../../../engine/limits.js'
-import { emptySymbols } from '../../../engine/sketch/symbols.js'
-import { packDiffs, unpackDiffs, unpackVectors } from '../../../replication/peers/packed-diffs.js'
-import type { DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
+import { emptySymbols } from '../../../engine/base/rateless-sketch.js'
+import { packDiffs, unpackDiffs, unpackVectors,
+  type DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import { decodeRoundAnswer, encodeRoundAnswer,
-  encodeRoundRequest } from '../../../replication/sketch/round-bytes.js'
+  encodeRoundRequest } from '../../../replication/groups/sketches.js'
 import { CACHE } from '../../support/cluster.js'
 import { apart, together } from './three-nodes.js'
 

@@ -66,7 +66,8 @@ test('other floors, pending writes and expiry raise no alarm (SPEC R37)', async 
 test('a peer that refuses the question has no vote, and is no failure (SPEC R37)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3 })
   await cluster.startNode('c', { timing: { scrubPeriodMs: 0 } })
-  const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance ?? t.fail()
+  const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance ??
+    t.fail()
   scrub.answer = () => Promise.reject(new EnvelopeError('shape', 'the request is malformed'))
   await cluster.untilSettled()
   await cluster.round()

@@ -1,6 +1,6 @@
 /** A placement group that moves away stays with a replica that may have the only right records. */
 import test, { type ExecutionContext } from 'ava'
-import { reasonsToWait } from '../../../cli/commands/placing/obstacles.js'
+import { reasonsToWait } from '../../../cli/commands/admin.js'
 import { CACHE } from '../../support/cluster.js'
 import { flipping, PERIOD_MS, Scrubbed, THREE } from './scrubbed.js'
 

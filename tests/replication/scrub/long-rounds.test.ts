@@ -1,6 +1,6 @@
 /** With many shards, the turns that two replicas give the same one lie far apart. */
 import test, { type ExecutionContext } from 'ava'
-import { assertScrubIsClean } from '../../../cli/commands/placing/obstacles.js'
+import { assertScrubIsClean } from '../../../cli/commands/admin.js'
 import { CACHE } from '../../support/cluster.js'
 import { flipping, Scrubbed } from './scrubbed.js'
 
@@ -46,7 +46,8 @@ test('nobody hears of a node as the other side once that is given up (SPEC R38)'
   t.deepEqual(alarmed(), ['a'])
   t.like(await cluster.time.wait(operator.forget('b')), [{ node: 'b' }])
   // The shard has its first turn at c before a has looked at it again.
-  const scrub = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance.scrub ?? t.fail()
+  const scrub = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.maintenance.scrub ??
+    t.fail()
   t.true(await cluster.time.wait(scrub.mayCopy(0)))
   await cluster.time.advance(PERIOD_MS)
   t.deepEqual(alarmed(), [])

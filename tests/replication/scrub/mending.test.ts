@@ -4,7 +4,7 @@ import { cloneEntry } from '../../../engine/record/entry.js'
 import { fieldStatesOf } from '../../../engine/record/record.js'
 import { rowOf } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
-import { sumsDiffer } from '../../../sim/scrub/sums.js'
+import { sumsDiffer } from '../../../verification/sim/checks-replicas.js'
 import { CACHE } from '../../support/cluster.js'
 import { entryOf, flipping, replace, Scrubbed, THREE } from './scrubbed.js'
 

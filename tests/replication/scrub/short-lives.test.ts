@@ -3,8 +3,8 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import type { ScrubParts } from '../../../replication/scrub/scrub-context.js'
-import { Scrub } from '../../../replication/scrub/scrub.js'
+import type { ScrubParts } from '../../../replication/maintenance/scrub-comparison.js'
+import { Scrub } from '../../../replication/maintenance/scrub.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const HOUR_MS = 3_600_000

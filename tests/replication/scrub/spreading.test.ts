@@ -3,7 +3,7 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { cloneEntry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
-import { CopySources } from '../../../replication/scrub/copy-sources.js'
+import { CopySources } from '../../../replication/maintenance/scrub-comparison.js'
 import { CACHE } from '../../support/cluster.js'
 import { entryOf, flipping, replace, Scrubbed, THREE } from './scrubbed.js'
 
@@ -106,7 +106,9 @@ for (const names of [THREE, ['a', 'b']]) {
     const [first = '', second = ''] =
       cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.held.owners(0) ?? []
     for (let incarnation = 0; incarnation < 3; incarnation++) {
-      await cluster.time.wait(cluster.cache(second).put(`k${incarnation}`, { n: 14 }, { ack: 'all' }))
+      await cluster.time.wait(
+        cluster.cache(second).put(`k${incarnation}`, { n: 14 }, { ack: 'all' })
+      )
       if (incarnation === 2) await cluster.damage(first, flipping('k0'), true)
       await cluster.close(second)
       await cluster.start(second)

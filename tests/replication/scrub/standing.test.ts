@@ -81,7 +81,9 @@ for (const [wrongAt, rightAt] of [[0, 1], [1, 0]] as const) {
     const owners = cluster.insides.get(replica)?.replicas.get(CACHE)?.replicator.held.owners(0)
     const [damaged = '', right = ''] = [owners?.[wrongAt], owners?.[rightAt]]
     for (let incarnation = 0; incarnation < 3; incarnation++) {
-      await cluster.time.wait(cluster.cache(right).put(`k${incarnation}`, { n: 14 }, { ack: 'all' }))
+      await cluster.time.wait(
+        cluster.cache(right).put(`k${incarnation}`, { n: 14 }, { ack: 'all' })
+      )
       if (incarnation === 2) await cluster.damage(damaged, flipping('k0'), true)
       await cluster.round()
       cluster.kill(right)

@@ -49,7 +49,8 @@ test('a cold shard is compared where it lies, and mended as a guest (SPEC R39)',
 
 test('an oversize shard is compared and mended without a hydration (SPEC R39)', async t => {
   const cluster = await Scrubbed.open(t, THREE, OVERSIZE)
-  const { scrub } = cluster.insides.get('c')?.replicas.get('prices')?.replicator.maintenance ?? t.fail()
+  const { scrub } = cluster.insides.get('c')?.replicas.get('prices')?.replicator.maintenance ??
+    t.fail()
   scrub.isPaused = true
   await cluster.damage('c', found => {
     flipping('k7')(found)

@@ -1,6 +1,6 @@
 /** Which replicas are believed. */
 import test from 'ava'
-import { Vote } from '../../../replication/scrub/vote.js'
+import { Vote } from '../../../replication/maintenance/scrub-comparison.js'
 
 /** Each ballot is a node, its sum, and the nodes that it has copied from. */
 function believed (replicas: number, ...ballots: string[]): string | undefined {

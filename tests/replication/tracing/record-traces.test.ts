@@ -2,7 +2,7 @@
 import test from 'ava'
 import { startOf } from '../../../engine/cursor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { RecordTraces } from '../../../replication/tracing/record-traces.js'
+import { RecordTraces } from '../../../replication/transport/tracing.js'
 import { openShard, put } from '../../engine/shards.js'
 
 const context = (n: number): string => `00-${'a'.repeat(32)}-${String(n).padStart(16, '1')}-01`

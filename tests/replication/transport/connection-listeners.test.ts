@@ -1,6 +1,6 @@
 /** Who hears that a connection was lost or found. */
 import test from 'ava'
-import { ConnectionListeners } from '../../../replication/transport/connection-listeners.js'
+import { ConnectionListeners } from '../../../replication/transport/transport.js'
 
 test('a listener that another one has closed hears nothing more', t => {
   const heard: string[] = []

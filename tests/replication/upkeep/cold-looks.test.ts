@@ -1,5 +1,5 @@
 import test from 'ava'
-import { ColdShardBackoff } from '../../../replication/upkeep/cold-looks.js'
+import { ColdShardBackoff } from '../../../replication/maintenance/stability.js'
 
 test('work that is held back is looked at ever more rarely, but for ever (SPEC S16)', t => {
   const looks = new ColdShardBackoff()

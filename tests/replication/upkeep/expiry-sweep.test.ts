@@ -2,7 +2,7 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { LogError } from '../../../engine/errors.js'
-import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
+import { InProcessNetwork } from '../../../replication/transport/in-process-network.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'

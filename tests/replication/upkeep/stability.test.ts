@@ -1,5 +1,5 @@
 import test from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { startCluster } from '../../support/cluster.js'
 
 const TIMING = { collectIntervalMs: 1000, tombstoneMinAgeMs: 1000, diskLostAfterMs: 1000 }

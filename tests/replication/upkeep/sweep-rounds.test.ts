@@ -3,7 +3,7 @@ import { limits } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { ExpirySweep, type ExpirySweepParts } from '../../../replication/upkeep/expiry-sweep.js'
+import { ExpirySweep, type ExpirySweepParts } from '../../../replication/maintenance/maintenance.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** The shards that are looked at before a second round is due. Each takes a whole turn. */

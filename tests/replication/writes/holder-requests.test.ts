@@ -2,7 +2,7 @@
 import test from 'ava'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { CacheAccess } from '../../../replication/contexts.js'
-import { ReplicaRequests, encodedBatchOf } from '../../../replication/writes/holder-requests.js'
+import { ReplicaRequests, encodedBatchOf } from '../../../replication/writes/write-sender.js'
 import type { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import type { WriteBatch } from '../../../replication/writes/write-protocol.js'
 

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { limits } from '../../../engine/limits.js'
-import { RecordClock } from '../../../replication/writes/record-clock.js'
+import { RecordClock } from '../../../replication/writes/write-versions.js'
 
 const NOW_MS = 1_700_000_000_000
 const NOW = NOW_MS * 1000

@@ -2,10 +2,10 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
-import { BatchDeduplicator } from '../../../replication/writes/taken-batches.js'
-import { MISSING } from '../../../replication/messages/request-reply.js'
+import { BatchDeduplicator } from '../../../replication/writes/write-server.js'
+import { MISSING } from '../../../replication/transport/messenger.js'
 import type { WriteBatch, WriteOutcomes } from '../../../replication/writes/write-protocol.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 
 const refused: WriteOutcomes = [{ code: 'BUSY', message: '', changed: 'no', retryable: true }]

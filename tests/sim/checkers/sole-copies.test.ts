@@ -1,9 +1,9 @@
 /** A destroyed disk excuses a write with the default concern only if no other disk has it. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { soleKeys } from '../../../sim/checkers/sole-copies.js'
-import { Model } from '../../../sim/model.js'
-import type { SimDisk } from '../../../sim/world/disk.js'
+import { soleKeys } from '../../../verification/sim/inspection.js'
+import { Model } from '../../../verification/sim/oracle-registers.js'
+import type { SimDisk } from '../../../verification/sim/world-disk.js'
 import { openShard, put } from '../../engine/shards.js'
 
 const PLACE = 'alpha/offers'

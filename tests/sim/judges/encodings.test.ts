@@ -1,6 +1,6 @@
 /** Replicas are compared by their bytes, whatever each of them has dropped. */
 import test from 'ava'
-import { compareEncodings, encodingsOf } from '../../../sim/judges/encodings.js'
+import { compareEncodings, encodingsOf } from '../../../verification/sim/oracle-encodings.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { Shard } from '../../../engine/shard.js'

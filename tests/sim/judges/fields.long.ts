@@ -3,11 +3,10 @@
  * turn down.
  */
 import test, { type ExecutionContext } from 'ava'
-import type { Bodies, FieldKey } from '../../../sim/judges/field-op.js'
-import { keyOf } from '../../../sim/judges/field-op.js'
-import { Model } from '../../../sim/model.js'
-import { runPlan, type RunResult } from '../../../sim/run/run-seed.js'
-import { planFor, type Scenario } from '../../../sim/plan/scenario.js'
+import { type Bodies, type FieldKey, keyOf } from '../../../verification/sim/oracle-fields.js'
+import { Model } from '../../../verification/sim/oracle-registers.js'
+import { runPlan, type RunResult } from '../../../verification/sim/run-seed.js'
+import { planFor, type Scenario } from '../../../verification/sim/plan-scenarios.js'
 import type { Fields } from '../../../engine/base/values.js'
 
 const INDEXES = { country: 'equality', price: 'range' } as const

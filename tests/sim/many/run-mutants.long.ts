@@ -1,7 +1,7 @@
 /** The simulation finds planted bugs: a sample of them. */
 import test from 'ava'
-import { runTask } from '../../../sim/many/seed-task.js'
-import { mutantNamed } from '../../../sim/mutants/mutants.js'
+import { runTask } from '../../../verification/sim/seed-pool.js'
+import { mutantNamed } from '../../../verification/sim/mutants.js'
 
 const SAFETY_MS = 20_000
 const SAMPLE = ['diff-claims-more', 'cursor-overwritten', 'cursors-joined-by-clocks',

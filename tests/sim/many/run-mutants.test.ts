@@ -3,7 +3,7 @@
  * (run-mutants.long.ts), and `npm run sim -- --mutants` all.
  */
 import test from 'ava'
-import { MUTANTS } from '../../../sim/mutants/mutants.js'
+import { MUTANTS } from '../../../verification/sim/mutants.js'
 
 test('at least ten planted bugs exist, each with its own name and a stated number of seeds', t => {
   t.true(MUTANTS.length >= 10)

@@ -4,9 +4,9 @@
  */
 import test from 'ava'
 import { Commits } from '../../../pubsub/consumer/commits.js'
-import { patch } from '../../../sim/patch.js'
-import { planFor } from '../../../sim/plan/scenario.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { planFor } from '../../../verification/sim/plan-scenarios.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
 
 const SCENARIO = planFor({
   nodes: ['n1', 'n2', 'n3'],

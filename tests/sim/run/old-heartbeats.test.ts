@@ -4,10 +4,10 @@
  */
 import test from 'ava'
 import { ClusterTime } from '../../../replication/membership/cluster-time.js'
-import { HeartbeatQueue } from '../../../replication/membership/hearing.js'
-import { patch } from '../../../sim/patch.js'
-import { planFor } from '../../../sim/plan/scenario.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
+import { HeartbeatQueue } from '../../../replication/membership/failure-detector.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { planFor } from '../../../verification/sim/plan-scenarios.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
 
 const SCENARIO = planFor({
   nodes: ['n1', 'n2', 'n3'],
@@ -31,10 +31,16 @@ test.serial('a node that wakes to old heartbeats waits for their stores (SPEC R1
 test.serial('the story finds a node that trusts old heartbeats', async t => {
   t.teardown(patch(HeartbeatQueue.prototype, 'dropDoubted', () => () => Infinity))
   // Nor does the pause before them tell it anything.
-  t.teardown(patch(HeartbeatQueue.prototype, 'arrived', () =>
-    function (this: HeartbeatQueue, work: () => void) {
-      this.take(work)
-    }))
+  t.teardown(
+    patch(
+      HeartbeatQueue.prototype,
+      'arrived',
+      () =>
+        function (this: HeartbeatQueue, work: () => void) {
+          this.take(work)
+        }
+    )
+  )
   const { violation } = await runPlan(SCENARIO)
   t.is(violation?.invariant, 'what every holder had is never "not found"')
 })

@@ -1,9 +1,12 @@
-/** Seeds in which a node is back from an outage while all others die (sim/plan/outages.ts). */
+/**
+ * Seeds in which a node is back from an outage while all others die
+ * (verification/sim/plan-scenarios.ts).
+ */
 import test from 'ava'
-import { PendingResyncs } from '../../../replication/groups/reunions.js'
-import { patch } from '../../../sim/patch.js'
-import { newcomersPlanOf, outagePlanOf } from '../../../sim/plan/outages.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
+import { PendingResyncs } from '../../../replication/groups/held-groups.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { newcomersPlanOf, outagePlanOf } from '../../../verification/sim/plan-scenarios.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
 
 /** In these a node that stood still was proven by a replica that had handed over to a newcomer. */
 const FOUND = [111, 325]
@@ -26,10 +29,12 @@ test.serial('nodes that were away miss nothing that newcomers took (SPEC R19)', 
 })
 
 test.serial('seeds find a node that takes the deaths of others for an exchange', async t => {
-  t.teardown(patch(PendingResyncs.prototype, 'left', () =>
-    function (this: PendingResyncs, peer: string) {
-      this.goOnWithout(peer)
-    }))
+  t.teardown(
+    patch(PendingResyncs.prototype, 'left', () =>
+      function (this: PendingResyncs, peer: string) {
+        this.goOnWithout(peer)
+      })
+  )
   let found: string | undefined
   for (const seed of SEEDS) found ??= (await runPlan(outagePlanOf(seed))).violation?.invariant
   t.is(found, 'what every holder had is never "not found"')

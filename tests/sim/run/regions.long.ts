@@ -1,7 +1,7 @@
 /** Seeds whose worlds have regions, and the bug that they are there to find. */
 import test from 'ava'
-import { SeedPool } from '../../../sim/many/seed-pool.js'
-import { FIRST_REGION_SEED, FIRST_REGION_SPLIT_SEED } from '../../../sim/plan/region-worlds.js'
+import { SeedPool } from '../../../verification/sim/seed-pool.js'
+import { FIRST_REGION_SEED, FIRST_REGION_SPLIT_SEED } from '../../../verification/sim/plan-swarm.js'
 import { holds } from '../holds.js'
 
 const SAFETY_MS = 8000

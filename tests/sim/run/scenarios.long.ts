@@ -4,10 +4,10 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { IncomingDiff } from '../../../engine/blocks/transfer.js'
-import { patch } from '../../../sim/patch.js'
-import { runPlan, type RunResult } from '../../../sim/run/run-seed.js'
-import { planFor, type Scenario } from '../../../sim/plan/scenario.js'
-import { Persister } from '../../../storage/write-behind/persister.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { runPlan, type RunResult } from '../../../verification/sim/run-seed.js'
+import { planFor, type Scenario } from '../../../verification/sim/plan-scenarios.js'
+import { Persister } from '../../../storage/write-behind.js'
 
 async function tell (t: ExecutionContext, scenario: Scenario, minAcked = 20): Promise<RunResult> {
   const result = await runPlan(planFor(scenario))

@@ -4,15 +4,11 @@
  */
 import { availableParallelism } from 'node:os'
 import test from 'ava'
-import { SeedPool } from '../../../sim/many/seed-pool.js'
-import { planOf } from '../../../sim/plan/swarm.js'
-import { REGRESSIONS } from '../../../sim/run/regressions.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
+import { SeedPool } from '../../../verification/sim/seed-pool.js'
+import { planOf, REGRESSIONS, FIRST_COLD_SEED, FIRST_ZONED_SEED, FIRST_PLACED_SEED,
+  FIRST_REPLICAS_SEED, FIRST_SCRUB_SEED } from '../../../verification/sim/plan-swarm.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
 import { holds } from '../holds.js'
-import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
-import { FIRST_ZONED_SEED } from '../../../sim/plan/zoned-worlds.js'
-import { FIRST_PLACED_SEED, FIRST_REPLICAS_SEED } from '../../../sim/plan/placed-worlds.js'
-import { FIRST_SCRUB_SEED } from '../../../sim/plan/scrub-worlds.js'
 
 /** Each takes a processor 25 s on a slow day. `npm run sim` runs more. */
 const SEEDS = 16

@@ -1,9 +1,9 @@
 /** A few seeds of the simulation. Many more run with `npm run test:real` (seeds.long.ts). */
 import { availableParallelism } from 'node:os'
 import test from 'ava'
-import { SeedPool } from '../../../sim/many/seed-pool.js'
+import { SeedPool } from '../../../verification/sim/seed-pool.js'
 import { holds } from '../holds.js'
-import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
+import { FIRST_COLD_SEED } from '../../../verification/sim/plan-swarm.js'
 
 const SEEDS = [1001, 1002, FIRST_COLD_SEED]
 /**

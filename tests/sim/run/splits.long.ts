@@ -1,7 +1,7 @@
 /** Seeds whose shards are split and merged, and the bugs that they are there to find. */
 import test from 'ava'
-import { SeedPool } from '../../../sim/many/seed-pool.js'
-import { FIRST_MERGE_SEED, FIRST_SPLIT_SEED } from '../../../sim/plan/split-worlds.js'
+import { SeedPool } from '../../../verification/sim/seed-pool.js'
+import { FIRST_MERGE_SEED, FIRST_SPLIT_SEED } from '../../../verification/sim/plan-swarm.js'
 import { holds } from '../holds.js'
 
 const SAFETY_MS = 6000

@@ -3,8 +3,8 @@
  * drops tombstones on the way, and is told to all checkers under a few seeds.
  */
 import test, { type ExecutionContext } from 'ava'
-import { runPlan, type RunResult } from '../../../sim/run/run-seed.js'
-import { planFor, type Scenario } from '../../../sim/plan/scenario.js'
+import { runPlan, type RunResult } from '../../../verification/sim/run-seed.js'
+import { planFor, type Scenario } from '../../../verification/sim/plan-scenarios.js'
 
 const SEEDS = [1, 2, 3]
 

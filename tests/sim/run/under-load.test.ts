@@ -3,13 +3,13 @@
  * and their links are short: so they passed while such a node was never ready for real.
  */
 import test, { type ExecutionContext } from 'ava'
-import { GapBuffer } from '../../../replication/deltas/gap-buffer.js'
-import { SketchRoundTrips } from '../../../replication/rounds/sketch-trips.js'
-import { Links } from '../../../sim/network/links.js'
-import { patch } from '../../../sim/patch.js'
-import { CACHE, CLUSTER, planFor } from '../../../sim/plan/scenario.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
-import { World } from '../../../sim/world/world.js'
+import { GapBuffer } from '../../../replication/deltas/inbox.js'
+import { SketchRoundTrips } from '../../../replication/repair/sketch-round.js'
+import { Links } from '../../../verification/sim/world-network.js'
+import { patch } from '../../../verification/sim/patch.js'
+import { CACHE, CLUSTER, planFor } from '../../../verification/sim/plan-scenarios.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
+import { World } from '../../../verification/sim/world.js'
 
 /** There and back takes longer than a sender keeps its batches. */
 const DISTANCE_MS = 180

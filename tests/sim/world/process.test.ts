@@ -1,8 +1,8 @@
 /** The clocks and timers of a simulated process after a time in which it stood still. */
 import test from 'ava'
-import { SimRandom } from '../../../sim/random.js'
-import { MachineClock, SimProcess, START_MS } from '../../../sim/world/process.js'
-import { Scheduler } from '../../../sim/world/scheduler.js'
+import { SimRandom } from '../../../verification/sim/random.js'
+import { MachineClock, SimProcess, START_MS,
+  Scheduler } from '../../../verification/sim/world-time.js'
 
 function processWhoseLooksTake (lookMs: number) {
   const scheduler = new Scheduler({ onEvent: () => {}, afterEvent: () => {} })

@@ -1,6 +1,6 @@
 /** The queue of events under every simulated world. */
 import test from 'ava'
-import { Scheduler } from '../../../sim/world/scheduler.js'
+import { Scheduler } from '../../../verification/sim/world-time.js'
 
 const scheduler = (): Scheduler => new Scheduler({ onEvent: () => {}, afterEvent: () => {} })
 

@@ -2,9 +2,9 @@
 // that are smaller are met.
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import { planFor } from '../../../sim/plan/scenario.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
-import { limitsOf } from '../../../sim/world/small-limits.js'
+import { planFor } from '../../../verification/sim/plan-scenarios.js'
+import { runPlan } from '../../../verification/sim/run-seed.js'
+import { limitsOf } from '../../../verification/sim/plan.js'
 
 const plan = (which: 'usual' | 'small') =>
   planFor({

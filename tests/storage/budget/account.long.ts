@@ -2,9 +2,9 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import test from 'ava'
-import { waitFor } from '../../../testing/wait-for.js'
+import { waitFor } from '../../../verification/testing/support.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { ColdNode, itemKey } from '../../../cli/demo/cold/cold-node.js'
+import { ColdNode, itemKey } from '../../../cli/demo/cold-node.js'
 import type { IndexDeclaration } from '../../../engine/query/query.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
 

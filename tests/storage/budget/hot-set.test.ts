@@ -1,7 +1,7 @@
 /** The hit rate of the hot set, beside LRU and the W-TinyLFU of `transitory`. */
 import test from 'ava'
 import { BoundedCache } from 'transitory'
-import { HotSet } from '../../../storage/budget/hot-set.js'
+import { HotSet } from '../../../storage/spilling/memory-budget.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 import { intervals } from '../../../engine/timing.js'
 

@@ -3,10 +3,10 @@ import test from 'ava'
 import type { Cache } from '../../../node/cache/cache.js'
 import { CACHE } from '../../support/cluster.js'
 import { ColdCluster, keyAt } from '../spilling/cold-cluster.js'
-import { SimRandom } from '../../../sim/random.js'
+import { SimRandom } from '../../../verification/sim/random.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { pickSeed } from '../../support/ports.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 
 const RECORDS = 300
 const CALLS = 400

@@ -6,7 +6,7 @@ import { limitsWith } from '../../../engine/limits.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import { Shard } from '../../../engine/shard.js'
 import { rowOf } from '../../../engine/row/row.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 
 const RECORDS = 600
 const limits = limitsWith({

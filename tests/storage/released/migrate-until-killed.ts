@@ -7,8 +7,8 @@
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { openNode } from '../../../index.js'
-import { systemPorts } from '../../../node/system-ports.js'
-import { sqliteDriver } from '../../../storage/stores/drivers/driver.js'
+import { systemPorts } from '../../../node/system.js'
+import { sqliteDriver } from '../../../storage/stores/sqlite-driver.js'
 
 const [dataDir = '', images = '', fatal = ''] = process.argv.slice(2)
 let count = 0

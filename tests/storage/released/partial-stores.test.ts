@@ -1,7 +1,7 @@
 /** Nodes of schema 1 that held only a part of their cache, and start one after the other. */
 import test from 'ava'
 import { Topology } from '../../../engine/topology/topology.js'
-import { migratedStore } from '../../../storage/stores/schema-1/coverage.js'
+import { migratedStore } from '../../../storage/stores/sqlite-migration.js'
 import { seedsWithinBudget } from '../../support/properties.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
 import { ReleasedCluster, unpack } from './directories.js'

@@ -1,7 +1,7 @@
 import test from 'ava'
 import type { StoreBatch } from '../../../storage/store.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { finish } from '../../../engine/steps.js'
+import { finish } from '../../../engine/time-slices.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import { loadAll, openShardSet } from '../../support/open-shard-set.js'
 

@@ -1,9 +1,9 @@
 /** A shard that is in the store only is never taken for an empty one (SPEC S5). */
 import test from 'ava'
-import { NO_HORIZON } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { limits } from '../../../engine/limits.js'
-import { finish } from '../../../engine/steps.js'
-import { ColdShardError } from '../../../storage/residency/residency.js'
+import { finish } from '../../../engine/time-slices.js'
+import { ColdShardError } from '../../../storage/residency.js'
 import { coldRow, cool } from '../../support/cold-shard.js'
 import { openShardSet } from '../../support/open-shard-set.js'
 

@@ -4,9 +4,9 @@ import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Change } from '../../../engine/changes.js'
 import type { NodeConfig } from '../../../node/config.js'
-import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
-import { coldReadsBy, type StoredTail } from '../../../storage/cold-reads.js'
-import { withFilteredDeltaLogs } from '../../../sim/world/filtered-tails.js'
+import type { ResidencyStatus } from '../../../pubsub/protocol/status.js'
+import { coldReadsBy, type StoredTail } from '../../../storage/store.js'
+import { withFilteredDeltaLogs } from '../../../verification/sim/world-disk.js'
 
 export const keyAt = (i: number): string => `k${i}`
 

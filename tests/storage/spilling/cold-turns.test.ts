@@ -1,6 +1,6 @@
 import test from 'ava'
-import { ColdReadScheduler } from '../../../storage/spilling/cold-turns.js'
-import { TimeSlicer } from '../../../engine/turns.js'
+import { ColdReadScheduler } from '../../../storage/spilling/context.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { intervals } from '../../../engine/timing.js'
 
@@ -16,7 +16,8 @@ test('a commit and a hurried read wait for one cold read, not for all (SPEC B6)'
     done.order += name
   }
   const reads = ['a', 'b', 'c', 'd', 'e'].map((name, shard) => cold.of(shard)(chunk(name)))
-  const others = [turns.runWithPriority(chunk('1')), cold.withPriority(7, () => cold.of(7)(chunk('2')))]
+  const others = [turns.runWithPriority(chunk('1')),
+    cold.withPriority(7, () => cold.of(7)(chunk('2')))]
   await time.wait(Promise.all([...reads, ...others]))
   t.is(done.order, 'a12bcde')
 })

@@ -1,6 +1,6 @@
 /** Single records of a large cold shard with a long delta log (SPEC S10). Virtual time. */
 import test, { type ExecutionContext } from 'ava'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import { ColdCluster, keyAt } from './cold-cluster.js'
 
 const [RECORDS, ROUNDS, PER_ROUND] = [4000, 20, 100]

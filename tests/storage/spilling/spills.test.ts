@@ -4,12 +4,12 @@ import { CACHE } from '../../support/cluster.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { ColdCluster, keyAt, startCold } from './cold-cluster.js'
 import { ConfigError } from '../../../engine/errors.js'
-import { HydrationQueue } from '../../../storage/spilling/hydration-queue.js'
-import { defaultBudgetBytes } from '../../../node/replica/default-budget.js'
+import { HydrationQueue } from '../../../storage/spilling/hydration.js'
+import { defaultBudgetBytes } from '../../../node/system.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import { NO_HORIZON, horizonBoundsOf } from '../../../engine/garbage/floor.js'
+import { NO_HORIZON, horizonBoundsOf } from '../../../engine/tombstones/horizon.js'
 import { openNode } from '../../../node/open-node.js'
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 
 const BUDGET = 300_000
 const MANY = { shards: 200, groups: 4, replicas: 2 }
@@ -181,7 +181,9 @@ test('a start leaves a shard cold whose last life has dropped tombstones (SPEC S
   const cluster = new ColdCluster(t, { timing, limits: limitsWith({ maxCheckedStoreBytes: 1024 }) })
   const { time } = cluster
   const horizon = () =>
-    horizonBoundsOf(cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.horizon(0) ?? NO_HORIZON)
+    horizonBoundsOf(
+      cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards.horizon(0) ?? NO_HORIZON
+    )
   const cache = await cluster.up('a', 1e9)
   await cluster.load(3000)
   await time.wait(cache.delete('k1'))

@@ -4,8 +4,8 @@ import { CACHE } from '../../support/cluster.js'
 import { ColdCluster, startCold, keyAt } from './cold-cluster.js'
 import { KindError } from '../../../engine/errors.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
-import { pause } from '../../../engine/base/pause.js'
-import { limitsOf } from '../../../sim/world/small-limits.js'
+import { pause } from '../../../engine/async/timers.js'
+import { limitsOf } from '../../../verification/sim/plan.js'
 
 test('a put reads nothing, and a get reads a key page and a block (SPEC S16)', async t => {
   const { cluster, cache, time } = await startCold(t, 5000)
@@ -229,7 +229,9 @@ test('a peer does not wait behind the calls of a cold shard (SPEC S16)', async t
   const visits = [1, 2, 3].map(most =>
     shards.withShard(0, { kind: 'above', since, most }, () => served.push('poll'))
   )
-  visits.push(shards.withShard(0, { kind: 'above', since, isForPeer: true }, () => served.push('peer')))
+  visits.push(
+    shards.withShard(0, { kind: 'above', since, isForPeer: true }, () => served.push('peer'))
+  )
   await time.wait(Promise.all(visits.map(withShard => Promise.resolve(withShard))))
   t.true(served.indexOf('peer') < 2, served.join())
 })

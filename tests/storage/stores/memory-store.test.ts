@@ -1,8 +1,8 @@
 import test from 'ava'
 import { StoreError } from '../../../engine/errors.js'
 import { MemoryDisk, openMemoryStore } from '../../../storage/stores/memory-store.js'
-import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
-import { storeContract } from '../../../testing/store-contract.js'
+import { batch, bytesOf, readAll } from '../../../verification/testing/support.js'
+import { storeContract } from '../../../verification/testing/store-contract.js'
 import { underAva } from '../../contracts/under-ava.js'
 
 storeContract({ test: underAva(test), name: 'memory', createPlace: () => new MemoryDisk() })

@@ -7,7 +7,7 @@ import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { DAMAGED, type StoredShard } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch, readAll } from '../../../testing/store-batches.js'
+import { batch, readAll } from '../../../verification/testing/support.js'
 import { temporaryFolder } from './temporary-folder.js'
 
 const SHARDS = 24

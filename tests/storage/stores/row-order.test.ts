@@ -6,7 +6,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { StoreBatch } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch, readAll } from '../../../testing/store-batches.js'
+import { batch, readAll } from '../../../verification/testing/support.js'
 import { openBare } from './drivers/bare-file.js'
 
 const ROWS = 6

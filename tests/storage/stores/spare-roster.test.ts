@@ -2,12 +2,12 @@
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { SmallDisk } from '../../../chaos/machines/small-disk.js'
+import { SmallDisk } from '../../../verification/chaos/cluster-disks.js'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Store } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch } from '../../../testing/store-batches.js'
+import { batch } from '../../../verification/testing/support.js'
 
 test.serial('a full disk keeps the roster, and nothing else (SPEC R22)', async t => {
   const disk = await SmallDisk.make(t, 3)

@@ -1,6 +1,6 @@
 /** Advice on errors of SQLite that a test cannot provoke: this one runs as any user. */
 import test from 'ava'
-import { openingError, storeError } from '../../../storage/stores/sqlite-errors.js'
+import { openingError, storeError } from '../../../storage/stores/sqlite-file.js'
 
 const failure = (code: string): Error => Object.assign(new Error(`${code} detail`), { code })
 

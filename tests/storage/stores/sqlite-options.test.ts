@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import type { Pacer } from '../../../storage/stores/sqlite-options.js'
+import type { Pacer } from '../../../storage/stores/sqlite-file.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch, readAll } from '../../../testing/store-batches.js'
+import { batch, readAll } from '../../../verification/testing/support.js'
 
 const delta = new Uint8Array(100_000)
 const fewPages = limitsWith({ maxWalPages: 10 })

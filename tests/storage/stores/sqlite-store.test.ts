@@ -2,7 +2,6 @@
  * Mistakes that only a store on a real disk can make: damage, killed processes, full disks, other
  * people's files.
  */
-
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -14,10 +13,10 @@ import type { ExecutionContext } from 'ava'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { encodeCommit, descriptorsIn, type CommitRow,
-  type StoredDelta } from '../../../storage/stores/commits/commit-row.js'
+  type StoredDelta } from '../../../storage/stores/sqlite-deltas.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
-import { storeContract } from '../../../testing/store-contract.js'
+import { batch, bytesOf, readAll } from '../../../verification/testing/support.js'
+import { storeContract } from '../../../verification/testing/store-contract.js'
 import { underAva } from '../../contracts/under-ava.js'
 import { scriptOf } from '../../support/script.js'
 import { openBare } from './drivers/bare-file.js'

@@ -9,7 +9,7 @@ import { limits } from '../../../engine/limits.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Store } from '../../../storage/store.js'
-import { readAll } from '../../../testing/store-batches.js'
+import { readAll } from '../../../verification/testing/support.js'
 import { loadAll, openShardSet } from '../../support/open-shard-set.js'
 
 const SHARDS = 48

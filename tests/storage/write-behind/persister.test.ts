@@ -1,18 +1,16 @@
 /** The write-behind: what it commits, when, and what becomes of it when the store fails. */
-
 import test from 'ava'
 import * as fc from 'fast-check'
 import { ClosedError, StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Timer, Timers } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
-import { TimeSlicer } from '../../../engine/turns.js'
-import { systemPorts } from '../../../node/system-ports.js'
+import { TimeSlicer } from '../../../engine/time-slices.js'
+import { systemPorts } from '../../../node/system.js'
 import { openMemoryStore } from '../../../storage/stores/memory-store.js'
-import { Persister } from '../../../storage/write-behind/persister.js'
-import type { PersisterEvent } from '../../../storage/write-behind/persister.js'
+import { Persister, type PersisterEvent } from '../../../storage/write-behind.js'
 import type { Store, StoreBatch } from '../../../storage/store.js'
-import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
+import { batch, bytesOf, readAll } from '../../../verification/testing/support.js'
 import { runsWithinBudget } from '../../support/properties.js'
 
 /** Time stands still until advance() is called. */

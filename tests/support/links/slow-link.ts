@@ -1,5 +1,5 @@
 /** A connection whose messages come over a narrow link, one behind the other, as on a socket. */
-import { pause } from '../../../engine/base/pause.js'
+import { pause } from '../../../engine/async/timers.js'
 import type { Ports } from '../../../engine/ports.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 

@@ -2,14 +2,13 @@
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { decodeCursor, encodeCursor } from '../../../../engine/cursor.js'
-import { queryPage } from '../../../../pubsub/requests/answer/query-page.js'
-import { getRecords, scanShard } from '../../../../pubsub/requests/answer/get-and-scan.js'
-import { poll } from '../../../../pubsub/requests/answer/poll.js'
+import { queryPage, getRecords, scanShard } from '../../../../pubsub/server/reads.js'
+import { poll } from '../../../../pubsub/server/poll.js'
 import type { Replicator } from '../../../../replication/replicator.js'
-import { ColdShardError } from '../../../../storage/residency/residency.js'
+import { ColdShardError } from '../../../../storage/residency.js'
 import { cool, withoutWaiting } from '../../../support/cold-shard.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
-import { decodeChanges } from '../../../../pubsub/requests/change-bytes.js'
+import { decodeChanges } from '../../../../pubsub/protocol/codecs.js'
 
 const cache = 'prices'
 const shape = { shards: 1, groups: 1 }

@@ -4,7 +4,7 @@ import test from 'ava'
 import { encodeCursor, startOf, type Cursor } from '../../../../engine/cursor.js'
 import { limits } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
-import { commitCursors, committedCursors } from '../../../../pubsub/requests/answer/committed.js'
+import { commitCursors, committedCursors } from '../../../../pubsub/server/group-cursors.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { CommittedCursors } from '../../../../storage/committed-cursors.js'
 

@@ -1,7 +1,7 @@
 /** Gets that a client makes at the same time. Virtual time. */
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { pause } from '../../../../engine/base/pause.js'
+import { pause } from '../../../../engine/async/timers.js'
 import { ColdCluster } from '../../../storage/spilling/cold-cluster.js'
 import { CACHE, startCluster } from '../../../support/cluster.js'
 

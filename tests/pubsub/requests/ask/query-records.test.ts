@@ -10,15 +10,15 @@ import { SecondaryIndexes } from '../../../../engine/query/secondary-index.js'
 import type { Fields } from '../../../../engine/base/values.js'
 import type { ReadContext } from '../../../../pubsub/context.js'
 import { readQueryPage, queryRecords,
-  type QueryPosition } from '../../../../pubsub/requests/ask/query-records.js'
-import { RequestClient } from '../../../../pubsub/requests/ask/request-client.js'
-import { encodeRecords } from '../../../../pubsub/requests/record-bytes.js'
-import { RequestServer } from '../../../../pubsub/requests/answer/request-server.js'
-import { InProcessNetwork } from '../../../../replication/transport/in-process/network.js'
+  type QueryPosition } from '../../../../pubsub/client/queries.js'
+import { RequestClient } from '../../../../pubsub/client/request-client.js'
+import { encodeRecords } from '../../../../pubsub/protocol/codecs.js'
+import { RequestServer } from '../../../../pubsub/server/request-server.js'
+import { InProcessNetwork } from '../../../../replication/transport/in-process-network.js'
 import { Membership } from '../../../../replication/membership/membership.js'
-import { Messenger } from '../../../../replication/messages/messenger.js'
+import { Messenger } from '../../../../replication/transport/messenger.js'
 import { Router } from '../../../../replication/membership/router.js'
-import { subjectsOf } from '../../../../replication/messages/subjects.js'
+import { subjectsOf } from '../../../../replication/transport/subjects.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 import { openReplica, type Replica } from '../../../support/replica.js'
 import { timingWith } from '../../../support/timing.js'
@@ -479,7 +479,11 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
     }
   } as unknown as RequestClient
   const source = {
-    router: { cache: CACHE, topology: new Topology(shape), replicas: () => [] } as unknown as Router,
+    router: {
+      cache: CACHE,
+      topology: new Topology(shape),
+      replicas: () => []
+    } as unknown as Router,
     requests,
     ports: new VirtualTime(1).ports('reader'),
     limits

@@ -2,9 +2,9 @@
 import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
-import { RequestClient } from '../../../../pubsub/requests/ask/request-client.js'
-import type { Messenger } from '../../../../replication/messages/messenger.js'
-import { subjectsOf } from '../../../../replication/messages/subjects.js'
+import { RequestClient } from '../../../../pubsub/client/request-client.js'
+import type { Messenger } from '../../../../replication/transport/messenger.js'
+import { subjectsOf } from '../../../../replication/transport/subjects.js'
 import type { Router } from '../../../../replication/membership/router.js'
 import { VirtualTime } from '../../../support/virtual-time.js'
 

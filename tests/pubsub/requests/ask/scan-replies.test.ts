@@ -2,10 +2,10 @@
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
-import { systemPorts } from '../../../../node/system-ports.js'
+import { systemPorts } from '../../../../node/system.js'
 import type { ReadContext } from '../../../../pubsub/context.js'
-import { scanRecords } from '../../../../pubsub/requests/ask/scan-records.js'
-import { encodeRecords } from '../../../../pubsub/requests/record-bytes.js'
+import { scanRecords } from '../../../../pubsub/client/queries.js'
+import { encodeRecords } from '../../../../pubsub/protocol/codecs.js'
 
 const REPLIES = {
   'has more shards than it was asked for': { more: false, followed: limits.maxShardsPerPoll },

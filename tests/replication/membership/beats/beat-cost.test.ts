@@ -8,7 +8,10 @@ import { startCluster } from '../../../support/cluster.js'
 for (const [load, most] of Object.entries(MOST_RECEIVED_BYTES_PER_SECOND)) {
   test(`of 200 ${load} nodes a process hears at most ${most} bytes/s (SPEC R35)`, async t => {
     const scene = { nodes: 200, isBusy: load === 'busy' }
-    const { receivedBytesPerSecond, heardShare } = await heartbeatCost(scene, intervals.wholeEveryBeats)
+    const { receivedBytesPerSecond, heardShare } = await heartbeatCost(
+      scene,
+      intervals.wholeEveryBeats
+    )
     t.is(heardShare, 1)
     t.true(receivedBytesPerSecond <= most, `${receivedBytesPerSecond} bytes/s`)
   })

@@ -1,13 +1,11 @@
 /** Compact heartbeats from their writer to a reader, over a link that loses, delays and doubles. */
 import test from 'ava'
-import { decodeCbor, encodeCbor } from '../../../../engine/bytes/cbor.js'
+import { decodeCbor, encodeCbor } from '../../../../engine/base/cbor.js'
 import { limits, limitsWith } from '../../../../engine/limits.js'
-import { HeartbeatReader } from '../../../../replication/membership/beats/beat-reader.js'
-import { HeartbeatWriter } from '../../../../replication/membership/beats/beat-writer.js'
-import { encodeHeartbeat } from '../../../../replication/membership/beats/compact-beat.js'
-import type { CacheState, Heartbeat } from '../../../../replication/membership/heartbeat.js'
-import { PHASES } from '../../../../replication/membership/phase-names.js'
-import { SimRandom } from '../../../../sim/random.js'
+import { HeartbeatReader, HeartbeatWriter, encodeHeartbeat, type CacheState,
+  type Heartbeat } from '../../../../replication/membership/heartbeat.js'
+import { PHASES } from '../../../../replication/membership/phases.js'
+import { SimRandom } from '../../../../verification/sim/random.js'
 import { cacheStateWith, encodeWhole, heartbeatWith } from '../../../support/heartbeats.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 
@@ -28,7 +26,12 @@ const QUIET: CacheState['held'] = [[0, 1, ROOTS[0], ROOTS[2], 'ready'], [1, 0, R
 
 /** As it arrives. */
 function written (writer: HeartbeatWriter, heartbeat: Heartbeat, isWhole = false): unknown[] {
-  const compact = writer.write(heartbeat, isWhole, heartbeat.count * HEARTBEAT_MS, SPAN_HEARTBEATS * HEARTBEAT_MS)
+  const compact = writer.write(
+    heartbeat,
+    isWhole,
+    heartbeat.count * HEARTBEAT_MS,
+    SPAN_HEARTBEATS * HEARTBEAT_MS
+  )
   return decodeCbor(Buffer.from(encodeCbor(encodeHeartbeat(compact)))) as unknown[]
 }
 
@@ -51,7 +54,11 @@ function nextHeartbeat (random: SimRandom, last: Heartbeat): Heartbeat {
   const held = random.chance(0.01)
     ? [0, 1, 200, 1023].filter(() => random.chance(0.7)).map(drawn)
     : before.map(said => random.chance(0.05) ? drawn(said[0]) : said)
-  const heartbeat = heartbeatOf(last.count + 1, held, random.chance(0.05) ? random.int(0, 1) : last.weight)
+  const heartbeat = heartbeatOf(
+    last.count + 1,
+    held,
+    random.chance(0.05) ? random.int(0, 1) : last.weight
+  )
   const hears = random.chance(0.9) ? last.hears : Buffer.from([0, random.int(0, 2)])
   if (random.chance(0.01) === (last.zone !== undefined)) return { ...heartbeat, hears }
   return { ...heartbeat, hears, zone: random.chance(0.9) && last.zone || random.pick(['x', 'y']) }
@@ -138,7 +145,9 @@ test('a partial heartbeat that no node writes is refused, and its base stays', t
 
 test('bases are bounded, and those of silent lives that are no members are forgotten', t => {
   const { writer, reader } = inStep(limitsWith({ maxMembers: 1, maxBeatBases: 2 }))
-  for (const id of ['b', 'c']) t.is(reader.read(id, encodeWhole(heartbeatOf(20, QUIET)), 0).is, 'read')
+  for (const id of ['b', 'c']) {
+    t.is(reader.read(id, encodeWhole(heartbeatOf(20, QUIET)), 0).is, 'read')
+  }
   const outcomes = (count: number): string[] => {
     const value = written(writer, heartbeatOf(count, QUIET))
     return ['a', 'b', 'c'].map(id => reader.read(id, value, 0).is)

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { RepairRateLimiter, repairRateLimiterOf, type RatedPeer, type RatedRequest,
-  type RepairRateSettings } from '../../../../replication/peers/rates/repair-rates.js'
+  type RepairRateSettings } from '../../../../replication/peers/repair-rate-limiter.js'
 import { VirtualTime } from '../../../support/virtual-time.js'
 
 const RATE = 100_000
@@ -34,7 +34,10 @@ function ratesWith (settings: RepairRateSettings, maxRepairWaiters = 100) {
 
 test('without settings nothing is limited (SPEC R42)', t => {
   const { context } = ratesWith({})
-  t.deepEqual([repairRateLimiterOf(context), repairRateLimiterOf(context, {})], [undefined, undefined])
+  t.deepEqual(
+    [repairRateLimiterOf(context), repairRateLimiterOf(context, {})],
+    [undefined, undefined]
+  )
 })
 
 test('each peer has the rate, whatever its answers turn out to be (SPEC R42)', async t => {

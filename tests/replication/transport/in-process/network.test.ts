@@ -4,12 +4,11 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { NO_FAULTS } from '../../../../replication/transport/in-process/faults.js'
-import { InProcessNetwork,
-  type InProcessNetworkOptions } from '../../../../replication/transport/in-process/network.js'
+import { NO_FAULTS, InProcessNetwork,
+  type InProcessNetworkOptions } from '../../../../replication/transport/in-process-network.js'
 import type { Transport } from '../../../../replication/transport/transport.js'
 import { describeSeed, testPorts } from '../../../support/ports.js'
-import { transportContract } from '../../../../testing/transport-contract.js'
+import { transportContract } from '../../../../verification/testing/transport-contract.js'
 import { underAva } from '../../../contracts/under-ava.js'
 
 transportContract({

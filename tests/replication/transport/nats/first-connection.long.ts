@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import { intervals } from '../../../../engine/timing.js'
 import { openNode } from '../../../../index.js'
-import { waitFor } from '../../../../testing/wait-for.js'
+import { waitFor } from '../../../../verification/testing/support.js'
 import { freePort } from '../../../support/nats-server.js'
 import { connectFor, listenFor, LONG_MS, serverFor, tlsFor, upstreamOf } from './servers.js'
 

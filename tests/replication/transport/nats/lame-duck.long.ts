@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import test, { type ExecutionContext } from 'ava'
-import { waitFor } from '../../../../testing/wait-for.js'
+import { waitFor } from '../../../../verification/testing/support.js'
 import { freePort } from '../../../support/nats-server.js'
 import { connectFor, listenFor, serverFor, upstreamOf } from './servers.js'
 

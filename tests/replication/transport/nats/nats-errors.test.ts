@@ -1,6 +1,6 @@
 /** The advice that comes with a failed dial. */
 import test from 'ava'
-import { cannotConnect, HUNG_UP } from '../../../../replication/transport/nats/nats-errors.js'
+import { cannotConnect, HUNG_UP } from '../../../../replication/nats/dialer.js'
 
 const toldOf = (reason: string): string => cannotConnect(['a:1'], new Error(reason)).message
 

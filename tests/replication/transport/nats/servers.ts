@@ -2,11 +2,11 @@
 import { once } from 'node:events'
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import type { ExecutionContext } from 'ava'
-import { Certificates } from '../../../../chaos/network/certificates.js'
+import { Certificates } from '../../../../verification/chaos/network-nats.js'
 import { limits } from '../../../../engine/limits.js'
-import { systemPorts } from '../../../../node/system-ports.js'
-import type { NatsOptions } from '../../../../replication/transport/nats/nats-options.js'
-import { connectNats } from '../../../../replication/transport/nats/nats-transport.js'
+import { systemPorts } from '../../../../node/system.js'
+import type { NatsOptions } from '../../../../replication/nats/dialer.js'
+import { connectNats } from '../../../../replication/nats/nats-transport.js'
 import { startNatsServer, type NatsServerOptions } from '../../../support/nats-server.js'
 
 /** Long enough for a busy machine. A test that passes does not wait for it. */

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { connect, health, openNode } from '../../../../index.js'
 import type { Transport } from '../../../../replication/transport/transport.js'
-import { waitFor } from '../../../../testing/wait-for.js'
+import { waitFor } from '../../../../verification/testing/support.js'
 import { connectFor, LONG_MS, serverFor } from './servers.js'
 
 const REASON = /maximum subscriptions exceeded.*max_subscriptions/

@@ -1,6 +1,6 @@
 /** Servers with `handshake_first`, which send their greeting only inside TLS. */
 import test from 'ava'
-import { waitFor } from '../../../../testing/wait-for.js'
+import { waitFor } from '../../../../verification/testing/support.js'
 import { newPlace, nodeWithRecord } from '../../../cli/settings/places.js'
 import { connectFor, LONG_MS, serverFor, tlsFor } from './servers.js'
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
-import { batch } from '../../../../testing/store-batches.js'
+import { batch } from '../../../../verification/testing/support.js'
 import { temporaryFolder } from '../temporary-folder.js'
 import { openBare } from '../drivers/bare-file.js'
 

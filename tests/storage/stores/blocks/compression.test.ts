@@ -1,6 +1,6 @@
 /** Bytes that were never compressed count as damage, and end no start. */
 import test from 'ava'
-import { compress, decompress } from '../../../../storage/stores/blocks/compression.js'
+import { compress, decompress } from '../../../../storage/stores/compression.js'
 
 test('a block comes back as it was, and other bytes as none (SPEC S2)', t => {
   const block = new Uint8Array(1000).fill(0xff)

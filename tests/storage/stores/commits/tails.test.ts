@@ -1,7 +1,7 @@
 /** The tails of all shards share their memory: no chunk may come into the tail of another shard. */
 import test from 'ava'
-import { SimRandom } from '../../../../sim/random.js'
-import { StoredDeltaLogs } from '../../../../storage/stores/commits/tails.js'
+import { SimRandom } from '../../../../verification/sim/random.js'
+import { StoredDeltaLogs } from '../../../../storage/stores/sqlite-deltas.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 
 test('each shard has the pieces that it was given and has not lost, in any history', t => {

@@ -1,7 +1,6 @@
 /** A file opened past its store, to look into it or to damage it, with the driver there is. */
 import { readFileSync } from 'node:fs'
-import type { SqlConnection } from '../../../../storage/stores/drivers/connection.js'
-import { sqliteDriver } from '../../../../storage/stores/drivers/driver.js'
+import { type SqlConnection, sqliteDriver } from '../../../../storage/stores/sqlite-driver.js'
 
 export function openBare (path: string): SqlConnection {
   return sqliteDriver().connect(path)

@@ -2,14 +2,16 @@
  * The duties of a driver, where the two differ by themselves. tests/package/installed.long.ts runs
  * this file, and all tests of the store, on node:sqlite.
  */
-import assert from 'node:assert/strict' // ava does not take the errors of better-sqlite3 for errors
+import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { SqlConnection } from '../../../../storage/stores/drivers/connection.js'
-import { sqliteDriver, sqliteDriverName } from '../../../../storage/stores/drivers/driver.js'
+import { type SqlConnection, sqliteDriver,
+  sqliteDriverName } from '../../../../storage/stores/sqlite-driver.js'
 import { temporaryFolder } from '../temporary-folder.js'
 import { openBare } from './bare-file.js'
+
+// ava does not take the errors of better-sqlite3 for errors
 
 const EXPECTED = process.env['EXPECTED_DRIVER'] ?? 'better-sqlite3'
 

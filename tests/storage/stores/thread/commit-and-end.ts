@@ -3,9 +3,8 @@
  * many commits, and 'exit' to end at once.
  */
 import { limits } from '../../../../engine/limits.js'
-import { sharedStoreThread } from '../../../../storage/stores/thread/store-thread.js'
-import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
-import { batch } from '../../../../testing/store-batches.js'
+import { sharedStoreThread, ThreadedStore } from '../../../../storage/stores/threaded-store.js'
+import { batch } from '../../../../verification/testing/support.js'
 
 const [path = '', commits = '0', end] = process.argv.slice(2)
 const thread = await sharedStoreThread()

@@ -10,10 +10,9 @@ import { StoreError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
 import { intervals } from '../../../../engine/timing.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
-import { startWorker } from '../../../../storage/stores/thread/start-worker.js'
-import { StoreThread } from '../../../../storage/stores/thread/store-thread.js'
-import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
-import { batch, readAll } from '../../../../testing/store-batches.js'
+import { startWorker, StoreThread,
+  ThreadedStore } from '../../../../storage/stores/threaded-store.js'
+import { batch, readAll } from '../../../../verification/testing/support.js'
 import { scriptOf } from '../../../support/script.js'
 import { temporaryFolder } from '../temporary-folder.js'
 
@@ -76,7 +75,10 @@ test.serial('a hanging write is not given up, and lets no heartbeat out (SPEC S8
   let heartbeats = 0
   const timer = setInterval(() => heartbeats++, 100)
   await store.commit(batch({})).finally(() => clearInterval(timer))
-  t.true(heartbeats <= 3, `${heartbeats} heartbeats; two or three are due before the node stands still`)
+  t.true(
+    heartbeats <= 3,
+    `${heartbeats} heartbeats; two or three are due before the node stands still`
+  )
 })
 
 test.serial('a node that stands still goes on when its thread has ended (SPEC S8)', async t => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits, type Limits } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
-import { copyStoreFiles } from '../../../../storage/stores/tools/copy-files.js'
+import { copyStoreFiles } from '../../../../storage/stores/sqlite-tools.js'
 import { temporaryFolder } from '../temporary-folder.js'
 import { EMPTY_BATCH, readAsNode } from './sample-store.js'
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { openNode, type Cache } from '../../../../index.js'
-import { backUpStores } from '../../../../storage/stores/tools/backup.js'
+import { backUpStores } from '../../../../storage/stores/sqlite-tools.js'
 import { temporaryFolder } from '../temporary-folder.js'
 
 test('a copy does not keep rows from after a restored backup (SPEC C39)', async t => {
