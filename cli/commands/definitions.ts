@@ -494,8 +494,8 @@ export function withDemoAndChaosCommands (program: Command, end: (status: number
     .option('--nodes <n>', 'nodes in the cluster (default: 4)', wholeNumber('--nodes', 2, 9))
     .option(
       '--rate <n>',
-      `the most writes per second, from 1000 (default: ${DEFAULT_STORM_RATE}; a few hundred for a ` +
-        'single fault)',
+      `the most writes per second, from 1000 (default: ${DEFAULT_STORM_RATE}; a few hundred ` +
+        'for a single fault)',
       wholeNumber('--rate', 1000, 1_000_000)
     )
     .option(

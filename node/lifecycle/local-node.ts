@@ -262,8 +262,8 @@ class Shutdown {
     if (this.#nameTaken !== undefined || this.hasBegun) return
     this.#nameTaken = cause =>
       new NameTakenError(
-        `a newer process took the name ${name}, so this one closed${this.#describeHandover()}. Run only ` +
-          'one of the two, or give one another name',
+        `a newer process took the name ${name}, so this one closed${this.#describeHandover()}. ` +
+          'Run only one of the two, or give one another name',
         cause
       )
     this.#context.onEvent({ type: 'name-lost', node: name, incarnation })

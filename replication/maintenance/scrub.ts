@@ -2,7 +2,7 @@
  * The scrub of one cache on one node (SPEC R37 to R39). A round takes timing.scrubPeriodMs, and
  * reaches each shard number once. Each replica runs its own rounds, and repairs only itself.
  *
- *   shard --> compared with the other replicas (scrub-comparison.ts) --> compared with the local store
+ *   shard --> compared with other replicas (scrub-comparison.ts) --> compared with the local store
  *
  * Shards that differ are rechecked several times per period. Each incarnation starts at a different
  * shard. If the start depended on the wall clock, a node that restarts every night would always

@@ -30,7 +30,7 @@ import { blobChecksum, type DeltaRow } from './checksums.js'
 /*
  * The encoding of a commit row: the deltas of the commit, and a descriptor for each.
  *
- *   data     each distinct head (engine/log/update-heads.ts) after its length, then each delta without
+ *   data     each distinct head (update-heads.ts) after its length, then each delta without
  *            its head, in reverse order
  *   places   one descriptor per delta: shard, seq (6 bytes), offset of its head (2 bytes),
  *            offset, length, checksum, and a checksum of the descriptor (4 bytes each)

@@ -31,7 +31,7 @@ const CLEAN: Record<string, string> = {
   'storage/stores/sqlite-store.ts':
     `import { copyFileSync, mkdirSync } from 'node:fs'\nexport const make = mkdirSync`,
   'verification/testing/suite.ts':
-    `import type { Store } from '../../storage/store.js'\nexport type Suite = (store: Store) => void`,
+    `import type { Store } from '../../storage/store.js'\nexport type Suite = (s: Store) => void`,
   'replication/transport.ts': `export type Transport = { subject: string }`,
   'node/open.ts':
     "import type { Store } from '../storage/store.js'\nexport const open = (store: Store): Store " +

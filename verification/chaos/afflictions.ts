@@ -11,7 +11,7 @@
  *   timers          prints the number of timers and handles that keep the process alive
  *   heap            prints the bytes of heap and buffers that survive a full collection
  *   cursors         prints the position of each committed cursor (oracle.ts)
- *   encodings       prints digests of the canonical encodings (verification/sim/oracle-encodings.ts)
+ *   encodings       prints digests of the canonical encodings (sim/oracle-encodings.ts)
  */
 import { rmSync } from 'node:fs'
 import { createInterface } from 'node:readline'

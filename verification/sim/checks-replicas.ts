@@ -347,7 +347,8 @@ function describeDifference (a: Shard, b: Shard): string {
   for (const key of new Set([...a.index.keys(), ...b.index.keys()])) {
     const [mine, theirs] = [entriesAt(a, key), entriesAt(b, key)]
     if (mine !== theirs && !isDeepStrictEqual(recordAt(a, key), recordAt(b, key))) {
-      return `${key} is ${mine} on one and ${theirs} on the other; floors ${a.horizon.newest} and ` +
+      return `${key} is ${mine} on one and ${theirs} on the other; horizons ` +
+        `${a.horizon.newest} and ` +
         `${b.horizon.newest}`
     }
   }

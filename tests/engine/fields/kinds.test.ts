@@ -86,7 +86,7 @@ for (const [fieldState, code, bytes] of FIELD_STATES) {
     : 'value' in fieldState && fieldState.value === undefined
     ? 'that unsets '
     : ''
-  test(`a claim ${what}of kind ${fieldState.kind} has code ${code} and the same bytes for ever`, t => {
+  test(`a state ${what}of kind ${fieldState.kind} has code ${code} and fixed bytes`, t => {
     t.is(codeOf(fieldState), code)
     t.is(fieldStateOfCode(code)?.claim, fieldState.kind)
     const encoded = encodeEntry(claimed(fieldState))
