@@ -290,7 +290,7 @@ test('members that begin side by side begin at the earlier time (SPEC C23)', asy
 })
 
 for (const roundTripMs of [600, 2000]) {
-  test(`members at ${roundTripMs} ms from the nodes start and stay together (SPEC C24)`, async t => {
+  test(`members at ${roundTripMs} ms from the nodes stay together (SPEC C24)`, async t => {
     const group = await Members.start(t)
     for (const name of ['m1', 'm2']) await group.client(name)
     group.network.setFaults({ delayMs: [roundTripMs / 2, roundTripMs / 2] })
