@@ -554,7 +554,7 @@ export class WideRecord {
   }
 
   /** @param fieldStates those states of the entry that are new to the record */
-  add (entry: Entry, fieldStates = fieldStatesOf(entry)): void {
+  add (entry: Entry, fieldStates: readonly FieldState[] = fieldStatesOf(entry)): void {
     this.#list.add(entry)
     this.#addedEntries++
     this.#countIn(fieldStates)

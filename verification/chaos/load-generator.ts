@@ -347,8 +347,8 @@ export class PacedGroups {
  * every final record of the load generator must have arrived, and no state that was never written.
  * Each member checks by itself that no record goes back while it owns the shard (group-process.ts).
  */
-const GROUP = 'shared'
 
+const GROUP = 'shared'
 /**
  * With this delay, most kills hit a member that holds a batch and has neither logged nor committed
  * it.
