@@ -62,42 +62,116 @@ import { ACK, assertIfForgotten, assertOptions, checkPosition, checkRecords, eve
   type WriteTimeOptions } from './write-arguments.js'
 import { RecentAdds, WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
 
-/* Writes. */
+const EXPORT: ReadonlySet<string> = new Set<keyof ExportOptions>([...CALL_OPTIONS, 'after',
+  'groups'])
+const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTIONS, 'after',
+  'stores', 'onStored', 'ifForgotten', 'onLeftOut'])
 
-interface WritesOptions extends WriteDispatcherOptions {
-  readonly limits: Limits
+interface CacheOptions
+  extends
+    Omit<WriteDispatcherOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns' | 'ports'>
+{
   readonly kinds: FieldKinds
   /** Default: a plain WriteDispatcher. */
   readonly dispatcherOf?: ((options: WriteDispatcherOptions) => WriteDispatcher) | undefined
+  /**
+   * Shared by the cache's reads and consumers. Its writes use the same router, limits and ports.
+   */
+  readonly readers: ConsumerContext
 }
 
-class CacheWrites<S extends Schema = Schema> {
+const RESET: ReadonlySet<string> = new Set<keyof ResetOptions>([...CALL_OPTIONS, 'preview'])
+const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTIONS, 'groups',
+  'everyMs'])
+
+const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_OPTIONS, 'limit'])
+
+/**
+ * Options of `scan` and `query`. `timeoutMs` applies to each page, so the whole read has no limit.
+ */
+export interface ReadOptions extends CallOptions {
+  /**
+   * Reads only from the node of this name, for comparing replicas. It covers the shards that the
+   * node served when the read started. A page fails if the node is down, is still
+   * fetching the shard, or has handed it over. Default: any replica of each shard, which covers all
+   * records.
+   */
+  readonly node?: string
+}
+
+export interface QueryOptions extends ReadOptions {
+  /** The most records to return, from 1 up. Default: all, which reads every shard. */
+  readonly limit?: number
+}
+
+export interface LoadedDocument {
+  /** A copy. Changes to it are not written. */
+  readonly doc: Yjs.Doc
+  /** Changes when the document is deleted and written again. Pass it to `applyUpdate`. */
+  readonly generation: number
+}
+
+const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<keyof ReadOptions>
+const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
+const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
+
+export class Cache<out S extends Schema = Schema> {
   readonly name: string
-  protected readonly dispatcher: WriteDispatcher
+  readonly #options: CacheOptions
+  readonly #readers: ConsumerContext
+  readonly #local: CacheOptions['local']
   readonly #limits: Limits
   readonly #kinds: FieldKinds
+  readonly #turns: TimeSlicer
+  readonly #dispatcher: WriteDispatcher
   readonly #recentAdds: RecentAdds
+  readonly #gets: GetBatches
+  readonly #edits: DocumentEdits
+  readonly #closing = new AbortController()
+  readonly #versionAt = (atMs?: number): () => number => this.#beginningAt(atMs)
 
-  constructor (options: WritesOptions) {
-    this.name = options.name
-    this.dispatcher = options.dispatcherOf?.(options) ?? new WriteDispatcher(options)
-    this.#limits = options.limits
+  constructor (options: CacheOptions) {
+    const { readers, readers: { router, limits, ports } } = options
+    const [name, turns] = [router.cache, timeSlicerOf(ports)]
+    const ofWrites = { ...options, name, limits, router, monotonic: ports.clock, turns, ports }
+    this.name = name
+    this.#options = options
+    this.#readers = readers
+    this.#local = options.local
+    this.#limits = limits
     this.#kinds = options.kinds
-    this.#recentAdds = new RecentAdds(options.monotonic, options.limits.maxWritesInFlight)
+    this.#turns = turns
+    this.#dispatcher = options.dispatcherOf?.(ofWrites) ?? new WriteDispatcher(ofWrites)
+    this.#recentAdds = new RecentAdds(ports.clock, limits.maxWritesInFlight)
+    this.#gets = new GetBatches(readers)
+    this.#edits = new DocumentEdits(ports, limits)
     putPartsOf.set(this, {
-      ports: options.ports,
+      ports,
       check: (key, fields) => {
         checkKey(key, this.#limits)
         return this.#registers(fields)
       },
-      send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
-      isWindowFull: () => this.dispatcher.isWindowFull,
+      send: (key, row, how) => this.#dispatcher.start(this.#dispatcher.stamped(key, row, how), how),
+      isWindowFull: () => this.#dispatcher.isWindowFull,
       sendBackdated: (key, row, version, how) =>
-        this.dispatcher.send(this.dispatcher.backdated(key, row, version, how.ttlMs), how),
+        this.#dispatcher.send(this.#dispatcher.backdated(key, row, version, how.ttlMs), how),
       now: () => options.clock.now(),
       versionAt: at => eventVersion(options.clock, at)
     })
+    consumerPartsOf.set(this, {
+      ports,
+      readers,
+      closing: this.#closing.signal,
+      check: given => this.#checked(given),
+      consume: checked => consumeChecked(this.#readers, checked, this.#closing.signal)
+    })
+    documentPartsOf.set(this, {
+      readerOf: (key, field) => this.#readerOf(key, field),
+      write: (change, how) => this.#writeDocument(change, how)
+    })
   }
+
+  // Writes
 
   /**
    * Sets fields of a record and leaves its other fields unchanged. The write is readable at once on
@@ -115,7 +189,7 @@ class CacheWrites<S extends Schema = Schema> {
   put (key: string, fields: RegistersOf<S>, options: PositionedPutOptions = NONE): Promise<void> {
     assertOptions(options, POSITIONED_PUT, 'put')
     const write = this.#putOf(key, fields, options)
-    return this.dispatcher.send(
+    return this.#dispatcher.send(
       options.position === undefined ? write : this.#positioned(write, options),
       options
     )
@@ -152,17 +226,17 @@ class CacheWrites<S extends Schema = Schema> {
     given: PutOptions = NONE
   ): Promise<void> {
     const options = readPutOptions(given, 'putMany')
-    this.dispatcher.check(options)
+    this.#dispatcher.check(options)
     // Assign timestamps only after all records are read, because the caller's iterator may write
     // too.
     const checked = checkRecords(records, fields => this.#registers(fields), this.#limits)
-    return this.dispatcher.sendAll(this.dispatcher.allStamped(checked, options), options)
+    return this.#dispatcher.sendAll(this.#dispatcher.allStamped(checked, options), options)
   }
 
   /** Sets the whole record, and removes all its other fields of any kind. Fails as `put` does. */
   replace (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
     assertOptions(options, PUT, 'replace')
-    return this.dispatcher.send({ ...this.#putOf(key, fields, options), clears: true }, options)
+    return this.#dispatcher.send({ ...this.#putOf(key, fields, options), clears: true }, options)
   }
 
   /**
@@ -186,10 +260,10 @@ class CacheWrites<S extends Schema = Schema> {
     const { ifForgotten } = options
     const writes = parts.map(({ body: { row, operations }, at = options.at }): Write =>
       operations === undefined
-        ? this.dispatcher.stamped(checked, row, { at, ifForgotten })
+        ? this.#dispatcher.stamped(checked, row, { at, ifForgotten })
         : this.#dated(checked, operations, { at, ifForgotten })
     )
-    return this.dispatcher.sendAll(writes, options)
+    return this.#dispatcher.sendAll(writes, options)
   }
 
   /**
@@ -213,7 +287,7 @@ class CacheWrites<S extends Schema = Schema> {
 
   #remove (key: string, row: Row, options: WriteOptions): Promise<void> {
     const { at, ifForgotten } = options
-    return this.dispatcher.send(this.dispatcher.stamped(key, row, { at, ifForgotten }), options)
+    return this.#dispatcher.send(this.#dispatcher.stamped(key, row, { at, ifForgotten }), options)
   }
 
   /**
@@ -238,7 +312,7 @@ class CacheWrites<S extends Schema = Schema> {
     const kind = 'increment'
     if (position === undefined) {
       const increment: Operation = id === undefined
-        ? { kind, field, by, retryUntil: this.dispatcher.endOfCall(options) }
+        ? { kind, field, by, retryUntil: this.#dispatcher.endOfCall(options) }
         : { kind, field, by, once: true }
       return this.#operate(key, [increment], options)
     }
@@ -346,7 +420,7 @@ class CacheWrites<S extends Schema = Schema> {
     const checked = checkKey(key, this.#limits)
     for (const { field, kind } of given) this.#kinds.assert(field, kindOfOperation(kind).name)
     const operations = checkOperations(given, this.#limits)
-    return this.dispatcher.send(this.#dated(checked, operations, options, identity), options)
+    return this.#dispatcher.send(this.#dated(checked, operations, options, identity), options)
   }
 
   /** @param operations checked copies, which are given their times */
@@ -358,15 +432,15 @@ class CacheWrites<S extends Schema = Schema> {
   ): Write {
     assertIfForgotten(dating.ifForgotten)
     const isRemoval = operations[0]?.kind === 'remove'
-    const { version, stamp, entered } = this.dispatcher.mark(key, identity, isRemoval)
-    const times = this.dispatcher.timesOf(key, version, dating)
+    const { version, stamp, entered } = this.#dispatcher.mark(key, identity, isRemoval)
+    const times = this.#dispatcher.timesOf(key, version, dating)
     for (const operation of operations) Object.assign(operation, times)
     const write = { key, row: NO_ROW, operations, version, stamp, entered }
     return dating.ifForgotten === 'take' ? { ...write, takesForgotten: true } : write
   }
 
   #putOf (key: string, fields: unknown, options: PutOptions): Write {
-    return this.dispatcher.stamped(checkKey(key, this.#limits), this.#registers(fields), options)
+    return this.#dispatcher.stamped(checkKey(key, this.#limits), this.#registers(fields), options)
   }
 
   #registers (fields: unknown): Row {
@@ -374,489 +448,8 @@ class CacheWrites<S extends Schema = Schema> {
     this.#kinds.assertRegisters(row.shape.names)
     return row
   }
-}
 
-/** A hole in a sparse array becomes undefined, which validation then rejects. */
-function listOf (elements: Element | readonly Element[]): readonly Element[] {
-  return Array.isArray(elements) ? Array.from(elements as Element[]) : [elements as Element]
-}
-
-/* Calls on a cache as a whole: listing and removing consumer groups, export and import. */
-
-const EXPORT: ReadonlySet<string> = new Set<keyof ExportOptions>([...CALL_OPTIONS, 'after',
-  'groups'])
-const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTIONS, 'after',
-  'stores', 'onStored', 'ifForgotten', 'onLeftOut'])
-
-interface CacheOptions
-  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns' | 'ports'>
-{
-  /**
-   * Shared by the cache's reads and consumers. Its writes use the same router, limits and ports.
-   */
-  readonly readers: ConsumerContext
-}
-
-class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
-  protected readonly closing = new AbortController()
-  readonly #options: CacheOptions
-
-  constructor (options: CacheOptions) {
-    const { router, limits, ports } = options.readers
-    const turns = timeSlicerOf(ports)
-    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns, ports })
-    this.#options = options
-  }
-
-  /**
-   * Lists the consumer groups that have committed cursors, sorted by name. `timeoutMs` applies to
-   * each placement group.
-   * @throws TypeError at once; rejects with UnavailableError, TimeoutError, AbortedError
-   */
-  consumerGroups (options: CallOptions = NONE): Promise<ListedGroup[]> {
-    this.assertOpen()
-    checkCallOptions(options, 'consumerGroups')
-    const { readers } = this.#options
-    return timeSlicerOf(readers.ports).atEnd(listGroups(readers, options))
-  }
-
-  /**
-   * Removes a consumer group. Its cursors no longer keep tombstones from being purged, and its name
-   * can be reused. Stop its consumers first: while one runs, the call rejects with GroupInUseError.
-   * A later consumer of that name starts from the beginning, with every non-empty shard in
-   * `resets`, so it ends with DeletesMissedError unless it handles them. To read everything again,
-   * use `resetGroup` instead. Removing a paused group needs the role `admin`.
-   * @returns whether the group existed. It returns false only after an in-sync replica of every
-   *   placement group has answered
-   * @throws TypeError, ConfigError, LimitError or ValueError at once, and FutureVersionError if the
-   *   clock of this process is too far ahead. Rejects with UnavailableError or TimeoutError if no
-   *   replica of a placement group answers, or with AbortedError; the call can then be repeated
-   */
-  forgetGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    this.assertOpen()
-    const { readers, readers: { limits } } = this.#options
-    checkGroup(group, limits)
-    checkCallOptions(options, 'forgetGroup')
-    const version = this.dispatcher.versionAt()
-    return timeSlicerOf(readers.ports).atEnd(forgetGroup(readers, group, version, options))
-  }
-
-  /**
-   * Exports all records with their field kinds, times, expiries and tombstones, for `import`. It
-   * yields a header, the entries and an end marker. Records written during the export may or may
-   * not be included.
-   * @throws TypeError, ConfigError, ValueError, LimitError at once; while reading UnavailableError,
-   *   TimeoutError, AbortedError
-   */
-  export (given: ExportOptions = {}): AsyncGenerator<Exported, void, undefined> {
-    const options = this.#checkTransferOptions(given, EXPORT, 'export')
-    const { readers } = this.#options
-    const { groups = [] } = options
-    if (!Array.isArray(groups)) {
-      throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
-    }
-    for (const group of groups) checkGroup(group, readers.limits)
-    return exportAll(readers, { ...options, groups: [...new Set<string>(groups)] })
-  }
-
-  /**
-   * Merges an export of any cache into this one: `await to.import(from.export())`. Of two writes to
-   * a field, the later one wins. Whatever cannot be merged with the existing data is skipped and
-   * counted in `leftOut`. Importing again changes no record, but delivers the records to consumers
-   * again.
-   * @throws TypeError, ValueError, LimitError at once. Rejects with the code INPUT_UNREADABLE if an
-   *   item is invalid or the end marker is missing, with ConfigError if `stores` exceeds the
-   *   replicas, and with the errors of a durable put. Part of the export may be imported by then
-   */
-  import (
-    items: AsyncIterable<Exported> | Iterable<Exported>,
-    given: ImportOptions = {}
-  ): Promise<ImportResult> {
-    const options = this.#checkTransferOptions(given, IMPORT, 'import')
-    const { stores, onStored, onLeftOut, ifForgotten } = options
-    const { readers } = this.#options
-    if (
-      typeof items !== 'object' || items === null ||
-      !(Symbol.asyncIterator in items || Symbol.iterator in items)
-    ) {
-      throw new TypeError(`import needs the items of an export, got ${describe(items)}`)
-    }
-    assertIfForgotten(ifForgotten)
-    if (stores !== undefined) this.dispatcher.check({ ack: { durable: stores } })
-    for (const [name, listener] of Object.entries({ onStored, onLeftOut })) {
-      if (listener === undefined || typeof listener === 'function') continue
-      throw new TypeError(`${name} must be a function, got ${describe(listener)}`)
-    }
-    const importing = new Import(readers, {
-      drawIncarnation: () => drawIncarnation(readers.ports),
-      dateOf: atMs => this.dispatcher.versionAt(atMs)
-    }, options)
-    return timeSlicerOf(readers.ports).atEnd(importing.run(items))
-  }
-
-  /**
-   * The shard of a key, numbered as in `change.shard` and `resets`. If you store the shard with
-   * your rows, use this after an import into a cache with a different number of shards.
-   * @throws TypeError, ValueError, LimitError; UnavailableError if no node that runs the cache has
-   *   been found yet
-   */
-  shardOf (key: string): number {
-    const { router, limits } = this.#options.readers
-    return router.topology.shardOf(checkKey(key, limits))
-  }
-
-  #checkTransferOptions<T extends ExportOptions> (
-    given: T,
-    known: ReadonlySet<string>,
-    call: string
-  ): T {
-    this.assertOpen()
-    assertKnown(given, known, call)
-    checkCall(given)
-    if (given.after !== undefined) checkKey(given.after, this.#options.readers.limits)
-    return readOptions(given, known)
-  }
-
-  /**
-   * The version at which a reader starts for this time. Default: now.
-   * @throws FutureVersionError
-   */
-  protected beginningAt (atMs?: number): () => number {
-    const { clock } = this.#options
-    if (atMs === undefined) return clock.present()
-    const version = clock.versionAt(atMs)
-    return () => version
-  }
-
-  /** @throws ClosedError */
-  protected assertOpen (): void {
-    if (this.closing.signal.aborted) throw new ClosedError(`cache ${this.name}`)
-  }
-}
-
-/* Consuming changes, and managing consumer groups. */
-
-const RESET: ReadonlySet<string> = new Set<keyof ResetOptions>([...CALL_OPTIONS, 'preview'])
-const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTIONS, 'groups',
-  'everyMs'])
-
-class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
-  readonly #readers: ConsumerContext
-  readonly #kinds: CacheOptions['kinds']
-  readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
-
-  constructor (options: CacheOptions) {
-    super(options)
-    this.#readers = options.readers
-    this.#kinds = options.kinds
-    consumerPartsOf.set(this, {
-      ports: this.#readers.ports,
-      readers: this.#readers,
-      closing: this.closing.signal,
-      check: given => this.#checked(given),
-      consume: checked => consumeChecked(this.#readers, checked, this.closing.signal)
-    })
-  }
-
-  #checked (options: ConsumeOptions): CheckedOptions {
-    this.assertOpen()
-    const checked = checkOptions(options, this.#readers.limits, this.#versionAt)
-    if (checked.filter?.where !== undefined) this.#kinds.assertWhere(checked.filter.where)
-    return checked
-  }
-
-  /**
-   * Yields batches of changed records, starting at the consumer group's committed position:
-   *
-   * ```ts
-   * for await (const batch of cache.consume({ group: 'repricer', ratePerSecond: 1000 })) {
-   *   ...
-   *   await batch.commit()
-   * }
-   * ```
-   *
-   * Delivery is at least once, and a key is never delivered in an older state than before. Leaving
-   * the loop ends the consumer, and so does closing the node or client.
-   * @throws at once: TypeError or ConfigError for invalid options, and FutureVersionError for a
-   *   `from` in the future. While reading: CursorError for a `from` that is damaged or belongs to
-   *   another cache, and other errors that a retry cannot fix
-   */
-  consume (options: ConsumeOptions): AsyncGenerator<BatchOf<S>, void, undefined> {
-    const batches = consumeChecked(this.#readers, this.#checked(options), this.closing.signal)
-    return batches as AsyncGenerator<BatchOf<S>, void, undefined>
-  }
-
-  /**
-   * Calls a function for each change, and commits the changes that are done. The changes of one key
-   * stay in order. If the function throws, that key is retried while the others continue.
-   *
-   * ```ts
-   * const handling = cache.handle({ group: 'repricer', concurrency: 16 }, reprice)
-   * await handling.ended
-   * ```
-   *
-   * @throws the errors that `consume` throws at once
-   */
-  handle (options: HandleOptions, given: HandlerOf<S>): Handling {
-    this.assertOpen()
-    const handler = given as Handler
-    const context = this.#readers
-    const [own, rest] = checkHandling(options, handler, context.limits)
-    const consuming = this.#checked(rest)
-    if (consuming.from.kind === 'own') {
-      throw new ConfigError(
-        'handle does not accept cursors in `from`. Use consume, or call resetGroup first'
-      )
-    }
-    if (own.deadLetters === this) {
-      throw new ConfigError(
-        'deadLetters is the cache being consumed, so dead letters would overwrite its ' +
-          'records. Use another cache'
-      )
-    }
-    const traced = { handler: tracedHandler(context, consuming.group, handler) }
-    return new HandlerLoop({ ...own, context, consuming, closing: this.closing.signal, ...traced })
-  }
-
-  /**
-   * Returns the members and the lag of a consumer group. The nodes go through all unread records to
-   * count the lag, so do not call it often. `timeoutMs` applies to each request.
-   * @returns undefined if there is no such group
-   * @throws the errors of `forgetGroup`
-   */
-  describeGroup (group: string, options: CallOptions = NONE): Promise<DescribedGroup | undefined> {
-    this.assertOpen()
-    checkGroup(group, this.#readers.limits)
-    checkCallOptions(options, 'describeGroup')
-    return timeSlicerOf(this.#readers.ports).atEnd(describeGroup(this.#readers, group, options))
-  }
-
-  /**
-   * Moves a consumer group to a position, and creates the group if needed. Stop its consumers
-   * first.
-   * @param to a position, as in `from` of `consume`
-   * @returns the lag of the group at that position
-   * @throws the errors of `forgetGroup`; CursorError; GroupInUseError while members run. If the
-   *   error's `changed` is not 'no', some shards may have been moved, so repeat the call
-   */
-  resetGroup (group: string, to: From, options: ResetOptions = NONE): Promise<GroupLag> {
-    this.assertOpen()
-    checkGroup(group, this.#readers.limits)
-    assertKnown(options, RESET, 'resetGroup')
-    checkCall(options)
-    const { preview = false } = options
-    if (typeof preview !== 'boolean') {
-      throw new TypeError(`preview must be true or false, got ${describe(preview)}`)
-    }
-    const checked = checkFrom(to, this.#versionAt, 'to')
-    return timeSlicerOf(this.#readers.ports).atEnd(
-      resetGroup(this.#readers, group, checked, options)
-    )
-  }
-
-  /**
-   * Stops deliveries to a consumer group until `resumeGroup`. Batches that were already read can
-   * still be processed and committed. The pause is stored and replicated, and `forgetGroup` ends
-   * it.
-   * @returns whether the group has committed cursors. If not, nothing is paused; `resetGroup`
-   *   creates cursors
-   * @throws the errors of `forgetGroup`
-   */
-  pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    return this.#setPaused(group, true, options)
-  }
-
-  /** Ends the pause of a consumer group. Returns and throws as `pauseGroup` does. */
-  resumeGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    return this.#setPaused(group, false, options)
-  }
-
-  #setPaused (consumerGroup: string, isPaused: boolean, options: CallOptions): Promise<boolean> {
-    this.assertOpen()
-    checkGroup(consumerGroup, this.#readers.limits)
-    checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
-    const request = { consumerGroup, isPaused, version: this.dispatcher.versionAt() }
-    return timeSlicerOf(this.#readers.ports).atEnd(pauseGroup(this.#readers, request, options))
-  }
-
-  /**
-   * Yields a description of the consumer groups at once and then repeatedly, with the trend of
-   * their lag. Aborting the signal or closing the node or client ends the loop.
-   * @throws TypeError, ConfigError at once; while reading, the errors of `describeGroup`
-   */
-  monitorGroups (options: MonitorOptions = {}): AsyncGenerator<MonitoredGroup[], void, undefined> {
-    this.assertOpen()
-    assertKnown(options, MONITOR, 'monitorGroups')
-    checkCall(options)
-    const { groups, everyMs = intervals.monitorMs, signal } = options
-    if (groups !== undefined && !Array.isArray(groups)) {
-      throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
-    }
-    for (const group of groups ?? []) checkGroup(group, this.#readers.limits)
-    if (!Number.isSafeInteger(everyMs) || everyMs < 1) {
-      throw new ConfigError(`everyMs must be an integer from 1 up, got ${describe(everyMs)}`)
-    }
-    const checked = { ...options, everyMs, ...groups && { groups: [...new Set<string>(groups)] } }
-    const ends = [this.closing.signal, ...signal ? [signal] : []]
-    return interruptible(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
-  }
-}
-
-/* Watches, near caches and other reads beyond `get` and `query`. */
-
-const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_OPTIONS, 'limit'])
-
-class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
-  readonly #readers: ConsumerContext
-  readonly #kinds: CacheOptions['kinds']
-  readonly #local: CacheOptions['local']
-  readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
-
-  constructor (options: CacheOptions) {
-    super(options)
-    this.#readers = options.readers
-    this.#kinds = options.kinds
-    this.#local = options.local
-  }
-
-  /**
-   * Yields the changes of one key, or of the keys with a prefix, from this call on. It ends when
-   * you leave the loop, call `return()`, abort the signal, or close the node or client. A watch has
-   * no consumer group, so its position is not stored. Records are delivered in their current state.
-   * @throws the errors of `consume`
-   */
-  watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatchOf<S>, void, undefined> {
-    this.assertOpen()
-    const checked = checkWatch(options, this.#readers.limits, this.#versionAt)
-    const batches = watchChanges(this.#readers, checked, this.closing.signal)
-    return batches as AsyncGenerator<WatchedBatchOf<S>, void, undefined>
-  }
-
-  /**
-   * Creates a near cache, which keeps the records that you read in this process until they change.
-   * Close it after use.
-   * @throws TypeError, ConfigError; FutureVersionError if the clock of this process is about a
-   *   minute or more ahead
-   */
-  near (options: NearOptions = {}): NearCache<RecordOf<S>> {
-    this.assertOpen()
-    return new NearCache(this.#readers, options, this.#versionAt, this.closing.signal)
-  }
-
-  /**
-   * Returns each field of a record as `{ value, kind, version, expires? }`, or undefined if there
-   * is no record. Times are microseconds since 1970, and the clock of this process decides what has
-   * expired. Use it to find out why a write lost, not for regular reads: the replica flushes the
-   * shard for it, and loads the shard if it is only on disk.
-   * @throws the errors of `get`
-   */
-  versionsOf (key: string, options: CallOptions = NONE): Promise<FieldVersions | undefined> {
-    this.assertOpen()
-    checkCallOptions(options, 'versionsOf')
-    const readers = this.#readers
-    const versions = readFieldVersions(readers, checkKey(key, readers.limits), options)
-    return timeSlicerOf(readers.ports).atEnd(versions)
-  }
-
-  /**
-   * Returns a cursor for `getAfter`, with which another process reads at least what this one has
-   * written or seen of these keys.
-   * @throws the errors of `getMany`
-   */
-  cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {
-    this.assertOpen()
-    checkCallOptions(options, 'cursorOf')
-    const readers = this.#readers
-    const cursor = cursorOfKeys(readers, this.#local, checkKeys(keys, readers.limits), options)
-    return timeSlicerOf(readers.ports).atEnd(cursor)
-  }
-
-  /**
-   * Like `getMany`, but reads from replicas that have reached a cursor, and waits until one has.
-   * @param cursor a cursor from `cursorOf` or from a batch, made in any process, or a list of them
-   * @throws the errors of `getMany`; CursorError; UnavailableError if no replica reaches the cursor
-   */
-  getAfter (
-    cursor: string | readonly string[],
-    keys: readonly string[],
-    options: CallOptions = NONE
-  ): Promise<Array<RecordOf<S> | undefined>> {
-    this.assertOpen()
-    checkCallOptions(options, 'getAfter')
-    const readers = this.#readers
-    const texts = checkTexts(cursor, 'cursor', 'a cursor or a list of cursors')
-    const records = getAfter(readers, texts, checkKeys(keys, readers.limits), options)
-    return timeSlicerOf(readers.ports).atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
-  }
-
-  /**
-   * Like `query`, but searches all shards in parallel, and `timeoutMs` applies to the whole call.
-   * Shards that are not searched in time are listed in the result, and cause no error.
-   * @throws the errors that `query` throws at once; rejects with NotIndexedError, AbortedError
-   */
-  queryWithin (
-    where: WhereOf<S>,
-    options: QueryWithinOptions = {}
-  ): Promise<QueryResult<CacheRecord<RecordOf<S>>>> {
-    this.assertOpen()
-    assertKnown(options, WITHIN, 'queryWithin')
-    checkCall(options)
-    const [readers, asked] = [this.#readers, structuredClone(where as Where)]
-    if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
-    this.#kinds.assertWhere(asked)
-    const result = queryWithin(readers, asked, readOptions(options, WITHIN))
-    return timeSlicerOf(readers.ports).atEnd(result) as Promise<
-      QueryResult<CacheRecord<RecordOf<S>>>
-    >
-  }
-}
-
-/**
- * Options of `scan` and `query`. `timeoutMs` applies to each page, so the whole read has no limit.
- */
-export interface ReadOptions extends CallOptions {
-  /**
-   * Reads only from the node of this name, for comparing replicas. It covers the shards that the
-   * node served when the read started. A page fails if the node is down, is still
-   * fetching the shard, or has handed it over. Default: any replica of each shard, which covers all
-   * records.
-   */
-  readonly node?: string
-}
-
-export interface QueryOptions extends ReadOptions {
-  /** The most records to return, from 1 up. Default: all, which reads every shard. */
-  readonly limit?: number
-}
-
-export interface LoadedDocument {
-  /** A copy. Changes to it are not written. */
-  readonly doc: Yjs.Doc
-  /** Changes when the document is deleted and written again. Pass it to `applyUpdate`. */
-  readonly generation: number
-}
-
-const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<keyof ReadOptions>
-const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
-const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
-
-export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
-  readonly #options: CacheOptions
-  readonly #turns: TimeSlicer
-  readonly #gets: GetBatches
-  readonly #edits: DocumentEdits
-
-  constructor (options: CacheOptions) {
-    super(options)
-    this.#options = options
-    this.#turns = timeSlicerOf(options.readers.ports)
-    this.#gets = new GetBatches(options.readers)
-    this.#edits = new DocumentEdits(options.readers.ports, options.readers.limits)
-    documentPartsOf.set(this, {
-      readerOf: (key, field) => this.#readerOf(key, field),
-      write: (change, how) => this.#writeDocument(change, how)
-    })
-  }
+  // Reads, and writes that read first
 
   /**
    * Returns a record's current fields, or undefined if there is no such record. Registers are read
@@ -888,12 +481,12 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     options: CallOptions,
     part: RecordPart | undefined
   ): Promise<RecordOf<S> | undefined> {
-    this.assertOpen()
+    this.#assertOpen()
     checkCallOptions(options, 'get')
-    const checked = checkKey(key, this.#options.readers.limits)
-    const meter = this.#options.readers.meters?.get
+    const checked = checkKey(key, this.#limits)
+    const meter = this.#readers.meters?.get
     // A client's gets always wait for the network, so a loop of them cannot starve the event loop.
-    const waitsAnyway = this.#options.local === undefined && areDefault(options)
+    const waitsAnyway = this.#local === undefined && areDefault(options)
     if (waitsAnyway || !this.#turns.isOverSampled()) {
       return this.#get(checked, options, part, undefined, meter)
     }
@@ -907,7 +500,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     part: RecordPart | undefined
   ): Promise<RecordOf<S> | undefined> {
     if (options.signal?.aborted === true) await this.#turns.giveWay(0)
-    const call = this.#options.readers.requests.begin(options)
+    const call = this.#readers.requests.begin(options)
     await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
     return await this.#get(key, options, part, call)
   }
@@ -962,7 +555,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     keys: readonly string[],
     options: CallOptions = NONE
   ): Promise<Array<RecordOf<S> | undefined>> {
-    this.assertOpen()
+    this.#assertOpen()
     checkCallOptions(options, 'getMany')
     const { readers, local } = this.#options
     const begunMs = readers.meters?.get.begin() ?? 0
@@ -989,8 +582,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     options: CallOptions = NONE
   ): Promise<boolean> {
     checkCallOptions(options, 'hasElement')
-    checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.readers.limits)
-    this.#options.kinds.assert(field, 'set')
+    checkBody({ operations: [{ kind: 'add', field, element }] }, this.#limits)
+    this.#kinds.assert(field, 'set')
     return this.#read(key, options, { field, element }).then(fields =>
       setContains(fields as Fields | undefined, field, element)
     )
@@ -1019,12 +612,12 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     if (typeof fn !== 'function') {
       throw new TypeError(`update needs a function of the fields, got ${describe(fn)}`)
     }
-    this.dispatcher.check(options)
+    this.#dispatcher.check(options)
     const { readers: { ports: { clock } } } = this.#options
-    const { timeoutMs = this.dispatcher.defaultTimeoutMs, signal } = options
+    const { timeoutMs = this.#dispatcher.defaultTimeoutMs, signal } = options
     const begunMs = clock.monotonicMs()
     const read = this.get(key, { timeoutMs, ...signal === undefined ? {} : { signal } })
-    const call = this.dispatcher.begin(key)
+    const call = this.#dispatcher.begin(key)
     let isWriting = false
     const done = read.then(fields => {
       const next = requireSync('update', fn(fields))
@@ -1076,10 +669,10 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
       throw new TypeError(`edit needs a function of a Y.Doc, got ${describe(fn)}`)
     }
     const options = readOptions(given, ACK)
-    this.dispatcher.check(options)
+    this.#dispatcher.check(options)
     const reader = this.#readerOf(key, field)
-    const { timeoutMs = this.dispatcher.defaultTimeoutMs, signal } = options
-    const call = this.dispatcher.begin(key)
+    const { timeoutMs = this.#dispatcher.defaultTimeoutMs, signal } = options
+    const call = this.#dispatcher.begin(key)
     let isWriting = false
     const write: WriteChange = (change, leftMs) =>
       this.#writeDocument(change, { ...options, timeoutMs: leftMs }, send => {
@@ -1116,7 +709,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   }
 
   #readerOf (key: string, field: string): DocumentReader {
-    this.assertOpen()
+    this.#assertOpen()
     const { readers, readers: { limits }, local, kinds } = this.#options
     kinds.assert(checkName(field, limits), 'document')
     return new DocumentReader(readers, local, checkKey(key, limits), field)
@@ -1132,7 +725,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     options: AckOptions & RetriedOptions,
     within = (send: () => Promise<void>) => send()
   ): Promise<void> {
-    const generation = reader.generationToWrite(this.dispatcher.versionAt())
+    const generation = reader.generationToWrite(this.#dispatcher.versionAt())
     const send = (bytes: Uint8Array, more: object): Promise<void> =>
       within(() =>
         this.applyUpdate(reader.key, reader.field as NameOf<S, 'document'>, bytes, {
@@ -1155,11 +748,11 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
    * @throws TypeError at once; while reading UnavailableError, TimeoutError
    */
   scan (options: ReadOptions = {}): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {
-    this.assertOpen()
+    this.#assertOpen()
     assertKnown(options, READ, 'scan')
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
-    const records = scanRecords(this.#options.readers, readOptions(options, READ))
+    const records = scanRecords(this.#readers, readOptions(options, READ))
     return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }
 
@@ -1177,7 +770,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     where: WhereOf<S>,
     options: QueryOptions = {}
   ): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {
-    this.assertOpen()
+    this.#assertOpen()
     assertKnown(options, QUERY, 'query')
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
@@ -1185,8 +778,8 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     // Copy the conditions: they are sent again for each page, and the caller may modify its object
     // meanwhile.
     const conditions = structuredClone(where as Where)
-    this.#options.kinds.assertWhere(conditions)
-    const records = queryRecords(this.#options.readers, conditions, readOptions(options, QUERY))
+    this.#kinds.assertWhere(conditions)
+    const records = queryRecords(this.#readers, conditions, readOptions(options, QUERY))
     return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }
 
@@ -1202,14 +795,14 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
    */
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')
-    this.assertOpen()
+    this.#assertOpen()
     return this.#turns.atEnd(this.#flush(), Infinity)
   }
 
   async #flush (): Promise<void> {
-    const rest = this.#options.local?.flushes.inTurns()
+    const rest = this.#local?.flushes.inTurns()
     if (rest !== undefined) await rest
-    await this.dispatcher.flush()
+    await this.#dispatcher.flush()
   }
 
   /**
@@ -1217,10 +810,380 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
    * @returns a promise that resolves when every earlier `update` has made its write
    */
   async close (): Promise<void> {
-    this.dispatcher.close()
-    this.closing.abort()
-    await this.dispatcher.allSent()
+    this.#dispatcher.close()
+    this.#closing.abort()
+    await this.#dispatcher.allSent()
   }
+
+  // Watches, near caches and further reads
+
+  /**
+   * Yields the changes of one key, or of the keys with a prefix, from this call on. It ends when
+   * you leave the loop, call `return()`, abort the signal, or close the node or client. A watch has
+   * no consumer group, so its position is not stored. Records are delivered in their current state.
+   * @throws the errors of `consume`
+   */
+  watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatchOf<S>, void, undefined> {
+    this.#assertOpen()
+    const checked = checkWatch(options, this.#limits, this.#versionAt)
+    const batches = watchChanges(this.#readers, checked, this.#closing.signal)
+    return batches as AsyncGenerator<WatchedBatchOf<S>, void, undefined>
+  }
+
+  /**
+   * Creates a near cache, which keeps the records that you read in this process until they change.
+   * Close it after use.
+   * @throws TypeError, ConfigError; FutureVersionError if the clock of this process is about a
+   *   minute or more ahead
+   */
+  near (options: NearOptions = {}): NearCache<RecordOf<S>> {
+    this.#assertOpen()
+    return new NearCache(this.#readers, options, this.#versionAt, this.#closing.signal)
+  }
+
+  /**
+   * Returns each field of a record as `{ value, kind, version, expires? }`, or undefined if there
+   * is no record. Times are microseconds since 1970, and the clock of this process decides what has
+   * expired. Use it to find out why a write lost, not for regular reads: the replica flushes the
+   * shard for it, and loads the shard if it is only on disk.
+   * @throws the errors of `get`
+   */
+  versionsOf (key: string, options: CallOptions = NONE): Promise<FieldVersions | undefined> {
+    this.#assertOpen()
+    checkCallOptions(options, 'versionsOf')
+    const readers = this.#readers
+    const versions = readFieldVersions(readers, checkKey(key, readers.limits), options)
+    return this.#turns.atEnd(versions)
+  }
+
+  /**
+   * Returns a cursor for `getAfter`, with which another process reads at least what this one has
+   * written or seen of these keys.
+   * @throws the errors of `getMany`
+   */
+  cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {
+    this.#assertOpen()
+    checkCallOptions(options, 'cursorOf')
+    const readers = this.#readers
+    const cursor = cursorOfKeys(readers, this.#local, checkKeys(keys, readers.limits), options)
+    return this.#turns.atEnd(cursor)
+  }
+
+  /**
+   * Like `getMany`, but reads from replicas that have reached a cursor, and waits until one has.
+   * @param cursor a cursor from `cursorOf` or from a batch, made in any process, or a list of them
+   * @throws the errors of `getMany`; CursorError; UnavailableError if no replica reaches the cursor
+   */
+  getAfter (
+    cursor: string | readonly string[],
+    keys: readonly string[],
+    options: CallOptions = NONE
+  ): Promise<Array<RecordOf<S> | undefined>> {
+    this.#assertOpen()
+    checkCallOptions(options, 'getAfter')
+    const readers = this.#readers
+    const texts = checkTexts(cursor, 'cursor', 'a cursor or a list of cursors')
+    const records = getAfter(readers, texts, checkKeys(keys, readers.limits), options)
+    return this.#turns.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
+  }
+
+  /**
+   * Like `query`, but searches all shards in parallel, and `timeoutMs` applies to the whole call.
+   * Shards that are not searched in time are listed in the result, and cause no error.
+   * @throws the errors that `query` throws at once; rejects with NotIndexedError, AbortedError
+   */
+  queryWithin (
+    where: WhereOf<S>,
+    options: QueryWithinOptions = {}
+  ): Promise<QueryResult<CacheRecord<RecordOf<S>>>> {
+    this.#assertOpen()
+    assertKnown(options, WITHIN, 'queryWithin')
+    checkCall(options)
+    const [readers, asked] = [this.#readers, structuredClone(where as Where)]
+    if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
+    this.#kinds.assertWhere(asked)
+    const result = queryWithin(readers, asked, readOptions(options, WITHIN))
+    return this.#turns.atEnd(result) as Promise<
+      QueryResult<CacheRecord<RecordOf<S>>>
+    >
+  }
+
+  // Consumers and their groups
+
+  #checked (options: ConsumeOptions): CheckedOptions {
+    this.#assertOpen()
+    const checked = checkOptions(options, this.#limits, this.#versionAt)
+    if (checked.filter?.where !== undefined) this.#kinds.assertWhere(checked.filter.where)
+    return checked
+  }
+
+  /**
+   * Yields batches of changed records, starting at the consumer group's committed position:
+   *
+   * ```ts
+   * for await (const batch of cache.consume({ group: 'repricer', ratePerSecond: 1000 })) {
+   *   ...
+   *   await batch.commit()
+   * }
+   * ```
+   *
+   * Delivery is at least once, and a key is never delivered in an older state than before. Leaving
+   * the loop ends the consumer, and so does closing the node or client.
+   * @throws at once: TypeError or ConfigError for invalid options, and FutureVersionError for a
+   *   `from` in the future. While reading: CursorError for a `from` that is damaged or belongs to
+   *   another cache, and other errors that a retry cannot fix
+   */
+  consume (options: ConsumeOptions): AsyncGenerator<BatchOf<S>, void, undefined> {
+    const batches = consumeChecked(this.#readers, this.#checked(options), this.#closing.signal)
+    return batches as AsyncGenerator<BatchOf<S>, void, undefined>
+  }
+
+  /**
+   * Calls a function for each change, and commits the changes that are done. The changes of one key
+   * stay in order. If the function throws, that key is retried while the others continue.
+   *
+   * ```ts
+   * const handling = cache.handle({ group: 'repricer', concurrency: 16 }, reprice)
+   * await handling.ended
+   * ```
+   *
+   * @throws the errors that `consume` throws at once
+   */
+  handle (options: HandleOptions, given: HandlerOf<S>): Handling {
+    this.#assertOpen()
+    const handler = given as Handler
+    const context = this.#readers
+    const [own, rest] = checkHandling(options, handler, context.limits)
+    const consuming = this.#checked(rest)
+    if (consuming.from.kind === 'own') {
+      throw new ConfigError(
+        'handle does not accept cursors in `from`. Use consume, or call resetGroup first'
+      )
+    }
+    if (own.deadLetters === this) {
+      throw new ConfigError(
+        'deadLetters is the cache being consumed, so dead letters would overwrite its ' +
+          'records. Use another cache'
+      )
+    }
+    const traced = { handler: tracedHandler(context, consuming.group, handler) }
+    return new HandlerLoop({ ...own, context, consuming, closing: this.#closing.signal, ...traced })
+  }
+
+  /**
+   * Returns the members and the lag of a consumer group. The nodes go through all unread records to
+   * count the lag, so do not call it often. `timeoutMs` applies to each request.
+   * @returns undefined if there is no such group
+   * @throws the errors of `forgetGroup`
+   */
+  describeGroup (group: string, options: CallOptions = NONE): Promise<DescribedGroup | undefined> {
+    this.#assertOpen()
+    checkGroup(group, this.#limits)
+    checkCallOptions(options, 'describeGroup')
+    return this.#turns.atEnd(describeGroup(this.#readers, group, options))
+  }
+
+  /**
+   * Moves a consumer group to a position, and creates the group if needed. Stop its consumers
+   * first.
+   * @param to a position, as in `from` of `consume`
+   * @returns the lag of the group at that position
+   * @throws the errors of `forgetGroup`; CursorError; GroupInUseError while members run. If the
+   *   error's `changed` is not 'no', some shards may have been moved, so repeat the call
+   */
+  resetGroup (group: string, to: From, options: ResetOptions = NONE): Promise<GroupLag> {
+    this.#assertOpen()
+    checkGroup(group, this.#limits)
+    assertKnown(options, RESET, 'resetGroup')
+    checkCall(options)
+    const { preview = false } = options
+    if (typeof preview !== 'boolean') {
+      throw new TypeError(`preview must be true or false, got ${describe(preview)}`)
+    }
+    const checked = checkFrom(to, this.#versionAt, 'to')
+    return this.#turns.atEnd(
+      resetGroup(this.#readers, group, checked, options)
+    )
+  }
+
+  /**
+   * Stops deliveries to a consumer group until `resumeGroup`. Batches that were already read can
+   * still be processed and committed. The pause is stored and replicated, and `forgetGroup` ends
+   * it.
+   * @returns whether the group has committed cursors. If not, nothing is paused; `resetGroup`
+   *   creates cursors
+   * @throws the errors of `forgetGroup`
+   */
+  pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
+    return this.#setPaused(group, true, options)
+  }
+
+  /** Ends the pause of a consumer group. Returns and throws as `pauseGroup` does. */
+  resumeGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
+    return this.#setPaused(group, false, options)
+  }
+
+  #setPaused (consumerGroup: string, isPaused: boolean, options: CallOptions): Promise<boolean> {
+    this.#assertOpen()
+    checkGroup(consumerGroup, this.#limits)
+    checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
+    const request = { consumerGroup, isPaused, version: this.#dispatcher.versionAt() }
+    return this.#turns.atEnd(pauseGroup(this.#readers, request, options))
+  }
+
+  /**
+   * Yields a description of the consumer groups at once and then repeatedly, with the trend of
+   * their lag. Aborting the signal or closing the node or client ends the loop.
+   * @throws TypeError, ConfigError at once; while reading, the errors of `describeGroup`
+   */
+  monitorGroups (options: MonitorOptions = {}): AsyncGenerator<MonitoredGroup[], void, undefined> {
+    this.#assertOpen()
+    assertKnown(options, MONITOR, 'monitorGroups')
+    checkCall(options)
+    const { groups, everyMs = intervals.monitorMs, signal } = options
+    if (groups !== undefined && !Array.isArray(groups)) {
+      throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
+    }
+    for (const group of groups ?? []) checkGroup(group, this.#limits)
+    if (!Number.isSafeInteger(everyMs) || everyMs < 1) {
+      throw new ConfigError(`everyMs must be an integer from 1 up, got ${describe(everyMs)}`)
+    }
+    const checked = { ...options, everyMs, ...groups && { groups: [...new Set<string>(groups)] } }
+    const ends = [this.#closing.signal, ...signal ? [signal] : []]
+    return interruptible(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
+  }
+
+  // The cache as a whole
+
+  /**
+   * Lists the consumer groups that have committed cursors, sorted by name. `timeoutMs` applies to
+   * each placement group.
+   * @throws TypeError at once; rejects with UnavailableError, TimeoutError, AbortedError
+   */
+  consumerGroups (options: CallOptions = NONE): Promise<ListedGroup[]> {
+    this.#assertOpen()
+    checkCallOptions(options, 'consumerGroups')
+    const { readers } = this.#options
+    return this.#turns.atEnd(listGroups(readers, options))
+  }
+
+  /**
+   * Removes a consumer group. Its cursors no longer keep tombstones from being purged, and its name
+   * can be reused. Stop its consumers first: while one runs, the call rejects with GroupInUseError.
+   * A later consumer of that name starts from the beginning, with every non-empty shard in
+   * `resets`, so it ends with DeletesMissedError unless it handles them. To read everything again,
+   * use `resetGroup` instead. Removing a paused group needs the role `admin`.
+   * @returns whether the group existed. It returns false only after an in-sync replica of every
+   *   placement group has answered
+   * @throws TypeError, ConfigError, LimitError or ValueError at once, and FutureVersionError if the
+   *   clock of this process is too far ahead. Rejects with UnavailableError or TimeoutError if no
+   *   replica of a placement group answers, or with AbortedError; the call can then be repeated
+   */
+  forgetGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
+    this.#assertOpen()
+    const { readers, readers: { limits } } = this.#options
+    checkGroup(group, limits)
+    checkCallOptions(options, 'forgetGroup')
+    const version = this.#dispatcher.versionAt()
+    return this.#turns.atEnd(forgetGroup(readers, group, version, options))
+  }
+
+  /**
+   * Exports all records with their field kinds, times, expiries and tombstones, for `import`. It
+   * yields a header, the entries and an end marker. Records written during the export may or may
+   * not be included.
+   * @throws TypeError, ConfigError, ValueError, LimitError at once; while reading UnavailableError,
+   *   TimeoutError, AbortedError
+   */
+  export (given: ExportOptions = {}): AsyncGenerator<Exported, void, undefined> {
+    const options = this.#checkTransferOptions(given, EXPORT, 'export')
+    const { readers } = this.#options
+    const { groups = [] } = options
+    if (!Array.isArray(groups)) {
+      throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
+    }
+    for (const group of groups) checkGroup(group, readers.limits)
+    return exportAll(readers, { ...options, groups: [...new Set<string>(groups)] })
+  }
+
+  /**
+   * Merges an export of any cache into this one: `await to.import(from.export())`. Of two writes to
+   * a field, the later one wins. Whatever cannot be merged with the existing data is skipped and
+   * counted in `leftOut`. Importing again changes no record, but delivers the records to consumers
+   * again.
+   * @throws TypeError, ValueError, LimitError at once. Rejects with the code INPUT_UNREADABLE if an
+   *   item is invalid or the end marker is missing, with ConfigError if `stores` exceeds the
+   *   replicas, and with the errors of a durable put. Part of the export may be imported by then
+   */
+  import (
+    items: AsyncIterable<Exported> | Iterable<Exported>,
+    given: ImportOptions = {}
+  ): Promise<ImportResult> {
+    const options = this.#checkTransferOptions(given, IMPORT, 'import')
+    const { stores, onStored, onLeftOut, ifForgotten } = options
+    const { readers } = this.#options
+    if (
+      typeof items !== 'object' || items === null ||
+      !(Symbol.asyncIterator in items || Symbol.iterator in items)
+    ) {
+      throw new TypeError(`import needs the items of an export, got ${describe(items)}`)
+    }
+    assertIfForgotten(ifForgotten)
+    if (stores !== undefined) this.#dispatcher.check({ ack: { durable: stores } })
+    for (const [name, listener] of Object.entries({ onStored, onLeftOut })) {
+      if (listener === undefined || typeof listener === 'function') continue
+      throw new TypeError(`${name} must be a function, got ${describe(listener)}`)
+    }
+    const importing = new Import(readers, {
+      drawIncarnation: () => drawIncarnation(readers.ports),
+      dateOf: atMs => this.#dispatcher.versionAt(atMs)
+    }, options)
+    return this.#turns.atEnd(importing.run(items))
+  }
+
+  /**
+   * The shard of a key, numbered as in `change.shard` and `resets`. If you store the shard with
+   * your rows, use this after an import into a cache with a different number of shards.
+   * @throws TypeError, ValueError, LimitError; UnavailableError if no node that runs the cache has
+   *   been found yet
+   */
+  shardOf (key: string): number {
+    const { router, limits } = this.#readers
+    return router.topology.shardOf(checkKey(key, limits))
+  }
+
+  #checkTransferOptions<T extends ExportOptions> (
+    given: T,
+    known: ReadonlySet<string>,
+    call: string
+  ): T {
+    this.#assertOpen()
+    assertKnown(given, known, call)
+    checkCall(given)
+    if (given.after !== undefined) checkKey(given.after, this.#limits)
+    return readOptions(given, known)
+  }
+
+  /**
+   * The version at which a reader starts for this time. Default: now.
+   * @throws FutureVersionError
+   */
+  #beginningAt (atMs?: number): () => number {
+    const { clock } = this.#options
+    if (atMs === undefined) return clock.present()
+    const version = clock.versionAt(atMs)
+    return () => version
+  }
+
+  /** @throws ClosedError */
+  #assertOpen (): void {
+    if (this.#closing.signal.aborted) throw new ClosedError(`cache ${this.name}`)
+  }
+}
+
+/** A hole in a sparse array becomes undefined, which validation then rejects. */
+function listOf (elements: Element | readonly Element[]): readonly Element[] {
+  return Array.isArray(elements) ? Array.from(elements as Element[]) : [elements as Element]
 }
 
 /** @throws KindError if the field is not a set */
