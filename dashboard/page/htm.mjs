@@ -1,2 +1,2 @@
-/** A browser gets the module of the package in the place of this file (http/page-files.ts). */
+/** A browser gets the module of the package in the place of this file (../routes.ts). */
 export { default } from 'htm'
