@@ -111,7 +111,7 @@ test('a client may set only the least failure timeout: it sends no heartbeats', 
 })
 
 const words: ReadonlyArray<readonly [config: object | undefined, message: string]> = [
-  [{ timing: { heartHeartbeatMs: 100 } },
+  [{ timing: { heartBeatMs: 100 } },
     'timing.heartBeatMs is not a setting; valid names are heartbeatMs, flushIntervalMs, ' +
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, shardIdleMs, ' +

@@ -37,7 +37,7 @@ function fetcher (phase: string | undefined, horizonOfPeers?: Horizon) {
     await new Promise<void>(resolve => ports.timers.after(ROUND_TRIP_MS, resolve))
     const empty = shards.filter(([, known]) => decodeStateVector(known, limits).size === 0)
     sentWhole.push(...empty.map(([shard]) => `${shard} by ${peer}`))
-    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), horizon }
+    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), floor: horizon }
     return empty.map(([shard]) => ({ ...diff, shard, retired: [] }))
   }
   const context = {
