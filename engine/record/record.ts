@@ -99,6 +99,16 @@ function outlasts (older: Entry, later: Pick<Entry, 'isExpiring'>): boolean {
   return later.isExpiring && !older.isExpiring
 }
 
+/**
+ * As `outlasts`, for a loser that may tie. A pending entry loses every tie, but may win it once it
+ * has a dot, and its tombstone would then hide the winner on other replicas.
+ */
+function remainsBelow (loser: Entry, winner: Entry): boolean {
+  const isPendingTie = loser.incarnation === 0 && loser.version === winner.version &&
+    loser.stamp === winner.stamp
+  return outlasts(loser, winner) && !isPendingTie
+}
+
 function mergeFieldStates (a: Entry, b: Entry, sinks: ConflictSink): void {
   const aIsLater = a.isLaterThan(b)
   let lossesOfA: Losses | undefined
@@ -171,7 +181,7 @@ function updateFieldStates (
 
 function removeOverwritten (loser: Entry, winner: Entry): void {
   const { clears, shape: won } = winner
-  const remains = outlasts(loser, winner)
+  const remains = remainsBelow(loser, winner)
   if (remains && !loser.clears) unsetValues(loser, name => clears || won.has(name))
   else if (clears) {
     loser.row = NO_ROW
@@ -319,7 +329,7 @@ function admitGeneral (index: Index, head: Entry, entry: Entry, sinks: AdmitSink
   const others = wideRecord.meeting(entry)
   // A pending delete and its retry tie, so neither is later. The retry is superseded too.
   const hides = (other: Entry): boolean =>
-    other.clears && !entry.isLaterThan(other) && !outlasts(entry, other)
+    other.clears && !entry.isLaterThan(other) && !remainsBelow(entry, other)
   if (!entry.hasFieldStates && others.some(hides)) {
     markSuperseded(entry, sinks)
     return

@@ -182,3 +182,12 @@ test('replicas keep the same entries, whichever writes expire (SPEC E2)', async 
   })
   await assertProperty(t, 'tests/engine/write/expiring-writes.test.ts', property, 500)
 })
+
+test('replicas agree if a put ties with an expiring one in the same flush', t => {
+  const [a, b] = [1, 2].map(id => openShardWithClock(id, () => 0)) as [TestShard, TestShard]
+  a.write(expiring(put('k', 5, { f: 1, g: 1 }, 7)))
+  a.write(put('k', 5, { f: 2 }, 7))
+  a.flush()
+  for (const delta of a.deltas) b.merge(delta)
+  t.deepEqual(dump(b), dump(a))
+})
