@@ -166,7 +166,8 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
     fields: { ...fields, ...fieldsIn(row) },
     ...at !== undefined && { at: structuredClone(at) }
   }
-  const slot = `sequenced ${JSON.stringify(Object.keys(fields))}`
+  // A delete between two event times can end the greater number and leave the smaller one.
+  const slot = at === undefined ? `sequenced ${JSON.stringify(Object.keys(fields))}` : event
   return { ...base, row, version: sequence, other: { event, slot } }
 }
 

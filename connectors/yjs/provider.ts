@@ -49,6 +49,8 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
   readonly #reader: DocumentReader
   #unsent: Uint8Array[] = []
   #unsentBytes = 0
+  /** Whether the Y.Doc has changes that only the next comparison will find. */
+  #hasOverflowed = false
   #idleMs: number = IDLE_MS[0]
   #mustCompare = true
   #mustRead = false
@@ -108,7 +110,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
     if (origin === this) return
     this.#unsentBytes += update.length
     if (this.#unsentBytes <= MAX_UNSENT_BYTES) this.#unsent.push(update)
-    else this.#mustCompare = true
+    else this.#mustCompare = this.#hasOverflowed = true
     this.#wake()
   }
 
@@ -124,7 +126,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
       this.#wake()
     }
     // A program may close its client without destroying the providers.
-    if (this.#unsentBytes === 0) this.destroy()
+    if (this.#unsent.length === 0 && !this.#hasOverflowed) this.destroy()
     else throw new ClosedError('the cache of a provider with unsent changes', 'maybe')
   }
 
@@ -192,7 +194,10 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
       throw error
     })
     this.stopped.throwIfAborted()
-    if (isWhole) this.#setUnsent(difference(this.doc, news.updates))
+    if (isWhole) {
+      this.#setUnsent(difference(this.doc, news.updates))
+      this.#hasOverflowed = false
+    }
     this.#mustCompare = !isWhole && (this.#mustCompare || news.lacksEarlier)
     if (news.updates.length === 0) return
     Y.transact(

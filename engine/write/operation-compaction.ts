@@ -107,11 +107,13 @@ function planFor (state: ShardState, head: Entry, options: CompactionOptions): P
 }
 
 /**
- * Plans the compaction of sequenced fields. It waits `minAge`, so that a delete whose timestamp
- * lies between two field states has had time to arrive.
+ * Plans the compaction of sequenced fields. It waits for the replay window, in which a delete may
+ * still arrive whose timestamp lies between two field states. A purge, which names its keys, must
+ * erase hidden values sooner.
  */
 function planSequenced (head: Entry, options: CompactionOptions): PlannedCompaction[] {
-  const { stable, now, replayWindow, minAge } = options
+  const { stable, now, replayWindow, keys } = options
+  const minAge = keys === undefined ? replayWindow : options.minAge
   const found: Array<{ readonly claim: SequencedState, readonly entry: Entry }> = []
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     if (entry.incarnation === 0 || entry.stamp + minAge > now) continue

@@ -354,8 +354,9 @@ export function entryOf (
   const claims = (given.claims ?? []).map(fieldState => {
     if (isDocumentState(fieldState)) return fieldState
     if (!('sequence' in fieldState)) return importedAggregate(fieldState, version)
-    // Form 1 has no dates of sequenced values, so any delete in the target would end them.
-    const isUndated = form === 1 && fieldState.kind === 'sequenced'
+    // Sequenced values of an earlier release have no dates, so any delete in the target would end
+    // them. In form 2, only those of fields that were never cleared can be recognized.
+    const isUndated = fieldState.kind === 'sequenced' && (form === 1 || fieldState.epoch === 0)
     return (isUndated
       ? { ...fieldState, epoch: Math.max(fieldState.epoch, version) }
       : fieldState) as FieldState

@@ -61,6 +61,18 @@ test('coalescing keeps the order of feeds, and lets event times decide (SPEC K11
   t.deepEqual([await get('feeds'), await get('dated')], [{ a: 3, b: 2 }, { n: 2 }])
 })
 
+test('coalescing keeps a smaller number that is dated after a delete (SPEC K11)', async t => {
+  const { write, end, get } = await open(t, { overload: 'coalesce', maxInFlight: 1 })
+  write(eventsOf(1, 1))
+  write([
+    { key: 'k', fields: { v: 'old' }, sequence: 9, at: 1000 },
+    { key: 'k', deleted: true, at: 2000 },
+    { key: 'k', fields: { v: 'new' }, sequence: 1, at: 3000 }
+  ])
+  await end()
+  t.deepEqual(await get('k'), { v: 'new' })
+})
+
 test('more keys than may wait push the stream back, and none is lost (SPEC K11)', async t => {
   const { sink, write, end } = await open(t, {
     overload: 'coalesce',

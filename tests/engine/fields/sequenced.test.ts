@@ -41,9 +41,11 @@ function threeReplicas () {
     },
     now: () => ++now,
     remove: (shard: TestShard, at?: number) => shard.write(del('k', at ?? now + 1, ++now)),
+    /** As a purge does, which does not wait for the replay window. */
     compact: (shard: TestShard, stable = all.map(({ known }) => known).reduce(meet)): number => {
+      const keys = new Set(['k'])
       const minAge = MIN_AGE_MS * VERSION_UNITS_PER_MS
-      return finish(shard.compacting({ stable, now, minAge, replayWindow: minAge * 1000 }))
+      return finish(shard.compacting({ stable, now, minAge, replayWindow: minAge * 1000, keys }))
     },
     /** As a node does: what all have seen but a lost one, while none has seen more than this. */
     collect: (shard: TestShard, lost?: TestShard): number => {
@@ -180,6 +182,22 @@ test('a replayed event stays deleted, also after the purge (SPEC E18, E28)', t =
     wait(MEMORY_MS)
     for (const shard of all) collect(shard)
   }
+})
+
+test('a delete between two values counts for the whole replay window (SPEC E18, E32)', t => {
+  const { all: [a], wait, event, remove, now } = threeReplicas()
+  const minAge = MIN_AGE_MS * VERSION_UNITS_PER_MS
+  const compact = () => finish(a.compacting({ now: now(), minAge, replayWindow: minAge * 100 }))
+  event(a, 10, 9, 1)
+  event(a, 30, 2, 2)
+  event(a, 40, 1, 3)
+  a.flush()
+  wait(50 * MIN_AGE_MS)
+  t.is(compact(), 0)
+  remove(a, 20)
+  t.deepEqual(dump(a), { k: { f: 2 } })
+  wait(60 * MIN_AGE_MS)
+  t.is(compact(), 1)
 })
 
 test('hidden values are compacted once they are old and all replicas have them (SPEC E32)', t => {

@@ -105,18 +105,20 @@ test('kinds, times, expiries and tombstones arrive, and go on working (SPEC I6)'
   ])
 })
 
-test('a sequenced value of format 1 outlives an earlier delete (SPEC I6)', async t => {
-  const { time, cache } = await side(t, {})
-  await time.wait(Promise.all([cache.delete('old', { at: 5000 }), cache.delete('new')]))
-  const claims = [{ kind: 'sequenced', field: 'row', epoch: 0, sequence: 1, value: 1 }] as const
-  await time.wait(cache.import([
-    { millpondExport: 1, cache: 'prices', groups: [] },
-    { key: 'new', version: 6e6, claims },
-    { key: 'old', version: 6e6, claims },
-    { end: 2, resets: [] }
-  ]))
-  t.deepEqual(await time.wait(cache.getMany(['old', 'new'])), [{ row: 1 }, undefined])
-})
+for (const form of [1, 2]) {
+  test(`an old sequenced value of form ${form} outlives an older delete (SPEC I6)`, async t => {
+    const { time, cache } = await side(t, {})
+    await time.wait(Promise.all([cache.delete('old', { at: 5000 }), cache.delete('new')]))
+    const claims = [{ kind: 'sequenced', field: 'row', epoch: 0, sequence: 1, value: 1 }] as const
+    await time.wait(cache.import([
+      { millpondExport: form, cache: 'prices', groups: [] },
+      { key: 'new', version: 6e6, claims },
+      { key: 'old', version: 6e6, claims },
+      { end: 2, resets: [] }
+    ]))
+    t.deepEqual(await time.wait(cache.getMany(['old', 'new'])), [{ row: 1 }, undefined])
+  })
+}
 
 test('a counter that is there counts once, and a difference is told (SPEC I6)', async t => {
   const { time, cache, exported } = await side(t, {})
