@@ -131,3 +131,15 @@ export function atRate (
   const batchSize = Math.min(DEFAULT_BATCH_SIZE, Math.ceil(ratePerSecond / BATCHES_PER_SECOND))
   return { ratePerSecond, batchSize: Math.max(1, batchSize) }
 }
+
+export interface SuppressionFlags {
+  readonly skipUnchanged?: true | string[]
+  readonly minInterval?: number
+}
+
+/** The options of a consumer for `--skip-unchanged` and `--min-interval`. */
+export function suppressing (
+  flags: SuppressionFlags
+): Pick<ConsumeOptions, 'skipUnchanged' | 'minIntervalMs'> {
+  return { skipUnchanged: flags.skipUnchanged ?? false, minIntervalMs: flags.minInterval ?? 0 }
+}

@@ -17,6 +17,20 @@ import { DEFAULT_CACHE, DEFAULT_SETTINGS, Settings, type GivenFlags } from './se
 
 export { Command, CommanderError, Option } from 'commander'
 
+export function skipUnchangedOption (): Option {
+  return new Option(
+    '--skip-unchanged [fields]',
+    'leave out a change if these fields, or all, are as they were last printed'
+  ).argParser(list('--skip-unchanged', 'price,stock'))
+}
+
+export function minIntervalOption (): Option {
+  return new Option(
+    '--min-interval <ms>',
+    'print a key at most once in this time; its last state always comes (default: 0)'
+  ).argParser(milliseconds('--min-interval', 0, intervals.maxKeyIntervalMs))
+}
+
 /** Adds the flags for the cluster's address and the login. A context saves these. */
 export function withConnection (command: Command): Command {
   return command.optionsGroup('Connection (also from a file, a context or MILLPOND_ variables):')

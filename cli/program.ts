@@ -19,7 +19,8 @@ import { leastRatePerSecond } from '../engine/timing.js'
 import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
   storeArgument } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
-  withCluster, metricsHostOption, assertCommand, usageErrorOf } from './options.js'
+  withCluster, metricsHostOption, assertCommand, usageErrorOf, minIntervalOption,
+  skipUnchangedOption } from './options.js'
 
 /**
  * Runs the command that the arguments name.
@@ -97,6 +98,7 @@ export function createProgram (end: (status: number) => void): Command {
       'the most changes per second (default: no limit)',
       positiveNumber('--rate', leastRatePerSecond())
     )
+    .addOption(skipUnchangedOption()).addOption(minIntervalOption())
     .option(
       '--until-idle <ms>',
       'exit when no change has arrived for this long; with status 1 if changes may be ' +

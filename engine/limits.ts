@@ -778,6 +778,20 @@ const defaults = Object.freeze({
    * notification: one short poll.
    */
   maxUnsureAtHint: 16,
+  /**
+   * Keys whose last state a consumer with `skipUnchanged` remembers, in 12 bytes each. The others
+   * may be delivered unchanged.
+   */
+  maxDeliveredStates: 1_048_576,
+  /**
+   * Keys whose last delivery a consumer with `minIntervalMs` remembers. If it delivers more within
+   * one interval, the oldest may come again early.
+   */
+  maxRecentKeys: 262_144,
+  /** Changes that wait in a consumer for `minIntervalMs`. It stops polling at this many. */
+  maxHeldChanges: 65_536,
+  /** The same in bytes, for large records. */
+  maxHeldChangeBytes: 64 * MIB,
   /** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
   maxPollCursorBytes: 128 * KIB,
   /** Bytes of records in one poll reply: it ends early rather than growing past this. */

@@ -954,6 +954,10 @@ export const intervals = Object.freeze({
   handOverMs: 300_000,
   /** How often a consumer whose filter matches nothing gets an empty batch to commit. */
   emptyBatchMs: 1000,
+  /** The most for `minIntervalMs`. Commits, and with them purges, can be this far behind. */
+  maxKeyIntervalMs: 3_600_000,
+  /** Changes that wait for `minIntervalMs` are checked at most this often, each time all of them. */
+  heldReleaseMs: 10,
   /**
    * Members of a new group that start within this time of each other share the earliest start time.
    */

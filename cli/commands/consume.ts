@@ -20,7 +20,8 @@ import { health } from '../../node/observe/metrics.js'
 import { attemptCommit } from '../../pubsub/consumer/consumer.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { WatchedBatch } from '../../pubsub/consumer/watch.js'
-import { atRate, withClient, type CacheFlags } from '../client.js'
+import { atRate, suppressing, withClient, type CacheFlags,
+  type SuppressionFlags } from '../client.js'
 import { CommandError, EXIT } from '../failure.js'
 import { notInFuture } from '../flags.js'
 import { observe, type ObservationFlags } from '../observation.js'
@@ -262,7 +263,7 @@ export class IdleEndCheck {
   }
 }
 
-export interface ConsumeFlags extends CacheFlags, ObservationFlags, OutputFlags {
+export interface ConsumeFlags extends CacheFlags, ObservationFlags, OutputFlags, SuppressionFlags {
   readonly group: string
   readonly from?: 'earliest' | 'latest' | number
   readonly member?: string | true
@@ -313,7 +314,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
 
 async function deliverAll (
   client: MillpondClient,
-  { cache, group, from = 'earliest', member, prefix, rate, untilIdle }: ConsumeFlags,
+  { cache, group, from = 'earliest', member, prefix, rate, untilIdle, ...flags }: ConsumeFlags,
   output: ConsumeOutput,
   signal: AbortSignal
 ): Promise<void> {
@@ -327,6 +328,7 @@ async function deliverAll (
     ...prefix === undefined ? {} : { filter: { prefix } },
     signal: outage === undefined ? signal : AbortSignal.any([signal, outage.signal]),
     ...atRate(rate),
+    ...suppressing(flags),
     ...untilIdle === undefined ? {} : { stopWhenIdleMs: untilIdle }
   })
   try {

@@ -18,7 +18,7 @@ import { durability, eventTime, groupArgument, keyArgument, milliseconds, names,
   oneOf, positiveNumber, roundCount, startPosition, wholeNumber, writeConcern } from '../flags.js'
 import { coldOption, ifForgottenOption, jsonAnywayOption, logLevelOption, memoryOption,
   metricsHostOption, metricsPortOption, Option, typedFlags, withCache, withCluster, withReadFlags,
-  type Command } from '../options.js'
+  minIntervalOption, skipUnchangedOption, type Command } from '../options.js'
 import { writeNdjson } from '../output.js'
 import { placeAt, runDrain, runPurge, runReplicas, runResharding, type DrainFlags, type PurgeFlags,
   type ReplicasFlags, type ShardsFlags } from './admin.js'
@@ -106,6 +106,7 @@ export function withRecordCommands (program: Command, end: (status: number) => v
       'exit after this many changes (default: never)',
       wholeNumber('--count', 1)
     )
+    .addOption(skipUnchangedOption()).addOption(minIntervalOption())
     .action(async (key: string | undefined, flags: WatchFlags) => end(await runWatch(key, flags)))
 }
 

@@ -22,7 +22,7 @@ import type { IfForgotten, WriteOptions } from '../../node/cache/write-arguments
 import type { MillpondEvent } from '../../node/events.js'
 import type { FieldVersions } from '../../pubsub/client/key-reads.js'
 import { DEFAULT_CONCERN, type WriteConcern } from '../../replication/deltas/write-concern.js'
-import { withClient, type CacheFlags } from '../client.js'
+import { suppressing, withClient, type CacheFlags, type SuppressionFlags } from '../client.js'
 import { CommandError, EXIT, inFlags, starting } from '../failure.js'
 import { lineOfRecord, LineWriter, printChanges, writeNdjson } from '../output.js'
 import { startWalkProgress } from '../progress.js'
@@ -352,7 +352,7 @@ export async function runQuery (terms: readonly string[], flags: QueryFlags): Pr
  * so the cluster keeps no state for it (SPEC I9).
  */
 
-export interface WatchFlags extends CacheFlags {
+export interface WatchFlags extends CacheFlags, SuppressionFlags {
   readonly prefix?: string
   readonly from: 'earliest' | 'latest'
   readonly count?: number
@@ -371,7 +371,8 @@ export async function runWatch (key: string | undefined, flags: WatchFlags): Pro
         from,
         signal,
         ...key !== undefined && { key },
-        ...prefix !== undefined && { prefix }
+        ...prefix !== undefined && { prefix },
+        ...suppressing(flags)
       })
       // A script waits for this line before it writes.
       process.stderr.write(`millpond: watching ${cache}\n`)

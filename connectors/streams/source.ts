@@ -26,11 +26,11 @@ import type { ConsumerParts } from '../../node/cache/internals.js'
 import type { Schema } from '../../node/cache/schema.js'
 import { isRetryable } from '../../pubsub/client/request-client.js'
 import { attemptCommit } from '../../pubsub/consumer/consumer.js'
-import { joinChanges } from '../../pubsub/consumer/handle.js'
 import type { GroupMember } from '../../pubsub/consumer/member.js'
 import { CONSUME_OPTIONS, type CheckedOptions, type ConsumedBatch,
   type ConsumeOptions } from '../../pubsub/consumer/options.js'
 import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/resets.js'
+import { joinChanges } from '../../pubsub/consumer/suppression.js'
 import type { From } from '../../pubsub/cursors.js'
 import { assertCounts, knownOptions, partsOfCache, Retries,
   type StreamCallback } from '../common.js'

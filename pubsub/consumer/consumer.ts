@@ -43,6 +43,7 @@ import { ConsumerScope } from './scope.js'
 import { CaughtUp, ShardReader, type ReadResult } from './shard-reader.js'
 import { shareOfKey } from './share.js'
 import { CursorSearch, StartCursors } from './start-position.js'
+import type { Suppression } from './suppression.js'
 
 /* Committing a batch: when the commit is retried, and when it rejects (SPEC C37). */
 
@@ -178,7 +179,7 @@ class Consumer implements LiveConsumer {
   #replays: Replays | undefined
   #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
-  /** When the last batch was delivered, and below whether the filter has skipped changes since. */
+  /** When the last batch was delivered, and below whether changes were skipped since. */
   #batchMs = -Infinity
   #hasSkipped = false
   #batches = 0
@@ -196,6 +197,7 @@ class Consumer implements LiveConsumer {
     this.#caughtUp = new CaughtUp(this.#scope)
     this.#commits = new Commits(this.#scope)
     this.#reader = new ShardReader(this.#scope, this.#commits, options)
+    if (this.#reader.suppression !== undefined) options.onSuppression?.(this.#reader.suppression)
     this.#rate = new RateLimit(clock, Math.min(options.ratePerSecond, options.groupRatePerSecond))
     this.#wake = new Wake(timers)
     this.#resets = new DeliveredResets(this.#scope, this.#commits, starts => {
@@ -248,6 +250,7 @@ class Consumer implements LiveConsumer {
     this.#member.heartbeats.onReplay = (key, letter) => {
       this.#replays ??= new Replays(this.#scope, this.#options.filter)
       this.#replays.add(key, letter)
+      this.#reader.suppression?.forgetKey(key)
       this.#wake.now()
     }
     this.#member.heartbeats.beat()
@@ -271,6 +274,7 @@ class Consumer implements LiveConsumer {
       unfencedCommits: context => commitsOf(context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
+        for (const shard of shards) this.#reader.suppression?.dropHeld(shard)
         // Keep the positions: the program gave its cursors only once, so they cannot be loaded
         // again.
         if (this.#scope.hasFixedCursors) return
@@ -327,9 +331,14 @@ class Consumer implements LiveConsumer {
         if (changes.length === 0) continue
         return this.#batchOf(changes, positions.at(changes.map(({ shard }) => shard)))
       }
+      const { suppression } = this.#reader
+      if (suppression?.waitMs === 0 && this.#rate.allowed > 0) {
+        const batch = this.#releaseHeld(suppression)
+        if (batch !== null) return batch
+      }
       const isSpare = this.#member?.share.isStable === true && this.#scope.shardCount === 0
       if (isSpare) this.#scope.report.started(0, 0)
-      if (positions.isClean) {
+      if (positions.isClean || suppression?.isFull === true) {
         if (this.#pendingResets.size > 0 || this.#owesCaughtUp) return this.#batchOf([])
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
         if (this.#hasSkipped && Math.min(leftMs, this.#emptyBatchLeftMs) <= 0) {
@@ -338,8 +347,9 @@ class Consumer implements LiveConsumer {
         if (leftMs <= 0) return 'idle'
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
         const checkMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
+        const heldMs = suppression ? Math.max(suppression.waitMs, this.#rate.waitMs) : Infinity
         await this.#wake.wait(
-          Math.min(checkMs, this.#emptyBatchLeftMs, this.#replays?.waitMs ?? Infinity)
+          Math.min(checkMs, heldMs, this.#emptyBatchLeftMs, this.#replays?.waitMs ?? Infinity)
         )
         for (const shard of this.#caughtUp.takeUnsure(this.#scope.context)) {
           positions.markDirty(shard)
@@ -373,13 +383,32 @@ class Consumer implements LiveConsumer {
     // Waiting for a replica or an assignment does not count as being idle.
     if (positions.unknownGroups.size > 0 || this.#scope.share?.isStable === false) return Infinity
     if (this.#options.isBusy?.() === true || this.#scope.share?.leaving.length) return Infinity
+    if (this.#reader.suppression?.isHolding === true) return Infinity
     return this.#idleSinceMs + this.#options.stopWhenIdleMs - clock.monotonicMs()
+  }
+
+  get #batchSize (): number {
+    return Math.min(this.#options.batchSize, this.#options.maxRecords?.() ?? Infinity)
+  }
+
+  /** Delivers the changes that have waited for `minIntervalMs`. */
+  #releaseHeld (suppression: Suppression): ConsumedBatch | null {
+    const { ports: { clock }, limits } = this.#scope.context
+    const { changes, before, hasSkipped } = suppression.release(
+      Math.min(this.#batchSize, this.#rate.allowed),
+      Math.min(this.#options.batchBytes, limits.maxPollReplyBytes)
+    )
+    this.#hasSkipped ||= hasSkipped
+    if (changes.length === 0) return null
+    this.#rate.take(changes.length)
+    this.#idleSinceMs = clock.monotonicMs()
+    return this.#batchOf(changes, before)
   }
 
   async #read (): Promise<ConsumedBatch | null> {
     const { context, positions, behindShards, ending } = this.#scope
     const { slots, ports: { clock } } = context
-    const batchSize = Math.min(this.#options.batchSize, this.#options.maxRecords?.() ?? Infinity)
+    const batchSize = this.#batchSize
     const read = (): Promise<ReadResult> =>
       this.#reader.read(
         Math.min(batchSize, this.#rate.allowed),
@@ -414,7 +443,7 @@ class Consumer implements LiveConsumer {
     return this.#options.tellsCaughtUp && this.#caughtUp.hasUnreported
   }
 
-  /** The time until an empty batch is due, so that changes skipped by the filter get committed. */
+  /** The time until an empty batch is due, so that skipped changes get committed. */
   get #emptyBatchLeftMs (): number {
     const nowMs = this.#scope.context.ports.clock.monotonicMs()
     return this.#hasSkipped ? this.#batchMs + intervals.emptyBatchMs - nowMs : Infinity

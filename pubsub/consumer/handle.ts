@@ -26,6 +26,7 @@ import type { CheckedOptions, ConsumedBatch, ConsumeOptions } from './options.js
 import { replaysOfBatch, settles } from './replays.js'
 import { resetNoticeOf, withMissedDeletes, type ResetNotice } from './resets.js'
 import type { Terms } from './share.js'
+import { joinChanges, type Suppression } from './suppression.js'
 
 /*
  * Dead letters: a key whose attempts are used up is stored, so that a commit can pass it (SPEC
@@ -229,20 +230,6 @@ export class KeyedWork<Ticket> {
   }
 }
 
-/** Merges two changes of a key into one. */
-export function joinChanges (earlier: Change, later: Change, maxTraces: number): Change {
-  const change = joinFields(earlier, later)
-  const traceparents = earlier.traceparents?.concat(later.traceparents ?? []).slice(-maxTraces)
-  return traceparents === undefined ? change : { ...change, traceparents }
-}
-
-function joinFields (earlier: Change, { isPartial, ...later }: Change): Change {
-  const changed = [...new Set([...earlier.changed, ...later.changed])]
-  if (isPartial === undefined) return { ...later, changed }
-  const fields = { ...earlier.fields, ...later.fields }
-  return { ...later, changed, fields, ...earlier.isPartial && { isPartial } }
-}
-
 /*
  * The batches that are not committed yet. A commit covers all earlier batches too, so a batch is
  * committed only when it and all earlier ones are done.
@@ -401,6 +388,7 @@ export class HandlerLoop implements Handling {
   /** The conditions that the read loop and the member's hand-overs are waiting for. */
   readonly #waits = new Map<() => void, () => boolean>()
   #member: GroupMember | undefined
+  #suppression: Pick<Suppression, 'forgetKey'> | undefined
   /** The signal that handler calls get, by the signal of their slice. */
   readonly #signals = new WeakMap<AbortSignal, AbortSignal>()
   #batchCount = 0
@@ -474,6 +462,7 @@ export class HandlerLoop implements Handling {
     const deadLetters = cacheNameOf(this.#parts.deadLetters)
     const options = {
       ...consuming,
+      onSuppression: (suppression: Suppression) => this.#suppression = suppression,
       member: consuming.member && { ...consuming.member, deadLetters }
     }
     // The consumer does not get the caller's signal, because the member must leave only after its
@@ -607,6 +596,7 @@ export class HandlerLoop implements Handling {
       if (letter === undefined) this.#outages.failed(change.key)
       const outcome = await this.#afterFailure(change, attempt, error, isToBlame)
       if (outcome !== 'retry') this.#outages.forget(change.key)
+      if (outcome === 'dead-letter') this.#suppression?.forgetKey(change.key)
       const of = { cache: router.cache, consumerGroup: group }
       onEvent({ type: 'handler-threw', ...of, key: change.key, attempt, outcome, error })
       if (outcome === 'retry') return handlerBackoffMs(parts.backoffMs, attempt)

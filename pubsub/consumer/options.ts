@@ -3,13 +3,14 @@ import type { Change } from '../../engine/changes.js'
 import { ConfigError } from '../../engine/errors.js'
 import { assertSignal, type CallOptions } from '../../engine/async/call.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
-import { checkText } from '../../engine/base/values.js'
+import { checkName, checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
-import { leastRatePerSecond } from '../../engine/timing.js'
+import { intervals, leastRatePerSecond } from '../../engine/timing.js'
 import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors.js'
 import type { KnownKeys } from './resets.js'
 import { checkMember, type CheckedMember, type MemberOptions, type GroupMember } from './member.js'
 import { checkFilter, type Filter } from '../protocol/filter.js'
+import type { Suppression } from './suppression.js'
 
 export interface ConsumeOptions {
   /**
@@ -67,6 +68,20 @@ export interface ConsumeOptions {
    * arrives from time to time; commit it too.
    */
   readonly filter?: Filter
+  /**
+   * Leaves out a change if the record is as this consumer last delivered it. `true` compares all
+   * delivered fields, and a list only those fields. A state may still be repeated, as after a
+   * restart or a rebalance. An empty batch arrives from time to time; commit it too. Default:
+   * false.
+   */
+  readonly skipUnchanged?: boolean | readonly string[]
+  /**
+   * Delivers a key at most once in this many milliseconds, from 0 to 3,600,000. Its last state
+   * always comes, and other keys do not wait for it. A restart, rebalance or reset starts the
+   * interval again. Commits stay behind a waiting key, so a restart repeats up to this much of its
+   * shard. Default: 0.
+   */
+  readonly minIntervalMs?: number
   /**
    * Ends a batch when its records reach about this many bytes. Default: what fits in one message.
    */
@@ -193,6 +208,8 @@ export type CheckedOptions =
     readonly onlyKey?: string,
     /** For `handle`, which works on several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
+    /** For `handle`, whose dead letters have not reached the target. */
+    readonly onSuppression?: (suppression: Suppression) => void,
     /**
      * Keeps `handle` from counting as idle while it has open work, which would make its member
      * leave.
@@ -208,7 +225,9 @@ export type CheckedOptions =
 
 export const CONSUME_OPTIONS = ['group', 'from', 'member', 'filter', 'groupRatePerSecond',
   'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'prefetch',
-  'knownKeys', 'signal'] as const satisfies ReadonlyArray<keyof ConsumeOptions>
+  'knownKeys', 'skipUnchanged', 'minIntervalMs', 'signal'] as const satisfies ReadonlyArray<
+    keyof ConsumeOptions
+  >
 const KNOWN: ReadonlySet<string> = new Set(CONSUME_OPTIONS)
 
 /**
@@ -231,6 +250,7 @@ export function checkOptions (
     stopWhenIdleMs = Infinity,
     tellsCaughtUp = false,
     prefetch = true,
+    minIntervalMs = 0,
     signal
   } = options
   checkGroup(group, limits)
@@ -254,6 +274,13 @@ export function checkOptions (
       `stopWhenIdleMs must be a number of milliseconds from 0 up, got ${stopWhenIdleMs}`
     )
   }
+  assertNumber('minIntervalMs', minIntervalMs)
+  if (!(minIntervalMs >= 0 && minIntervalMs <= intervals.maxKeyIntervalMs)) {
+    throw new ConfigError(
+      `minIntervalMs must be a number of milliseconds from 0 to ${intervals.maxKeyIntervalMs}, ` +
+        `got ${minIntervalMs}`
+    )
+  }
   for (const [name, given] of Object.entries({ tellsCaughtUp, prefetch })) {
     if (typeof given === 'boolean') continue
     throw new TypeError(`${name} must be true or false, got ${describe(given)}`)
@@ -271,6 +298,8 @@ export function checkOptions (
     member,
     hasFixedCursors: from.kind === 'own' && typeof options.from !== 'function',
     filter,
+    skipUnchanged: checkSkipUnchanged(options.skipUnchanged, filter, limits),
+    minIntervalMs,
     groupRatePerSecond,
     batchBytes,
     ratePerSecond,
@@ -279,6 +308,44 @@ export function checkOptions (
     tellsCaughtUp,
     prefetch
   }
+}
+
+/**
+ * @returns a copy
+ * @throws TypeError, ConfigError; LimitError or ValueError for a name that no field can have
+ */
+function checkSkipUnchanged (
+  given: unknown = false,
+  { fields, changedOnly }: Filter = {},
+  limits: Limits
+): boolean | string[] {
+  if (typeof given === 'boolean') return given
+  if (!Array.isArray(given)) {
+    throw new TypeError(
+      `skipUnchanged must be true, false or a list of field names, got ${describe(given)}`
+    )
+  }
+  if (given.length === 0 || given.length > limits.maxItemsPerRequest) {
+    throw new ConfigError(
+      `skipUnchanged must list 1 to ${limits.maxItemsPerRequest} fields, got ${given.length}. ` +
+        'To compare all fields, pass true'
+    )
+  }
+  const names = Array.from(given, name => checkName(name, limits))
+  const unseen = names.find(name => fields?.includes(name) === false)
+  if (unseen !== undefined) {
+    throw new ConfigError(
+      `skipUnchanged lists the field ${describe(unseen)}, which filter.fields leaves out, so its ` +
+        'changes would be skipped. Add it to filter.fields'
+    )
+  }
+  if (changedOnly === true) {
+    throw new ConfigError(
+      'skipUnchanged cannot be a list if filter.changedOnly is set, because skipped values of ' +
+        'other fields would never be delivered. Pass true, and list the fields in filter.fields'
+    )
+  }
+  return names
 }
 
 /** @throws ConfigError, LimitError or ValueError if it is not a valid name for a consumer group */

@@ -143,7 +143,7 @@ export function textOfCursor (cursor: Uint8Array): CursorText {
   return Buffer.from(cursor).toString('latin1')
 }
 
-function bytesOfCursor (text: CursorText): Uint8Array {
+export function bytesOfCursor (text: CursorText): Uint8Array {
   const bytes = new Uint8Array(text.length) // a stored Buffer would pin Node's buffer pool
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)
   return bytes

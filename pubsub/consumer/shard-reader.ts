@@ -29,10 +29,11 @@ import { decodeChanges, DeliveredTraces } from '../protocol/codecs.js'
 import type { PollPage, RequestBody } from '../protocol/requests.js'
 import type { Commits, RejectedCommit } from './commits.js'
 import type { CheckedOptions } from './options.js'
-import { cursorsAt, ShardBits, textOfCursor, type CursorText,
+import { bytesOfCursor, cursorsAt, ShardBits, textOfCursor, type CursorText,
   type ShardPosition } from './positions.js'
 import { PeerResets } from './resets.js'
 import type { ConsumerScope } from './scope.js'
+import { Suppression, type SuppressionOptions } from './suppression.js'
 
 /*
  * Sends the polls of one consumer, and prefetches the next page while the program works through a
@@ -58,6 +59,7 @@ type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch'>
 class Polls {
   readonly #options: PollOptions | undefined
   readonly #scope: ConsumerScope
+  readonly #suppression: Suppression | undefined
   #prefetched: SentPoll | undefined
   /** When the last full page was handed over, on the monotonic clock. */
   #fullMs = -Infinity
@@ -68,9 +70,15 @@ class Polls {
   /** The replicas that were already polled in this round. */
   #polled: readonly string[] = []
 
-  constructor (scope: ConsumerScope, options?: PollOptions) {
+  constructor (scope: ConsumerScope, options?: PollOptions, suppression?: Suppression) {
     this.#options = options
     this.#scope = scope
+    this.#suppression = suppression
+  }
+
+  /** The cursor from which a shard is polled. It is ahead of the position if changes are held. */
+  cursorOf (shard: number): CursorText | null {
+    return this.#suppression?.aheadOf(shard) ?? this.#scope.positions.text(shard)
   }
 
   due (): DueShards {
@@ -110,7 +118,7 @@ class Polls {
     const marked = positions.takeRecordedDirty()
     const fits = this.#isQuick && prefetched?.replica === replica && prefetched.limit === limit &&
       prefetched.shards.every(([shard, at], i) =>
-        shard === shards[i] && at === positions.text(shard)
+        shard === shards[i] && at === this.cursorOf(shard)
       )
     for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markAsked(shard)
     return (fits ? prefetched : this.#send(replica, shards, limit)).pages
@@ -129,10 +137,11 @@ class Polls {
   }
 
   #send (replica: string, asked: readonly number[], limit: number): SentPoll {
-    const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
+    const { context: { router: { cache, topology }, requests }, ending } = this.#scope
     const { share, consumerGroup } = this.#scope
-    const shards: RequestBody<'poll'>['shards'] = asked.map(
-      shard => [shard, positions.cursor(shard)]
+    const cursors = asked.map(shard => [shard, this.cursorOf(shard)] as const)
+    const shards: RequestBody<'poll'>['shards'] = cursors.map(
+      ([shard, at]) => [shard, at === null ? null : bytesOfCursor(at)]
     )
     const terms = share && { terms: share.termsOf(asked) }
     const traces = this.#scope.context.tracing && { traces: true }
@@ -148,7 +157,7 @@ class Polls {
     const asking = requests.ask(replica, 'poll', request, requests.begin({ signal: ending }))
     const reply = meter?.until(begunMs, asking) ?? asking
     const pages = share ? reply.then(all => this.#usable(all)) : reply
-    return { replica, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
+    return { replica, limit, shards: cursors, pages }
   }
 
   #usable (pages: readonly PollPage[]): PollPage[] {
@@ -260,12 +269,17 @@ export interface ReadResult {
   readonly ends: ShardEnds
   /** For a member: the previous positions of the shards that have changes in this result. */
   readonly before?: readonly ShardPosition[]
-  /** Whether a filter has skipped changes. */
+  /** Whether a filter or `skipUnchanged` has skipped changes. */
   readonly hasSkipped: boolean
   /**
    * Nothing new arrived, and no replica could answer for some shard. The caller should retry later.
    */
   readonly isStalled: boolean
+}
+
+function withChangesIn (all: ShardPosition[], changes: readonly Change[]): ShardPosition[] {
+  const shards = new Set(changes.map(({ shard }) => shard))
+  return all.filter(([shard]) => shards.has(shard))
 }
 
 export const NOTHING_READ: ReadResult = {
@@ -277,6 +291,8 @@ export const NOTHING_READ: ReadResult = {
 }
 
 export class ShardReader {
+  /** Undefined without `skipUnchanged` and `minIntervalMs`. */
+  readonly suppression: Suppression | undefined
   readonly #scope: ConsumerScope
   readonly #polls: Polls
   /**
@@ -303,9 +319,16 @@ export class ShardReader {
   readonly #others: PeerResets
   readonly #traces: DeliveredTraces | undefined
 
-  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, options?: PollOptions) {
+  constructor (
+    scope: ConsumerScope,
+    commits: Pick<Commits, 'write'>,
+    options?: PollOptions & SuppressionOptions
+  ) {
     this.#scope = scope
-    this.#polls = new Polls(scope, options)
+    if (options !== undefined && (options.skipUnchanged !== false || options.minIntervalMs > 0)) {
+      this.suppression = new Suppression(scope, options, (shard, to) => this.#moveTo(shard, to))
+    }
+    this.#polls = new Polls(scope, options, this.suppression)
     this.#others = new PeerResets(scope)
     this.#commits = commits
     this.#traces = scope.context.tracing && new DeliveredTraces(scope.context.limits)
@@ -350,27 +373,35 @@ export class ShardReader {
       return NOTHING_READ
     }
     const before = this.#scope.share && this.#positionsBefore(changes, first)
+    const polled = this.suppression && this.#cursorsOf(pages)
     this.#take(pages, shards, replica)
     changes = this.#traces?.attach(changes, pages) ?? changes
     // A reset is reported only with a page, or short-lived consumers would never get anything but
     // resets.
     const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
       .filter(shard => this.#unreportedResets.delete(shard))
+    const left = polled && this.suppression?.pass(changes, polled, resets)
     await this.#saveResets()
-    const hasSkipped = pages.some(({ passed = 0 }) => passed > 0)
+    const hasSkipped = left?.hasSkipped === true || pages.some(({ passed = 0 }) => passed > 0)
     if (isEager && changes.length >= limit) this.#polls.prefetch(limit)
     // If two replicas are both behind in one shard, the consumer would alternate between them until
     // the timeout, and read the whole placement group each time. So a reply without changes in
     // which some shard is behind counts as a stall.
     return {
-      changes,
+      changes: left?.changes ?? changes,
       resets,
       ends: endsOf(pages),
-      ...before && { before },
+      ...before && { before: left ? withChangesIn(before, left.changes) : before },
       hasSkipped,
       isStalled: changes.length === 0 && !hasSkipped &&
         (pages.length === 0 || pages.some(page => page.behind))
     }
+  }
+
+  /** The cursors from which the pages that advance their shard were read. */
+  #cursorsOf (pages: readonly PollPage[]): Map<number, CursorText | null> {
+    const read = pages.filter(({ behind, reset }) => !behind && !reset)
+    return new Map(read.map(({ shard }) => [shard, this.#polls.cursorOf(shard)]))
   }
 
   /**
@@ -432,9 +463,7 @@ export class ShardReader {
         positions.markDirty(page.shard)
         continue
       }
-      const before = positions.text(page.shard)
-      positions.moveTo(page.shard, page.cursor)
-      if (positions.text(page.shard) !== before) this.#moved(page.shard)
+      this.#moveTo(page.shard, page.cursor)
       if (page.more) positions.markDirty(page.shard)
       // The program may have an old copy that has missed deletes. It has no copy of an empty shard.
       if (this.#forgotten.has(page.shard) && !positions.isRestarted(page.shard)) {
@@ -451,6 +480,7 @@ export class ShardReader {
 
   #startOver (shards: readonly number[]): void {
     for (const shard of shards) {
+      this.suppression?.dropHeld(shard)
       this.#scope.positions.startOver(shard)
       this.#unsavedResets.add(shard)
       this.#replays.delete(shard)
@@ -468,6 +498,7 @@ export class ShardReader {
     report.reset(lacking, 'floor')
     for (const [shard, generation] of this.#others.takeStarted()) {
       if (this.#unsavedResets.has(shard)) continue
+      this.suppression?.dropHeld(shard)
       positions.followStart(shard, generation, hasOwnCursors)
       if (hasOwnCursors) this.#uncommitted.add(shard)
       else this.#uncommitted.delete(shard) // nothing was read in this generation yet
@@ -551,6 +582,7 @@ export class ShardReader {
   /** Another member reads the shard from now on, from the committed cursor. */
   forget (shard: number): void {
     const { positions, behindShards } = this.#scope
+    this.suppression?.dropHeld(shard)
     positions.moveTo(shard, null)
     positions.markClean(shard)
     this.#others.forget(shard)
@@ -612,11 +644,15 @@ export class ShardReader {
     return () => [...new Map(cursors.slice(0, length))]
   }
 
-  #moved (shard: number): void {
+  #moveTo (shard: number, cursor: Uint8Array | null): void {
+    const { positions } = this.#scope
+    const before = positions.text(shard)
+    positions.moveTo(shard, cursor)
+    if (positions.text(shard) === before) return
     const { size } = this.#uncommitted.add(shard)
     const uncommittedLog = this.#uncommittedLog
     if (uncommittedLog === undefined || uncommittedLog.cursors.length > size * 2) return
-    uncommittedLog.cursors.push(...this.#scope.positions.at([shard]))
+    uncommittedLog.cursors.push(...positions.at([shard]))
     uncommittedLog.moves++
   }
 

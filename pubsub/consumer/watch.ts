@@ -19,7 +19,9 @@ import { checkOptions, type CheckedOptions, type ConsumedBatch,
   type ConsumeOptions } from './options.js'
 import { WATCHING } from './scope.js'
 
-export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSecond'> {
+export interface WatchOptions
+  extends Pick<ConsumeOptions, 'signal' | 'ratePerSecond' | 'skipUnchanged' | 'minIntervalMs'>
+{
   /**
    * Watches only this record. The replica has to check each change in the key's placement group.
    */
@@ -34,7 +36,7 @@ export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSe
 export type WatchedBatch<C = Change> = Pick<ConsumedBatch<C>, 'changes' | 'resets'>
 
 const WATCH_OPTIONS: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from',
-  'signal', 'ratePerSecond'])
+  'signal', 'ratePerSecond', 'skipUnchanged', 'minIntervalMs'])
 
 /** @throws the errors of checkOptions */
 export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt): CheckedOptions {

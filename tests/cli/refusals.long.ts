@@ -66,6 +66,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['consume', '--group', 'g', '--member', ''], /--member "": give a name/],
   [['groups', 'reset', 'g', '--to', 'now'], /--to "now": give earliest/],
   [['consume', '--group', 'g', '--from', 'now'], /--from "now": give earliest, latest, or a time/],
+  [['consume', '--group', 'g', '--skip-unchanged', 'a,'], /--skip-unchanged "a,": give names/],
+  [['watch', '--min-interval', '3600001'], /--min-interval "3600001"/],
   [['consume', '--group', 'g', '--rate', '-1'], /--rate "-1": give a number above 0/],
   [['consume', '--group', 'g', '--rate', '1e-9'],
     /--rate "1e-9": give a number of at least 0\.001/],
