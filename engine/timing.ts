@@ -956,7 +956,7 @@ export const intervals = Object.freeze({
   emptyBatchMs: 1000,
   /** The most for `minIntervalMs`. Commits, and with them purges, can be this far behind. */
   maxKeyIntervalMs: 3_600_000,
-  /** Changes that wait for `minIntervalMs` are checked at most this often, each time all of them. */
+  /** The least time between two scans of the changes that wait for `minIntervalMs`. */
   heldReleaseMs: 10,
   /**
    * Members of a new group that start within this time of each other share the earliest start time.
