@@ -60,7 +60,7 @@ test.serial('the client has the version of the package', t => {
   t.true(project.includes(`\nversion = "${readVersion()}"\n`))
 })
 
-test.serial('ruff and mypy accept the client, its tests and the programs of the manual', async t => {
+test.serial('ruff and mypy accept the client, its tests and the documented programs', async t => {
   const files = programs.map(({ file }) => file)
   await t.notThrowsAsync(runPython(python, ['-m', 'ruff', 'check', '--no-cache', '.']))
   await t.notThrowsAsync(runPython(python, ['-m', 'ruff', 'format', '--no-cache', '--diff', '.']))
