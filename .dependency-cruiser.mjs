@@ -11,7 +11,7 @@ const FOLDERS = {
   replication: ['transport', 'nats', 'membership', 'groups', 'deltas', 'peers', 'repair', 'writes',
     'rebalance', 'maintenance', 'regions'],
   pubsub: ['protocol', 'server', 'client', 'consumer', 'admin'],
-  node: ['observe', 'guards', 'cache', 'replica', 'lifecycle'],
+  node: ['observe', 'guards', 'cache', 'api', 'replica', 'lifecycle'],
   connectors: ['files', 'streams', 'databases', 'yjs'],
   dashboard: ['page', 'records', 'stats'],
   cli: ['demo', 'commands']

@@ -107,14 +107,17 @@ function tokenOf (settings: Settings): unknown {
   const isFile = (it: GivenSetting): boolean => isAt(it, 'dashboard', 'adminTokenFile')
   const given = settings.all.findLast(it => isFile(it) || isAt(it, 'dashboard', 'adminToken'))
   if (given === undefined || !isFile(given)) return given?.value
+  return readTokenFile(String(given.value), nameOfSetting(given))
+}
+
+/** @throws ConfigError that names the setting */
+export function readTokenFile (path: string, setting: string): string {
   try {
-    return readFileSync(String(given.value), 'utf8').trim()
+    return readFileSync(path, 'utf8').trim()
   } catch (error) {
     // The value is left out: it may be the token itself, given in the wrong place.
     throw new ConfigError(
-      `${nameOfSetting(given)}: the file cannot be read (${
-        errorCodeOf(error)
-      }); give the path of a ` +
+      `${setting}: the file cannot be read (${errorCodeOf(error)}); give the path of a ` +
         'file that has the token'
     )
   }
@@ -138,7 +141,8 @@ const NODE_FLAGS = {
   repairPeerRate: 'repair.peerBytesPerSecond',
   repairZoneRate: 'repair.zoneBytesPerSecond',
   regions: 'regions.with',
-  regionCaches: 'regions.caches'
+  regionCaches: 'regions.caches',
+  api: 'api'
 }
 const CACHE_FLAGS = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
 

@@ -12,12 +12,13 @@ import { withFileCommands, withGroupCommands, withStatusCommands, withAdminComma
   withDemoAndChaosCommands } from './commands/definitions.js'
 import { runForget } from './commands/admin.js'
 import { runForgetGroup } from './commands/groups.js'
+import type { ServeFlags } from './commands/serve.js'
 import { withSettingsCommands } from './commands/settings.js'
 import type { CacheFlags, ClusterFlags } from './client.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
 import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
-  storeArgument } from './flags.js'
+  storeArgument, wholeNumber } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
   withCluster, metricsHostOption, assertCommand, usageErrorOf } from './options.js'
 
@@ -108,6 +109,19 @@ export function createProgram (end: (status: number) => void): Command {
     .action(async (flags: ConsumeFlags) => {
       const { runConsume } = await import('./commands/consume.js')
       end(await runConsume(flags))
+    })
+
+  withCluster(
+    program.command('serve').description('serve the JSON API over HTTP, until SIGINT or SIGTERM')
+  )
+    .option('--port <port>', '0 takes any free port', wholeNumber('--port', 0, 65_535), 8420)
+    .option('--listen <address>', 'any but a loopback address needs --token-file', '127.0.0.1')
+    .option('--token-file <file>', 'a file with the bearer token that each request must have')
+    .option('--hosts <names>', 'host names under which it may be called, comma-separated')
+    .option('--json', 'print the address as one JSON object')
+    .action(async (flags: ServeFlags) => {
+      const { runServe } = await import('./commands/serve.js')
+      end(await runServe(flags))
     })
 
   withFileCommands(program, end)

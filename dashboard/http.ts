@@ -1,12 +1,12 @@
 /**
- * The access control and the HTTP replies of the dashboard (SPEC W2, W3).
+ * The access control and the HTTP replies of the dashboard (SPEC W2, W3) and of `millpond serve`.
  *
  * The admin token is sent in a header that a page of another site cannot make a browser send, and
  * there is no cookie, so requests cannot be forged. DNS rebinding is detected by the foreign name
  * in the `Host` header.
  */
 import { createHash, timingSafeEqual } from 'node:crypto'
-import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import { isIP } from 'node:net'
 import { messageOf } from '../engine/base/thrown.js'
 import { describe } from '../engine/checks/arguments.js'
@@ -51,9 +51,25 @@ export type AccessCheck = (headers: IncomingHttpHeaders) => Rights
 /** Digests have a fixed length, so the comparison does not leak the length of the token either. */
 const digestOfToken = (token: string): Buffer => createHash('sha256').update(token).digest()
 
+/** How messages name a server and its settings. */
+export interface ServerNames {
+  readonly server: string
+  readonly token: string
+  readonly owner: string
+  readonly hostsFlag: string
+}
+
+const DASHBOARD: ServerNames = {
+  server: 'the dashboard',
+  token: 'the admin token',
+  owner: 'the node',
+  hostsFlag: '--dashboard-hosts'
+}
+
 /** @throws ConfigError, whose message never contains the token */
 export function checkAccess (
-  { show = 'status', hosts = [], adminToken }: AccessOptions
+  { show = 'status', hosts = [], adminToken }: AccessOptions,
+  { server, token, owner, hostsFlag } = DASHBOARD
 ): AccessCheck {
   if (!['status', 'records'].includes(show)) {
     throw new ConfigError(`show of the dashboard must be status or records, got ${describe(show)}`)
@@ -64,7 +80,7 @@ export function checkAccess (
     : [given]
   if (wrong.length > 0) {
     throw new ConfigError(
-      'hosts of the dashboard must be a list of names without a scheme or port, such as ' +
+      `hosts of ${server} must be a list of names without a scheme or port, such as ` +
         `a.example, got ${describe(wrong[0])}`
     )
   }
@@ -72,7 +88,7 @@ export function checkAccess (
     adminToken !== undefined && !(typeof adminToken === 'string' && /^[!-~]{16,}$/.test(adminToken))
   ) {
     throw new ConfigError(
-      'the admin token must have 16 or more printable ASCII characters. Create one with ' +
+      `${token} must have 16 or more printable ASCII characters. Create one with ` +
         '"openssl rand -hex 16"'
     )
   }
@@ -83,14 +99,14 @@ export function checkAccess (
     if (isIP(name) === 0 && !names.has(name)) {
       throw new RefusedRequest(
         403,
-        `the dashboard is not served under the name ${describe(name)}: open it by its IP ` +
-          'address, or add the name to --dashboard-hosts'
+        `${server} is not served under the name ${describe(name)}: open it by its IP ` +
+          `address, or add the name to ${hostsFlag}`
       )
     }
     // A proxy may pass on a login of its own in this header.
     const isOffered = wanted !== undefined && authorization?.startsWith('Bearer ') === true
     if (isOffered && !timingSafeEqual(digestOfToken(authorization), wanted)) {
-      throw new RefusedRequest(401, 'this is not the admin token of the node')
+      throw new RefusedRequest(401, `this is not ${token} of ${owner}`)
     }
     const hasToken = wanted !== undefined
     return { mayRead: isOffered || show === 'records', isAdmin: isOffered, hasToken }
@@ -98,9 +114,9 @@ export function checkAccess (
 }
 
 /** Even a read costs the node work. @throws RefusedRequest for a cross-site request */
-export function assertOwnSite ({ 'sec-fetch-site': site }: IncomingHttpHeaders): void {
+export function assertOwnSite ({ 'sec-fetch-site': site }: IncomingHttpHeaders, { server } = DASHBOARD): void {
   if (site === undefined || site === 'same-origin' || site === 'none') return
-  throw new RefusedRequest(403, 'the dashboard refuses requests from pages of other sites')
+  throw new RefusedRequest(403, `${server} refuses requests from pages of other sites`)
 }
 
 /** @throws RefusedRequest */
@@ -113,6 +129,17 @@ export function assertRight (rights: Rights, needed: 'mayRead' | 'isAdmin'): voi
       ? 'the dashboard is read-only: start the node with --admin-token-file'
       : 'records are not shown: start the node with --admin-token-file or --dashboard records'
   )
+}
+
+/** @throws RefusedRequest, before anything is read */
+export async function readBody (request: IncomingMessage, maxBytes: number): Promise<Buffer> {
+  // Node.js reads no more of a body than this header says.
+  if (!(Number(request.headers['content-length']) <= maxBytes)) {
+    throw new RefusedRequest(413, `give a content-length of ${maxBytes} at most`)
+  }
+  const parts: Buffer[] = []
+  for await (const part of request) parts.push(part as Buffer)
+  return Buffer.concat(parts)
 }
 
 /* HTTP replies. Each has the headers that keep a browser from executing untrusted text. */
@@ -129,7 +156,7 @@ const SECURITY_HEADERS = {
   connection: 'close'
 }
 
-const JSON_TYPE = 'application/json; charset=utf-8'
+export const JSON_TYPE = 'application/json; charset=utf-8'
 
 export function beginReply (
   response: ServerResponse,

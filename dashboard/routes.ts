@@ -25,7 +25,7 @@ import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import type { Cache } from '../node/cache/cache.js'
 import { readQueryPage, type QueryPosition } from '../pubsub/client/queries.js'
-import { assertOwnSite, assertRight, beginReply, RefusedRequest, replyFailure, replyJson,
+import { assertOwnSite, assertRight, beginReply, readBody, RefusedRequest, replyFailure, replyJson,
   type AccessCheck, type Rights } from './http.js'
 import { discardLetter, isLetterOf, letterCachesOf, listedLetter,
   replayLetter } from './records/dead-letters.js'
@@ -154,16 +154,8 @@ type PostedAction = v.InferOutput<typeof PostedAction>
 
 /** @throws RefusedRequest */
 async function readAction (request: IncomingMessage): Promise<PostedAction> {
-  // Node.js reads no more of a body than this header says.
-  if (!(Number(request.headers['content-length']) <= limits.maxDashboardBodyBytes)) {
-    throw new RefusedRequest(
-      413,
-      `give a content-length of ${limits.maxDashboardBodyBytes} at most`
-    )
-  }
-  const parts: Buffer[] = []
-  for await (const part of request) parts.push(part as Buffer)
-  const parsed = v.safeParse(PostedAction, parsedJson(Buffer.concat(parts).toString(), 'the body'))
+  const body = await readBody(request, limits.maxDashboardBodyBytes)
+  const parsed = v.safeParse(PostedAction, parsedJson(body.toString(), 'the body'))
   if (parsed.success) return parsed.output
   const [issue] = parsed.issues
   throw new RefusedRequest(400, `${v.getDotPath(issue) ?? 'the body'} must be ${issue.expected}`)

@@ -93,6 +93,24 @@ export class ShardLostError extends MillpondError {
   }
 }
 
+/** The lease of a member that uses the public API has lapsed, or its node is gone. */
+export class LeaseLostError extends MillpondError {
+  constructor (why: string, changed: Changed = 'no') {
+    super(
+      'LEASE_LOST',
+      `${why}. Uncommitted changes are delivered again. Continue with a poll, with the same token`,
+      { changed, retryable: false }
+    )
+  }
+}
+
+/** A request to the public API is malformed. */
+export class BadRequestError extends MillpondError {
+  constructor (message: string) {
+    super('BAD_REQUEST', message, REFUSED)
+  }
+}
+
 /** The call needs a consumer group without running members, but the group has some. */
 export class GroupInUseError extends MillpondError {
   constructor (message: string) {

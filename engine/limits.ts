@@ -870,6 +870,23 @@ const defaults = Object.freeze({
    * took. So it measures for at most a twentieth of the time, however large the lag.
    */
   lagRestFactor: 19,
+  /** Requests that the public API of a node works on at a time. A waiting poll is one of them. */
+  maxApiRequests: 4096,
+  /** Bytes of those requests. Parsed JSON takes several times as much. */
+  maxApiRequestBytes: 32 * MIB,
+  /**
+   * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many. Each
+   * is parsed or built in one turn.
+   */
+  maxApiMessageBytes: 8 * MIB,
+  /** Consumers that a node runs for clients of its API. Each may hold a batch and its last reply. */
+  maxApiSessions: 512,
+  /** Connections to `millpond serve`. Each may be a watch, which holds a batch. */
+  maxHttpApiConnections: 1024,
+  /** Watches of `millpond serve` that can be resumed after their connection has ended. */
+  maxResumableWatches: 128,
+  /** The last events of a watch at which it can be resumed. Each retains a set of cursors. */
+  maxResumableEvents: 64,
   /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
   maxMetricsConnections: 256,
   /**

@@ -950,6 +950,21 @@ export const intervals = Object.freeze({
   /** How long the shards of a static member wait for it: a pod is started again by then. */
   memberAwayMs: 30_000,
   maxMemberAwayMs: 3_600_000,
+  /** How long a poll of the public API waits for changes, by default and at most. */
+  apiWaitMs: 1000,
+  maxApiWaitMs: 60_000,
+  /** The shortest lease of a member that uses the public API. A round trip must fit into it. */
+  minApiLeaseMs: 100,
+  /** The time that a node of the public API gives a commit. It covers the failure of a replica. */
+  apiCommitMs: 5000,
+  /** How much longer than the call itself a node waits for the node that it forwarded it to. */
+  apiForwardMs: 2000,
+  /** How long `millpond serve` waits for a reply, beyond the time that the request names. */
+  httpCallMs: 15_000,
+  /** Change notifications of the public API are collected for this long. */
+  apiNotifyMs: 50,
+  /** How often a quiet stream of server-sent events gets a comment, so that proxies keep it. */
+  eventStreamPingMs: 15_000,
   /** How long a live member may go on working on a shard that is to move, by default. */
   handOverMs: 300_000,
   /** How often a consumer whose filter matches nothing gets an empty batch to commit. */

@@ -387,6 +387,11 @@ export const nodeConfig = (limits: Limits) =>
      * and keeps tombstones until they have seen them. See docs/regions.md. Default: none.
      */
     regions: v.optional(RegionSettings),
+    /**
+     * Whether the node serves the JSON API for other languages on its NATS connection. See
+     * docs/nats-api.md. Default: true.
+     */
+    api: v.optional(v.boolean(), true),
     /** Intervals and timeouts. Each has a default. */
     timing: v.optional(TimingConfig, {})
   })

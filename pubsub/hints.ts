@@ -23,6 +23,8 @@ import type { OnPubsubEvent } from './events.js'
 const Hint = v.object({ shards: v.array(v.count) })
 
 export class HintPublisher {
+  /** Called with the shards of each hint, for the notifications of the public API. */
+  onHint: ((shards: readonly number[]) => void) | undefined
   readonly #context: CacheContext
   readonly #dirty = new Set<number>()
   readonly #dropped: ThrottledCounter
@@ -54,6 +56,7 @@ export class HintPublisher {
     for (const some of chunksOf(shards, limits.maxShardsPerHint)) {
       const isSent = messenger.send(subjects.hints(cache, self.id), 'hint', { shards: some })
       if (!isSent) this.#dropped.add()
+      this.onHint?.(some)
     }
   }
 

@@ -35,8 +35,13 @@ const ELSEWHERE = {
   fish: 'macOS: brew install fish'
 }
 
-/** No distribution has this version yet, so Go builds it, once. */
-const NEW_NATS = { name: 'nats-server-2.15', module: 'github.com/nats-io/nats-server/v2@v2.15.3' }
+/** No distribution has these versions yet, so Go builds them, once. */
+const NEW_NATS = {
+  name: 'nats-server-2.15',
+  program: 'nats-server',
+  module: 'github.com/nats-io/nats-server/v2@v2.15.3'
+}
+const NATS_CLI = { name: 'nats', program: 'nats', module: 'github.com/nats-io/natscli/nats@v0.5.1' }
 
 function find (name) {
   const versions = existsSync(POSTGRES) ? readdirSync(POSTGRES) : []
@@ -76,21 +81,21 @@ function install (name) {
   return `apt-get installed ${name}, but it is nowhere to be found`
 }
 
-function ensureNewNatsServer () {
-  const GOBIN = join(root, 'node_modules', '.cache', NEW_NATS.module.replaceAll('/', '-'))
-  const path = join(GOBIN, `nats-server${EXTENSION}`)
+function ensureBuilt ({ name, program, module }) {
+  const GOBIN = join(root, 'node_modules', '.cache', module.replaceAll('/', '-'))
+  const path = join(GOBIN, `${program}${EXTENSION}`)
   if (existsSync(path)) return path
-  console.log(`== ${NEW_NATS.name}: go install ${NEW_NATS.module}`)
-  const done = spawnSync('go', ['install', NEW_NATS.module], {
+  console.log(`== ${name}: go install ${module}`)
+  const done = spawnSync('go', ['install', module], {
     env: { ...process.env, GOBIN },
     stdio: ['ignore', 'inherit', 'inherit']
   })
   if (done.status === 0) return path
   throw new Error(
-    `${NEW_NATS.name} could not be built: ${
+    `${name} could not be built: ${
       done.error === undefined ? 'go install failed' : 'Go is not installed'
     }. ` +
-      `Install Go, or put that version of nats-server into ${GOBIN}.`
+      `Install Go, or put that version of ${program} into ${GOBIN}.`
   )
 }
 
@@ -99,7 +104,8 @@ function ensureNewNatsServer () {
  * @throws an Error whose message is one line that says how to get it, when there is none to be had
  */
 function ensureServer (name) {
-  if (name === NEW_NATS.name) return ensureNewNatsServer()
+  const built = [NEW_NATS, NATS_CLI].find(it => it.name === name)
+  if (built !== undefined) return ensureBuilt(built)
   let path = find(name + EXTENSION)
   if (path === undefined) {
     const debian = PACKAGES[name] ?? name

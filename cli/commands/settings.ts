@@ -129,8 +129,8 @@ function textOfPermissions (
         'can read its replies'
     )
   }
-  if ((group !== undefined || allGroups === true) && !role.includes('reader')) {
-    throw new ConfigError('--group and --all-groups apply only to the role reader')
+  if ((group !== undefined || allGroups === true) && !role.some(it => it.endsWith('reader'))) {
+    throw new ConfigError('--group and --all-groups apply only to the role reader or api-reader')
   }
   const permissions = permissionsOf({
     cluster: checkToken('cluster name', settings.at('cluster')?.value as string),
@@ -269,6 +269,7 @@ function withNodeFlags (node: Command): Command {
       'the same limit for all nodes of one other zone together (default: no limit)',
       wholeNumber('--repair-zone-rate', limits.minAnswerBytes)
     )
+    .option('--no-api', 'do not serve the JSON API for other languages over NATS')
     .option('--regions <clusters>', 'other clusters to share caches with, comma-separated')
     .option('--region-caches <names>', 'the caches to share with them (default: all)')
     .option(

@@ -27,10 +27,12 @@ import { conflictBetween, isCompatibleConfig,
   type CacheShape } from '../../replication/membership/cache-config.js'
 import type { Member } from '../../replication/membership/heartbeat.js'
 import { Membership } from '../../replication/membership/membership.js'
+import { natsAccessOf } from '../../replication/nats/nats-transport.js'
 import { repairRateLimiterOf } from '../../replication/peers/repair-rate-limiter.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import type { Replicator } from '../../replication/replicator.js'
 import { MemoryBudget } from '../../storage/spilling/memory-budget.js'
+import type { ApiHost } from '../api/nats-service.js'
 import type { Cache } from '../cache/cache.js'
 import type { Schema } from '../cache/schema.js'
 import { assertCacheName, Caches, type StatusOptions } from '../caches.js'
@@ -195,6 +197,8 @@ export interface ShutdownParts {
   readonly replicas: ReadonlyMap<string, CacheReplica>
   readonly serving: NodeServer
   readonly readiness: Readiness
+  /** Stops taking requests for the public API. */
+  readonly stopApi: () => void
 }
 
 class Shutdown {
@@ -227,6 +231,7 @@ class Shutdown {
   /** See MillpondNode.close. */
   close (): Promise<void> {
     this.#parts.readiness.close()
+    if (!this.hasBegun) this.#parts.stopApi()
     this.#closing ??= this.#close()
     return this.#closing
   }
@@ -503,6 +508,7 @@ export class LocalNode implements MillpondNode {
   readonly #placeChanges: PlaceChanges
   readonly #server: NodeServer
   readonly #shutdown: Shutdown
+  #stopApi: (() => void) | undefined
 
   constructor (
     name: string,
@@ -577,7 +583,8 @@ export class LocalNode implements MillpondNode {
       caches,
       replicas,
       serving: server,
-      readiness
+      readiness,
+      stopApi: () => this.#stopApi?.()
     })
   }
 
@@ -605,7 +612,12 @@ export class LocalNode implements MillpondNode {
     // first, so that a node which is leaving now learns that this one is about to join.
     this.#makeReplicas()
     for (const replica of this.#replicas.values()) replica.readRows()
+    // The modules of the public API are loaded while the node waits anyway.
+    const servesApi = this.#config.api && this.#config.nats !== undefined
+    const loading = servesApi ? import('../api/nats-service.js') : undefined
+    loading?.catch(() => {}) // the error surfaces below
     await listenForPeers(this.#context, this.#membership)
+    const api = loading && await loading
     this.#assertCanJoin()
     for (const replica of this.#replicas.values()) await replica.load()
     this.#assertCanJoin() // others may have joined meanwhile
@@ -626,6 +638,16 @@ export class LocalNode implements MillpondNode {
     const anyCount = { maxCountAgeMs: Number.MAX_SAFE_INTEGER }
     void this.#departures.adopt(this.name, peer => this.#caches.statusOf(peer, anyCount))
     this.#readiness.look()
+    const nats = natsAccessOf(transport)
+    if (nats !== undefined) this.#stopApi = api?.serveApi(nats, this.#apiHost())
+  }
+
+  #apiHost (): ApiHost {
+    const caches = [...this.#replicas].map(([name, { hints }]) => ({
+      cache: this.#caches.get(name),
+      hints
+    }))
+    return { ...this.#context, cluster: this.#config.cluster, node: this.name, caches }
   }
 
   #assertCanJoin (): void {

@@ -137,6 +137,20 @@ export async function serveMetrics (
         response.destroy()
       })
   })
+  const { origin, ...listening } = await listen(server, host, port, 'metrics')
+  return { ...listening, url: `${origin}/metrics` }
+}
+
+/**
+ * @param what names the content, for the error
+ * @throws rejects with ConfigError when host or port cannot be used
+ */
+export async function listen (
+  server: Server,
+  host: string,
+  port: number,
+  what: string
+): Promise<Omit<MetricsServer, 'url'> & { readonly origin: string }> {
   await new Promise<void>((resolve, reject) => {
     // The listener stays attached, so that a later error, such as running out of file descriptors,
     // does not end the process.
@@ -145,14 +159,14 @@ export async function serveMetrics (
         ? 'choose a free port from 1024 up'
         : 'choose an address of this machine, or 0.0.0.0 for all'
       const where = `${host} port ${port}`
-      reject(new ConfigError(`cannot serve metrics on ${where}: ${error.message}; ${fix}`, error))
+      reject(new ConfigError(`cannot serve ${what} on ${where}: ${error.message}; ${fix}`, error))
     })
     server.listen(port, host, resolve)
   })
   const taken = (server.address() as AddressInfo).port
   return {
     port: taken,
-    url: `http://${host.includes(':') ? `[${host}]` : host}:${taken}/metrics`,
+    origin: `http://${host.includes(':') ? `[${host}]` : host}:${taken}`,
     async close () {
       server.closeAllConnections()
       await new Promise<void>(resolve => {

@@ -257,7 +257,7 @@ export class CacheReplica {
   readonly #persister: Persister
   readonly #damage: DamageMarker
   readonly #sources: CopySources
-  readonly #hints: HintPublisher
+  readonly hints: HintPublisher
   readonly #limits: Limits
   readonly #incarnation: number
   readonly #cache: string
@@ -307,7 +307,7 @@ export class CacheReplica {
         !persister.tails.isPlain(shard) || this.#cold?.hydrating.damaged.has(shard) === true,
       synced: () => persister.synced()
     })
-    this.#hints = new HintPublisher(context, onEvent)
+    this.hints = new HintPublisher(context, onEvent)
     const kept = (name: string): StoredSetting => (
       { read: () => store.getMeta(name), write: text => store.setMeta(name, text) }
     )
@@ -339,7 +339,7 @@ export class CacheReplica {
         }
         const onChange = (shard: number): void => {
           if (topology.isParent(shard)) return topology.childrenOf(shard).forEach(onChange)
-          this.#hints.changed(shard)
+          this.hints.changed(shard)
           this.replicator.regions?.offers.changed(shard)
         }
         const onDelta = (shard: number, delta: Uint8Array): void => {
@@ -522,7 +522,7 @@ export class CacheReplica {
   stop (): void {
     this.splits.close()
     this.heat.close()
-    runAllSteps([() => this.replicator.close(), () => this.#hints.close(),
+    runAllSteps([() => this.replicator.close(), () => this.hints.close(),
       () => this.#cold?.close()])
   }
 
@@ -536,7 +536,7 @@ export class CacheReplica {
     await runAllStepsInOrder([
       () => this.splits.close(),
       () => this.replicator.abandon(),
-      () => this.#hints.abandon(),
+      () => this.hints.abandon(),
       () => this.#cold?.close(),
       () => this.#until(endMs, this.#persister.close(), 'write its pending data')
     ])

@@ -495,9 +495,15 @@ export function scanRecords (
   return eachRecord(context, signal => scanPages(context, { ...options, signal }), options.signal)
 }
 
-async function* scanPages (
+/**
+ * @param start where to continue an earlier scan
+ * @param most the most records of a page
+ */
+export async function* scanPages (
   context: ReadContext,
-  { node, ...bounds }: ScanRecordsOptions
+  { node, ...bounds }: ScanRecordsOptions,
+  start?: WalkPosition,
+  most = context.limits.maxScanPage
 ): RecordPages {
   const { router, requests, limits, ports } = context
   const turns = timeSlicerOf(ports)
@@ -508,10 +514,11 @@ async function* scanPages (
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
   const mostShards = Math.min(limits.maxShardsPerPoll, limits.maxItemsPerRequest)
   // The first page is small, because the code may not be warmed up yet.
-  let limit = Math.min(limits.maxRecordsPerPiece, limits.maxScanPage)
+  let limit = Math.min(limits.maxRecordsPerPiece, most)
+  const firstGroup = start ? router.topology.groupOf(positionNow(start, router.topology).shard) : 0
   for (const group of router.topology.allGroups()) {
-    if (held?.has(group) === false) continue
-    let position: WalkPosition = {
+    if (group < firstGroup || held?.has(group) === false) continue
+    let position: WalkPosition = start !== undefined && group === firstGroup ? start : {
       shard: router.topology.shardsOf(group)[0] as number,
       after: null
     }
@@ -539,7 +546,7 @@ async function* scanPages (
       if (followed > following.length || (more && !isAhead)) {
         throw new EnvelopeError('shape', 'the reply to a scan has no position to continue from')
       }
-      if (records.length > 0) limit = limits.maxScanPage
+      if (records.length > 0) limit = most
       const from = position
       yield parent === undefined
         ? records

@@ -199,7 +199,7 @@ export class Commits {
       cache,
       shape: topology.shape,
       consumerGroup,
-      ...share && { terms: share.termsOf(cursors.map(([shard]) => shard)) },
+      ...share?.hasTerms === true && { terms: share.termsOf(cursors.map(([shard]) => shard)) },
       cursors: cursors.map(([shard, cursor]): [number, Uint8Array] => [shard, cursor])
     }
   }

@@ -35,14 +35,14 @@ import { ChangeWatch } from './change-watch.js'
 import { Commits, commitsOf, type RejectedCommit } from './commits.js'
 import { GroupMember, type CheckedMember } from './member.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
-import { BatchCursors, cursorsAt, type ShardPosition } from './positions.js'
+import { BatchCursors, cursorsAt, cursorsOfBatch, type ShardPosition } from './positions.js'
 import { Replays, replaysOfBatch } from './replays.js'
 import { DeliveredResets, ResetNotice, resetNoticeOf, watchGenerations, withMissedDeletes,
   type Starts } from './resets.js'
 import { ConsumerScope } from './scope.js'
 import { CaughtUp, ShardReader, type ReadResult } from './shard-reader.js'
-import { shareOfKey } from './share.js'
-import { CursorSearch, StartCursors } from './start-position.js'
+import { fixedShare, shareOfKey, type MemberShare } from './share.js'
+import { assignedStart, CursorSearch, StartCursors } from './start-position.js'
 
 /* Committing a batch: when the commit is retried, and when it rejects (SPEC C37). */
 
@@ -189,7 +189,9 @@ class Consumer implements LiveConsumer {
   constructor (context: ConsumerContext, options: CheckedOptions, closing: AbortSignal) {
     const { clock, timers } = context.ports
     this.#scope = new ConsumerScope(context, options.group, this.#ending.signal)
-    this.#scope.hasOwnCursors = options.from.kind === 'own'
+    const { assignment } = options
+    this.#scope.hasOwnCursors = options.from.kind === 'own' || assignment !== undefined
+    this.#scope.groupsWithCursors = assignment && new Set(assignment.cursors.keys())
     this.#scope.hasFixedCursors = options.hasFixedCursors
     this.#options = options
     this.#closing = closing
@@ -205,7 +207,9 @@ class Consumer implements LiveConsumer {
     })
     this.#startCursors = new StartCursors(this.#scope, this.#commits, options.from)
     this.#search = new CursorSearch(this.#scope, {
-      beginning: this.#startCursors,
+      beginning: assignment === undefined
+        ? this.#startCursors
+        : assignedStart(this.#scope, this.#commits, assignment, this.#startCursors),
       commits: this.#commits,
       reader: this.#reader,
       onChange: () => {
@@ -233,7 +237,7 @@ class Consumer implements LiveConsumer {
     for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#waitForNode()
-    const { member, onlyKey } = this.#options
+    const { member, onlyKey, assignment } = this.#options
     if (!this.#closed && member !== undefined) await this.#startCursors.prepare()
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
@@ -243,7 +247,11 @@ class Consumer implements LiveConsumer {
     // before the search, because an event listener may end the consumer during it
     watch.add(this.#watch)
     if (this.#member === undefined) {
-      return this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
+      const { topology } = this.#scope.positions
+      const share = onlyKey === undefined
+        ? assignment && fixedShare(topology, assignment.groups)
+        : shareOfKey(topology, onlyKey)
+      return this.#search.begin(share && this.#narrowTo(share))
     }
     this.#member.heartbeats.onReplay = (key, letter) => {
       this.#replays ??= new Replays(this.#scope, this.#options.filter)
@@ -256,9 +264,9 @@ class Consumer implements LiveConsumer {
     }
   }
 
-  /** Restricts the consumer to the placement group of one key, and returns the shards to read. */
-  #narrowTo (key: string): number[] {
-    const share = this.#scope.share = shareOfKey(this.#scope.positions.topology, key)
+  /** Restricts the consumer to a fixed share, and returns the shards to read. */
+  #narrowTo (share: MemberShare): number[] {
+    this.#scope.share = share
     this.#scope.positions.readOnly(share)
     return share.shardsOf([...share.held.keys()])
   }
@@ -469,6 +477,7 @@ class Consumer implements LiveConsumer {
       numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
     }
+    if (member === undefined) cursorsOfBatch.set(batch, texts)
     if (notice !== undefined) {
       resetNoticeOf.set(batch, notice)
       tokensOfBatch.set(batch, tokenOf)

@@ -80,6 +80,11 @@ class LateWork {
     return this.#open.size > 0
   }
 
+  /** Forgets the open work, so that none of it is delivered again. */
+  forget (): void {
+    this.#open.clear()
+  }
+
   /** @param before the previous positions of the shards that have changes in the batch */
   begun (batch: number, before: readonly ShardPosition[]): void {
     // A program with its own cursors does the fencing in its target. The group's cursors only
@@ -279,14 +284,15 @@ class MemberHeartbeats {
   /**
    * Sends the last heartbeat without waiting. If it is lost, the coordinator notices the absence a
    * little later.
+   * @param awayMs how long its shards stay reserved
    */
-  leave (): void {
+  leave (awayMs = this.options.awayMs): void {
     if (this.#isStopped) return
     this.stop()
-    if (this.#sequence > 0) void this.#send(true)
+    if (this.#sequence > 0) void this.#send(true, awayMs)
   }
 
-  async #send (isLast: boolean): Promise<void> {
+  async #send (isLast: boolean, awayMs = this.options.awayMs): Promise<void> {
     const { context: { router, requests, pace, ports }, consumerGroup, report, ending } = this.scope
     const sequence = ++this.#sequence
     try {
@@ -311,7 +317,7 @@ class MemberHeartbeats {
         sequence,
         heartbeatMs,
         failureTimeoutMs,
-        awayMs: this.options.awayMs,
+        awayMs,
         handOverMs: this.options.handOverMs,
         isExclusive: this.scope.hasFixedCursors,
         claimsVersion: sent.version,
@@ -618,6 +624,21 @@ export class GroupMember {
       this.scope.context.ports.clock.monotonicMs()
     )
     this.share.abortWork()
+  }
+
+  /**
+   * Hands the shards to the other members at once, even if this one has a static name.
+   * @param mayBeAtWork whether the program may still be writing. `leave` then has its uncommitted
+   *   changes delivered again
+   */
+  resign (mayBeAtWork: boolean): void {
+    if (mayBeAtWork) { for (const slice of this.share.held.keys()) this.share.lose(slice) }
+    this.heartbeats.leave(0)
+  }
+
+  /** Call it before `leave` if the program is taken for dead, so that its work never ends. */
+  forgetOpenWork (): void {
+    this.#lateWork.forget()
   }
 
   /** Leaves the group once the work on the batches has ended. Never rejects. */

@@ -178,6 +178,12 @@ export interface Numbering {
 /** The default of `batchSize`. */
 export const DEFAULT_BATCH_SIZE = 500
 
+export interface FixedAssignment {
+  readonly groups: readonly number[]
+  /** The caller's cursor in some of these placement groups. The others start as `from` says. */
+  readonly cursors: ReadonlyMap<number, string>
+}
+
 /** Options that were checked, with all defaults filled in. */
 export type CheckedOptions =
   & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member' | 'filter' | 'knownKeys'>>
@@ -191,6 +197,8 @@ export type CheckedOptions =
     readonly filter: Filter | undefined,
     /** For the watch of one key. Only that key's placement group is read. */
     readonly onlyKey?: string,
+    /** For a consumer that is no member, because its caller assigns the work. */
+    readonly assignment?: FixedAssignment,
     /** For `handle`, which works on several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
     /**

@@ -443,6 +443,9 @@ export class Positions {
  * The cursors that a batch exposes. Most programs never read them, so the strings are built lazily.
  */
 
+/** By batch, for consumers that are not members. It retains less than the batch does. */
+export const cursorsOfBatch = new WeakMap<object, BatchCursors>()
+
 export class BatchCursors {
   readonly #home: CursorHome
   readonly #all: () => ReadonlyArray<string | null>
@@ -465,6 +468,18 @@ export class BatchCursors {
 
   get byShard (): ReadonlyMap<number, string> {
     return this.#byShard ??= new Map(this.#moved.map(moved => [moved[0], this.#textOf([moved])]))
+  }
+
+  /** The position in each placement group that has advanced, as one cursor of all its shards. */
+  get byGroup (): Map<number, string> {
+    const [{ topology }, all] = [this.#home, this.#all()]
+    const groups = new Set(this.#moved.map(([shard]) => topology.groupOf(shard)))
+    const positionsOf = (group: number): ShardPosition[] =>
+      topology.shardsOf(group).flatMap(shard => {
+        const at = all[shard] ?? null
+        return at === null ? [] : [[shard, at] as const]
+      })
+    return new Map([...groups].map(group => [group, this.#textOf(positionsOf(group))]))
   }
 
   #textOf (positions: readonly ShardPosition[]): string {

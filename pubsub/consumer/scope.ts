@@ -435,6 +435,8 @@ export class ConsumerScope {
    * rebalances.
    */
   hasFixedCursors = false
+  /** For a consumer with an assignment: the placement groups for which it was given cursors. */
+  groupsWithCursors: ReadonlySet<number> | undefined
   /** Undefined until a member has joined, and for a watch of all keys. */
   share: MemberShare | undefined
   #positions: Positions | undefined
@@ -452,6 +454,11 @@ export class ConsumerScope {
   /** Whether the consumer has no group. It then neither fetches nor commits cursors (SPEC C31). */
   get isWatch (): boolean {
     return this.consumerGroup === WATCHING
+  }
+
+  /** Whether the position in this shard comes from the program, and not from the group. */
+  startsAtOwnCursor (shard: number): boolean {
+    return this.groupsWithCursors?.has(this.positions.topology.groupOf(shard)) ?? this.hasOwnCursors
   }
 
   /** The number of shards that the consumer reads. */

@@ -134,7 +134,7 @@ class Polls {
     const shards: RequestBody<'poll'>['shards'] = asked.map(
       shard => [shard, positions.cursor(shard)]
     )
-    const terms = share && { terms: share.termsOf(asked) }
+    const terms = share?.hasTerms === true && { terms: share.termsOf(asked) }
     const traces = this.#scope.context.tracing && { traces: true }
     const fence = this.#scope.isWatch ? undefined : { consumerGroup, ...terms, ...traces }
     const { filter, batchBytes = Infinity } = this.#options ?? {}
@@ -507,11 +507,11 @@ export class ShardReader {
    * @returns false if the group was forgotten in this shard
    */
   resume (shard: number, cursor: Uint8Array): boolean {
-    const { positions, hasOwnCursors } = this.#scope
+    const { positions } = this.#scope
     const isKnown = positions.resume(shard, cursor)
     // If the program's own cursor is at the start, it has no copy of the shard or has handled the
     // reset.
-    if (hasOwnCursors ? positions.isRestarted(shard) : positions.isReplay(shard)) {
+    if (this.#scope.startsAtOwnCursor(shard) ? positions.isRestarted(shard) : positions.isReplay(shard)) {
       this.#replays.add(shard)
     }
     if (!isKnown) {

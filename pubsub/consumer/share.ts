@@ -18,6 +18,8 @@ export class MemberShare {
   held: Terms = new Map()
   /** Whether the coordinator has said that no more slices are on their way to this member. */
   isStable = false
+  /** False for a fixed share. Its requests carry no terms, so no replica fences them. */
+  hasTerms = true
   #wanted = new Map<number, number>()
   /** By slice, the lowest term under which it may be read again. */
   readonly #fenced = new Map<number, number>()
@@ -218,9 +220,15 @@ export class MemberShare {
  * are detected by the digest of that group.
  */
 export function shareOfKey (topology: Topology, key: string): MemberShare {
+  return fixedShare(topology, [topology.groupOf(topology.shardOf(key))])
+}
+
+/** A share of whole placement groups, which no coordinator has assigned. */
+export function fixedShare (topology: Topology, groups: readonly number[]): MemberShare {
   const share = new MemberShare(topology, () => {})
-  const group = topology.groupOf(topology.shardOf(key))
-  share.isStable = share.assigned(topology.slicesOf(group).map(slice => [slice, 0]))
+  share.hasTerms = false
+  const slices = groups.flatMap(group => topology.slicesOf(group))
+  share.isStable = share.assigned(slices.map(slice => [slice, 0]))
   share.apply()
   return share
 }

@@ -24,6 +24,7 @@ import { cursorsSince, joinTexts, replacingCursor, type CheckedFrom,
 import { Wake } from '../pacing.js'
 import type { Commits } from './commits.js'
 import { coordinatorsOf } from './member.js'
+import type { FixedAssignment } from './options.js'
 import type { ConsumerScope } from './scope.js'
 import type { ShardReader } from './shard-reader.js'
 
@@ -225,6 +226,42 @@ export class StartCursors {
   async #each<T> (items: Iterable<T>, visit: (item: T) => unknown): Promise<void> {
     const { context } = this.#scope
     await runInSlices(eachInSteps(items, context.limits, visit, () => ITEMS_PER_SHARD), context)
+  }
+}
+
+/**
+ * The start of a consumer with a fixed assignment. The caller's cursors may be ahead of its last
+ * checkpoint, so they are committed only where they move the group back. Otherwise a tombstone could
+ * be purged that the caller needs after it has restored that checkpoint.
+ * @param others decides for the placement groups without a cursor
+ */
+export function assignedStart (
+  scope: ConsumerScope,
+  commits: Pick<Commits, 'read' | 'write'>,
+  { cursors: texts }: FixedAssignment,
+  others: Pick<StartCursors, 'settle'>
+): Pick<StartCursors, 'settle'> {
+  const from: CheckedFrom = { kind: 'own', textsOf: async () => [...texts.values()] }
+  const generationOf = ([shard, bytes]: ShardCursor): number =>
+    decodeCursor(bytes, shard, scope.context.limits).generation
+  return {
+    async settle (groups, committed, isAwaited) {
+      const stored = new Map(committed.map(it => [it[0], generationOf(it)]))
+      const goesBack = (it: ShardCursor): boolean => generationOf(it) > (stored.get(it[0]) ?? -1)
+      const own = new StartCursors(scope, {
+        read: (...args) => commits.read(...args),
+        write: (cursors, call) => commits.write(cursors.filter(goesBack), call)
+      }, from)
+      const { topology } = scope.positions
+      const settle = (start: Pick<StartCursors, 'settle'>, hasText: boolean) =>
+        start.settle(
+          groups.filter(group => texts.has(group) === hasText),
+          committed.filter(([shard]) => texts.has(topology.groupOf(shard)) === hasText),
+          isAwaited
+        )
+      const both = [await settle(own, true), await settle(others, false)]
+      return { cursors: both.flatMap(it => it.cursors), left: both.flatMap(it => it.left) }
+    }
   }
 }
 

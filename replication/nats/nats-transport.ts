@@ -13,15 +13,16 @@
  *   ping, and is reopened from here after a reconnect.
  */
 import { randomBytes } from 'node:crypto'
-import { connect, headers, nkeyAuthenticator, PermissionViolationError, ProtocolHandler,
-  type ConnectionOptions, type NatsConnection, type PublishOptions,
+import { connect, errors, headers, nkeyAuthenticator, PermissionViolationError, ProtocolHandler,
+  type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions,
   type Subscription as ClientSubscription } from '@nats-io/transport-node'
 import { abortedBy, onAbort } from '../../engine/async/call.js'
 import { pause, settledWithin } from '../../engine/async/timers.js'
 import { asError } from '../../engine/base/thrown.js'
-import { ClosedError, ConnectionError, PermissionError } from '../../engine/errors.js'
+import { ClosedError, ConnectionError, NobodyListensError, PermissionError, TimeoutError } from '../../engine/errors.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
+import { isApiSubject } from '../transport/subjects.js'
 import { assertMessage, assertPattern, ConnectionListeners, type IncomingMessage, type Subscription,
   type Transport } from '../transport/transport.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
@@ -178,10 +179,12 @@ class RefusedSubscriptions {
     return [...this.#waiting, ...this.#retrying].map(({ pattern }) => pattern)
   }
 
-  /** The error message of the first subscription that is refused because of the limit. */
+  /**
+   * The error message of the first subscription that is refused because of the limit. Those of the
+   * public API do not count, because a node works without them.
+   */
   get limitProblem (): string | undefined {
-    const [first] = this.#overLimit.values()
-    return first
+    return this.#overLimit.entries().find(([{ pattern }]) => !isApiSubject(pattern))?.[1]
   }
 
   /** @param limitProblem the error message, if the cause is the server's limit */
@@ -349,13 +352,47 @@ export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'ser
 interface OpenSubscription extends RefusedSubscription {
   /** Ends the client's subscription. `reopen` makes a new one. */
   readonly suspend: () => void
+  /** Unsubscribes at the server, and resolves when its last message has been delivered. */
+  readonly drain: () => Promise<void>
+}
+
+/** A message of the public API. */
+export type PlainMessage = Omit<ClientMessage, 'headers'> & {
+  readonly headers?: Omit<NonNullable<ClientMessage['headers']>, 'code'>
+}
+
+/** What the public API needs beyond a Transport: queue groups, headers and plain requests. */
+export interface NatsAccess {
+  /** The server's `max_payload`. */
+  readonly maxPayload: number
+  /** Whether the server refuses a subscription of the public API. */
+  readonly isApiRefused: boolean
+  /**
+   * @param queue the queue group, if any
+   * @returns a function that ends the subscription, once the messages on their way are delivered
+   */
+  listen(
+    pattern: string,
+    queue: string | undefined,
+    onMessage: (message: PlainMessage) => void
+  ): () => Promise<void>
+  /** Drops the message if there is no connection, or the send buffer is full. */
+  send(subject: string, payload: Uint8Array, head?: Readonly<Record<string, string>>): void
+  /** @throws NobodyListensError, PermissionError, ConnectionError, TimeoutError */
+  request(subject: string, payload: Uint8Array, timeoutMs: number): Promise<PlainMessage>
+}
+
+/** Undefined for a transport that does not use NATS. */
+export function natsAccessOf (transport: Transport): NatsAccess | undefined {
+  return transport instanceof NatsTransport ? transport : undefined
 }
 
 /** The most server errors that are reported within intervals.tallyMs. */
 const REPORTS_PER_TALLY = 8
 
-class NatsTransport implements Transport {
+class NatsTransport implements Transport, NatsAccess {
   readonly inbox: string
+  #requests = 0
   #up = true
   #dropped = 0
   #leaving: Promise<void> | undefined
@@ -400,7 +437,13 @@ class NatsTransport implements Transport {
     return this.#up && this.#leaving === undefined
   }
   get refusedPatterns (): readonly string[] {
-    return this.#refused.patterns
+    return this.#refused.patterns.filter(pattern => !isApiSubject(pattern))
+  }
+  get isApiRefused (): boolean {
+    return this.#refused.patterns.some(isApiSubject)
+  }
+  get maxPayload (): number {
+    return this.#nc.info?.max_payload ?? this.maxMessageBytes
   }
   get subscriptionProblem (): string | undefined {
     return this.#refused.limitProblem
@@ -412,7 +455,7 @@ class NatsTransport implements Transport {
   publish (subject: string, bytes: Uint8Array, replyTo?: string, traceparent?: string): boolean {
     this.#assertOpen()
     assertMessage(subject, bytes, replyTo, this.maxMessageBytes, this.#options.limits)
-    if (!this.#up || this.#flushes.full || this.#nc.isClosed()) {
+    if (this.#isBlocked) {
       this.#dropped++
       return false
     }
@@ -427,10 +470,64 @@ class NatsTransport implements Transport {
     return true
   }
 
+  get #isBlocked (): boolean {
+    return !this.#up || this.#flushes.full || this.#nc.isClosed()
+  }
+
+  send (subject: string, payload: Uint8Array, head?: Readonly<Record<string, string>>): void {
+    if (this.#isBlocked) return void this.#dropped++
+    const options = head && { headers: headers() }
+    for (const [name, value] of Object.entries(head ?? {})) options?.headers.set(name, value)
+    try {
+      this.#nc.publish(subject, payload, options)
+    } catch (error) {
+      return this.#reportLimited(asError(error))
+    }
+    this.#flushes.add(payload.length + subject.length + COMMAND_BYTES)
+  }
+
+  async request (subject: string, payload: Uint8Array, timeoutMs: number): Promise<PlainMessage> {
+    if (this.#isBlocked) throw new ConnectionError(`${this.#options.name} cannot send to NATS now`)
+    // The client's own inbox is outside the prefix that the permissions allow.
+    const reply = `${this.inbox}-api.${++this.#requests}`
+    const asking = this.#nc.request(subject, payload, { timeout: timeoutMs, noMux: true, reply })
+    this.#flushes.add(payload.length + subject.length + reply.length + COMMAND_BYTES)
+    return await asking.catch((error: unknown) => {
+      const { cause = error } = asError(error)
+      if (cause instanceof errors.NoRespondersError) {
+        throw new NobodyListensError(`no node listens on ${subject}`, error)
+      }
+      if (cause instanceof PermissionViolationError) throw new PermissionError('publish', subject)
+      throw new TimeoutError(`the request on ${subject}`, timeoutMs, { cause: error })
+    })
+  }
+
   subscribe (pattern: string, onMessage: (message: IncomingMessage) => void): Subscription {
+    const entry = this.#open(pattern, undefined, message => onMessage(toIncomingMessage(message)))
+    return { close: () => this.#unsubscribe(entry) }
+  }
+
+  listen (
+    pattern: string,
+    queue: string | undefined,
+    onMessage: (message: PlainMessage) => void
+  ): () => Promise<void> {
+    const entry = this.#open(pattern, queue, onMessage)
+    return async () => {
+      const draining = entry.drain().catch(() => {}) // it fails only with the connection
+      await settledWithin(draining, this.#options.timers, intervals.natsCloseTimeoutMs)
+      this.#unsubscribe(entry)
+    }
+  }
+
+  #open (
+    pattern: string,
+    queue: string | undefined,
+    onMessage: (message: Msg) => void
+  ): OpenSubscription {
     this.#assertOpen()
     assertPattern(pattern, this.#options.limits)
-    const deliver = (message: IncomingMessage): void => {
+    const deliver = (message: Msg): void => {
       if (!this.#subscriptions.has(entry)) return
       try {
         onMessage(message)
@@ -446,8 +543,9 @@ class NatsTransport implements Transport {
     const reopen = (): void => {
       if (inner !== undefined || !this.#up || this.#nc.isClosed()) return
       const opened = inner = this.#nc.subscribe(pattern, {
+        ...queue !== undefined && { queue },
         callback: (error, message) => {
-          if (error === null) return deliver(toIncomingMessage(message))
+          if (error === null) return deliver(message)
           inner = undefined
           this.#refused.add(entry) // The reason is reported when it arrives as a status.
         }
@@ -460,10 +558,10 @@ class NatsTransport implements Transport {
         if (this.#refused.noteRefusal(pattern)) this.#reportLimited(error)
       })
     }
-    const entry = { pattern, reopen, suspend }
+    const entry = { pattern, reopen, suspend, drain: async () => await inner?.drain() }
     this.#subscriptions.add(entry)
     reopen()
-    return { close: () => this.#unsubscribe(entry) }
+    return entry
   }
 
   #unsubscribe (entry: OpenSubscription): void {

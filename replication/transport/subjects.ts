@@ -52,10 +52,41 @@ export function subjectsOf (cluster: string) {
   }
 }
 
+/** The name of the NATS service that the nodes run. */
+export const SERVICE_NAME = 'millpond'
+
+/** The operations of the public API, by the permission that they need. */
+export const API_OPERATIONS = {
+  write: ['put', 'replace', 'patch', 'unset', 'delete', 'increment', 'addToSet', 'removeFromSet',
+    'raiseTo', 'lowerTo', 'applyUpdate', 'write'],
+  read: ['get', 'getMany', 'scan', 'query', 'shardOf'],
+  /** Their subjects end with the consumer group. */
+  consume: ['poll', 'commit', 'extend', 'leave'],
+  any: ['describe']
+} as const
+
+/** The subjects of the public API. `group` is `tokenOfGroup`, or a wildcard. */
+export function apiSubjectsOf (cluster: string) {
+  const p = `${SERVICE_NAME}.${cluster}`
+  return {
+    call: (cache: string, operation: string, group?: string) =>
+      `${p}.v1.${cache}.${operation}${group === undefined ? '' : `.${group}`}`,
+    changed: (cache: string) => `${p}.v1.${cache}.changed`,
+    /** A consumer's request, passed on to the node that has its session. */
+    forwarded: (node: string, cache: string, operation: string, group: string) =>
+      `${p}.node.${node}.${cache}.${operation}.${group}`
+  }
+}
+
+/** Whether a subject belongs to the public API, or to the discovery of services. */
+export function isApiSubject (subject: string): boolean {
+  return subject.startsWith(`${SERVICE_NAME}.`) || subject.startsWith('$SRV.')
+}
+
 /**
  * Escapes the name of a consumer group, which may be any text, as one token: `a.b` becomes `a%2Eb`.
  */
-function tokenOfGroup (name: string): string {
+export function tokenOfGroup (name: string): string {
   return name.replace(
     /[^\w-]+/g,
     text => Buffer.from(text).toString('hex').toUpperCase().replace(/../g, '%$&')
@@ -85,7 +116,9 @@ export function regionSubjectsOf (from: string, to: string) {
  * only on its own link.
  */
 export function mayAnswerOn (replyTo: string, subject: string): boolean {
-  if (!subject.startsWith('mpr.')) return !replyTo.startsWith('mp.') && !replyTo.startsWith('mpr.')
+  if (!subject.startsWith('mpr.')) {
+    return !replyTo.startsWith('mp.') && !replyTo.startsWith('mpr.') && !isApiSubject(replyTo)
+  }
   const [, to, from] = subject.split('.')
   return replyTo.startsWith(`mpr.${from}.${to}.a.`)
 }
@@ -108,7 +141,9 @@ export function isHintPattern (pattern: string): boolean {
  * functions that name the subjects, so it follows when a subject is renamed.
  */
 
-export const ROLES = ['node', 'writer', 'reader', 'admin'] as const
+const LIBRARY_ROLES = ['node', 'writer', 'reader', 'admin'] as const
+const API_ROLES = ['api-writer', 'api-reader'] as const
+export const ROLES = [...LIBRARY_ROLES, ...API_ROLES] as const
 export type Role = typeof ROLES[number]
 
 /** Permissions in the format of the nats-server configuration. */
@@ -143,8 +178,13 @@ export function permissionsOf (
   // With `>` alone this would also match `ae.there.<from>`, the requests to a node named "there".
   const presence = of.presence(ANY, '*.>')
   const groupTokens = groups === 'all' ? [ANY] : groups.map(tokenOfGroup)
+  const api = apiSubjectsOf(cluster)
+  const calls = (operations: readonly string[], group?: string): string[] =>
+    operations.map(operation => api.call(ANY, operation, group))
+  const discovery = [`$SRV.*.${SERVICE_NAME}`, `$SRV.*.${SERVICE_NAME}.*`]
   const table: readonly SubjectGrant[] = [
-    [ROLES, [of.hello], [of.hello, of.heartbeats, `${of.inbox(name)}.>`]],
+    [LIBRARY_ROLES, [of.hello], [of.hello, of.heartbeats]],
+    [ROLES, [], [`${of.inbox(name)}.>`]],
     [['writer', 'admin', 'node'], [of.writes(ANY)], []],
     [['reader', 'admin', 'node'], [of.requests(ANY)], [of.hintsOfCache(ANY)]],
     [['reader'], groupTokens.map(token => of.groupRequests(ANY, token)), []],
@@ -156,7 +196,13 @@ export function permissionsOf (
     [['node'], [of.peer(ANY, name), of.acks(ANY, name)], [of.peerAll(name), of.acksAll(name)]],
     [['node'], [presence], [presence]],
     [['node'], regions.map(other => regionSubjectsOf(cluster, other).all), []],
-    [['node'], [], regions.map(other => regionSubjectsOf(other, cluster).all)]
+    [['node'], [], regions.map(other => regionSubjectsOf(other, cluster).all)],
+    [['node'], [api.changed(ANY)], [api.call(ANY, '>'), '$SRV.*', ...discovery]],
+    [['node'], [api.forwarded(ANY, ANY, ANY, ANY)], [api.forwarded(name, ANY, ANY, ANY)]],
+    [API_ROLES, [...calls(API_OPERATIONS.any), ...discovery], []],
+    [['api-writer'], calls(API_OPERATIONS.write), []],
+    [['api-reader'], calls(API_OPERATIONS.read), [api.changed(ANY)]],
+    [['api-reader'], groupTokens.flatMap(token => calls(API_OPERATIONS.consume, token)), []]
   ]
   const granted = table.filter(([to]) => to.some(role => roles.includes(role)))
   return {

@@ -54,6 +54,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
     /--metrics-port "70000": give a whole number from 0 to 65535/],
   [['node', '--check', '--dashboard', 'records'], /^--dashboard: .*give --metrics-port too/],
   [['node', '--check', '--dashboard-hosts', 'a'], /^--dashboard-hosts: .*give --metrics-port too/],
+  [['serve', '--listen', '0.0.0.0'], /--listen "0.0.0.0" is not a loopback.*--token-file/],
   [['ingest', 'x.csv'], /'--key <field>' not specified.*see millpond ingest --help/],
   [['ingest', '--key', 'k'], /missing required argument 'file'/],
   [['ingest', 'x.csv', '--key', 'k', '--ack', 'most'],

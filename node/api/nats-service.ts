@@ -1,0 +1,213 @@
+/**
+ * Serves the public API as a NATS service (ADR-32), on the node's own connection. No other file
+ * imports the library for services.
+ *
+ * That library gets a stand-in for the connection, whose subscriptions belong to the node's
+ * transport. So they are retried if the server refuses them, and replies go through the bounded
+ * send buffer. On the real connection, one refusal would stop the service for good.
+ */
+import { ServiceErrorCodeHeader, ServiceErrorHeader, Svcm, type Service } from '@nats-io/services'
+import type { Limits } from '../../engine/limits.js'
+import type { Ports, Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import type { HintPublisher } from '../../pubsub/hints.js'
+import type { NatsAccess, PlainMessage } from '../../replication/nats/nats-transport.js'
+import { apiSubjectsOf, mayAnswerOn, SERVICE_NAME,
+  tokenFromEnd } from '../../replication/transport/subjects.js'
+import type { Cache } from '../cache/cache.js'
+import { consumerPartsOf, type ConsumerParts } from '../cache/internals.js'
+import { readVersion } from '../observe/metrics.js'
+import { Api, type ApiRequest } from './api.js'
+import { isConsumerOperation, OPERATION_NAMES } from './schemas.js'
+import { OK, type ApiReply } from './wire.js'
+
+export interface ApiHost {
+  readonly cluster: string
+  readonly node: string
+  readonly limits: Limits
+  readonly ports: Ports
+  readonly caches: ReadonlyArray<{ readonly cache: Cache, readonly hints: HintPublisher }>
+}
+
+/** Room for the headers of an error, which count against `max_payload`. */
+const HEADER_BYTES = 512
+const MAX_HEADER_CHARS = 300
+
+/** The most bytes of a request or reply on this connection. */
+export function maxApiBytes (nats: NatsAccess, limits: Limits): number {
+  return Math.min(nats.maxPayload - HEADER_BYTES, limits.maxApiMessageBytes)
+}
+
+/** @throws the errors of NatsAccess.request */
+export async function requestApi (
+  nats: NatsAccess,
+  subject: string,
+  body: Uint8Array,
+  timeoutMs: number
+): Promise<ApiReply> {
+  const { data, headers } = await nats.request(subject, body, timeoutMs)
+  if (headers?.has(ServiceErrorCodeHeader) !== true) return { status: OK, body: data }
+  const status = Number(headers.get(ServiceErrorCodeHeader))
+  return { status, body: data, problem: headers.get(ServiceErrorHeader) }
+}
+
+/** @returns a function that stops the service. Requests in progress are still answered */
+export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
+  const { cluster, node, limits, ports } = host
+  const subjects = apiSubjectsOf(cluster)
+  const api = new Api({
+    node,
+    limits,
+    ports,
+    caches: host.caches.map(({ cache }) => cache),
+    maxBytes: () => maxApiBytes(nats, limits),
+    forward: (to, { cache, operation, group = '', body }, timeoutMs) =>
+      requestApi(nats, subjects.forwarded(to, cache, operation, group), body, timeoutMs)
+  })
+  const link = new ServiceLink(nats)
+  const answer = async (message: PlainMessage, request: Omit<ApiRequest, 'body'>) => {
+    const reply = await api.handle({ ...request, body: message.data })
+    link.respond(message, reply)
+    return reply
+  }
+  link.listen(subjects.forwarded(node, '*', '*', '*'), undefined, message => {
+    const [cache = '', operation = '', group] = message.subject.split('.').slice(-3)
+    if (!isConsumerOperation(operation)) return
+    void answer(message, { cache, operation, group, isForwarded: true })
+  })
+
+  const stats = new Map<string, EndpointStats>()
+  const addEndpoints = (service: Service): void => {
+    for (const { cache: { name: cache } } of host.caches) {
+      for (const operation of OPERATION_NAMES) {
+        const hasGroup = isConsumerOperation(operation)
+        const subject = subjects.call(cache, operation, hasGroup ? '*' : undefined)
+        const counted = stats.getOrInsert(subject, { num_errors: 0, processing_time: 0 })
+        const handle = async (message: PlainMessage): Promise<void> => {
+          const begunMs = ports.clock.monotonicMs()
+          const group = hasGroup ? tokenFromEnd(message.subject, 0) : undefined
+          const { status } = await answer(message, { cache, operation, group })
+          counted.processing_time += Math.round((ports.clock.monotonicMs() - begunMs) * 1e6)
+          if (status === OK) return
+          counted.num_errors++
+          // The message may name a key, and anyone who may list services can read the stats.
+          counted.last_error = `status ${status}`
+        }
+        service.addEndpoint(`${cache}-${operation}`, {
+          subject,
+          metadata: { cache, operation },
+          handler: (_, message) => void handle(message)
+        })
+      }
+    }
+  }
+  void new Svcm(link.asConnection()).add({
+    name: SERVICE_NAME,
+    version: readVersion(),
+    description: 'Writes, reads and consumer groups of Millpond caches, in JSON',
+    metadata: { cluster, node },
+    statsHandler: async endpoint => showStats(endpoint, stats.get(endpoint.subject))
+  }).then(addEndpoints)
+
+  const notifiers = host.caches.map(({ cache, hints }) =>
+    notifyOfChanges(nats, subjects.changed(cache.name), cache, hints)
+  )
+  return () => {
+    link.drain()
+    api.close()
+    for (const stop of notifiers) stop()
+  }
+}
+
+/** In the names and units of ADR-32. */
+interface EndpointStats {
+  num_errors: number
+  processing_time: number
+  last_error?: string
+}
+
+/**
+ * The library measures only the synchronous part of a handler, and has no call to report the rest.
+ * So its counters are overwritten just before it reads them.
+ */
+function showStats (endpoint: object, counted: EndpointStats | undefined): undefined {
+  const { stats } = endpoint as { readonly stats: { readonly num_requests: number } }
+  const average = Math.round((counted?.processing_time ?? 0) / Math.max(1, stats.num_requests))
+  Object.assign(stats, counted, { average_processing_time: average })
+}
+
+/** The subscriptions and replies of the service. */
+class ServiceLink {
+  readonly #drains: Array<() => Promise<void>> = []
+  #isDrained = false
+
+  constructor (private readonly nats: NatsAccess) {}
+
+  /** A message is dropped if its reply would go to a subject that the sender may be denied. */
+  listen (pattern: string, queue: string | undefined, handle: (it: PlainMessage) => void): void {
+    if (this.#isDrained) return
+    this.#drains.push(this.nats.listen(pattern, queue, message => {
+      if (mayAnswerOn(message.reply ?? '', message.subject)) handle(message)
+    }))
+  }
+
+  respond ({ reply }: PlainMessage, { status, body, problem = '' }: ApiReply): void {
+    if (reply === undefined || reply === '') return
+    const headers = status === OK ? undefined : {
+      [ServiceErrorHeader]: problem.slice(0, MAX_HEADER_CHARS).replaceAll(/[^ -~]/g, '?'),
+      [ServiceErrorCodeHeader]: String(status)
+    }
+    this.nats.send(reply, body, headers)
+  }
+
+  drain (): void {
+    this.#isDrained = true
+    for (const drain of this.#drains) void drain()
+  }
+
+  /** The part of a connection that the library uses. It never closes, so only `drain` stops it. */
+  asConnection (): ConstructorParameters<typeof Svcm>[0] {
+    const closed = new Promise<void>(() => {})
+    type Options = { queue?: string, callback: (error: null, message: object) => unknown }
+    const subscribe = (pattern: string, { queue = '', callback }: Options): object => {
+      this.listen(pattern, queue === '' ? undefined : queue, message => {
+        const { subject, reply, data } = message
+        const respond = (json: string | Uint8Array): void =>
+          this.respond(message, { status: OK, body: Buffer.from(json) })
+        callback(null, { subject, reply, data, respond })
+      })
+      return { closed }
+    }
+    return { closed: () => closed, subscribe } as unknown as ConstructorParameters<typeof Svcm>[0]
+  }
+}
+
+/**
+ * Publishes the placement groups that have changed on this node. Like hints, these may be lost.
+ * @returns a function that stops it
+ */
+function notifyOfChanges (
+  nats: NatsAccess,
+  subject: string,
+  cache: Cache,
+  hints: HintPublisher
+): () => void {
+  const { ports, readers: { router } } = consumerPartsOf.get(cache) as ConsumerParts
+  const changed = new Set<number>()
+  let timer: Timer | undefined
+  const publish = (): void => {
+    timer = undefined
+    const placementGroups = [...changed]
+    changed.clear()
+    // A node without the permissions for the API would get an error for each message.
+    if (!nats.isApiRefused) nats.send(subject, Buffer.from(JSON.stringify({ placementGroups })))
+  }
+  hints.onHint = shards => {
+    for (const shard of shards) changed.add(router.topology.groupOf(shard))
+    timer ??= ports.timers.after(intervals.apiNotifyMs, publish)
+  }
+  return () => {
+    hints.onHint = undefined
+    timer?.cancel()
+  }
+}
