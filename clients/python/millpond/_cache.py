@@ -49,7 +49,7 @@ class AckOptions(TypedDict, total=False):
 
 class WriteOptions(AckOptions, total=False):
     at: Time
-    if_forgotten: str
+    if_forgotten: Literal["refuse", "take"]
 
 
 class ReplaceOptions(WriteOptions, total=False):

@@ -1,6 +1,7 @@
 """Consumer groups: commits, leases, options, and explicit placement groups."""
 
 import asyncio
+from datetime import UTC, datetime, timedelta
 
 from support import CLUSTER, SERVER, ClusterTest, batch_with_changes, read_until
 
@@ -61,6 +62,19 @@ class Consumers(ClusterTest):
             await self.cache.delete(self.key)
             [deleted] = (await batch_with_changes(consumer)).changes
             self.assertTrue(deleted.deleted and deleted.token > change.token)
+
+    async def test_start_and_pace(self) -> None:
+        await self.fill(10)
+        async with self.cache.consume(
+            self.key,
+            from_=datetime.now(UTC) - timedelta(minutes=1),
+            filter={"prefix": self.key},
+            batch_size=2,
+            rate_per_second=1000,
+            wait_ms=100,
+            handles_resets=True,
+        ) as consumer:
+            self.assertLessEqual(len((await batch_with_changes(consumer)).changes), 2)
 
     async def test_a_wrong_option_ends_the_loop(self) -> None:
         async with self.cache.consume(self.key, min_interval_ms=-1) as consumer:

@@ -107,16 +107,19 @@ class Records(ClusterTest):
         relay = await nats.connect(f"nats://{SERVER.removeprefix('nats://')}")
         self.addAsyncCleanup(relay.close)
         requests: list[bytes] = []
+        inboxes: set[str] = set()
 
         async def lose_first_reply(message: Msg) -> None:
             subject = message.subject.replace(".lossy.", f".{CLUSTER}.")
             reply = message.reply if message.data in requests else relay.new_inbox()
             requests.append(message.data)
+            inboxes.add(message.reply.rsplit(".", 2)[0])
             await relay.publish(subject, message.data, reply)
 
         await relay.subscribe("millpond.lossy.>", cb=lose_first_reply)
         await relay.flush()
-        client = await self.enterAsyncContext(await millpond.connect(SERVER, cluster="lossy"))
+        client = await millpond.connect(SERVER, cluster="lossy", name="shop-1")
+        self.addAsyncCleanup(client.close)
         cache, key = client.cache("tests"), self.key
         increment, put, *_ = await asyncio.gather(
             self.failure(cache.increment(key, "unnamed", timeout_ms=2000)),
@@ -129,5 +132,6 @@ class Records(ClusterTest):
             [("OUTCOME_UNKNOWN", "maybe", False), ("TIMEOUT", "maybe", True)],
         )
         self.assertEqual([sum(b'"un' in it for it in requests), len(set(requests))], [2, 4])
+        self.assertEqual(inboxes, {"_INBOX_mp.lossy.shop-1"})
         fields = dict.fromkeys(["unnamed", "undated", "named", "dated"], 1)
         self.assertEqual(await self.cache.get(key), fields)

@@ -315,6 +315,34 @@ for (const event of ['a hand-over', 'a split', 'the death of a node', 'full buff
   })
 }
 
+for (const changedOnly of [false, true]) {
+  const title = `a copy of ${changedOnly ? 'partial' : 'whole'} changes ends equal to the cache`
+  test(`${title} under random writes and restarts (SPEC C40, C41)`, async t => {
+    const { cluster, cache, time } = await open(t, { shards: 4, groups: 2 })
+    const { random } = time.ports('test')
+    const below = (count: number): number => random.uint32() % count
+    const copy = new Map<string, Fields>()
+    const apply = ({ key, fields, deleted, isPartial }: Change): unknown =>
+      deleted ? copy.delete(key) : copy.set(key, { ...isPartial && copy.get(key), ...fields })
+    const options = { skipUnchanged: true, minIntervalMs: 300, batchSize: 3 }
+    const join = () => cache.handle({ group: 'g', filter: { changedOnly }, ...options }, apply)
+    const members = [join()]
+    for (let step = 1; step <= 600; step++) {
+      // Keys fall quiet one after another, so that later writes cannot hide a lost change.
+      const [key, writer] = [`k${(step >> 4) + below(6)}`, cluster.cache(below(2) ? 'a' : 'b')]
+      const [kind, name] = [below(10), `f${below(3)}`]
+      if (kind === 0) await time.wait(writer.delete(key))
+      else if (kind === 1) await time.wait(writer.increment(key, 'count'))
+      else await time.wait(writer.put(key, { [name]: below(2) }))
+      await time.advance(below(20))
+      if (step % 100 === 0) members.push(join())
+      if (step % 100 === 50 && members.length > 1) void members.shift()?.drain()
+    }
+    await time.advance(10_000)
+    t.deepEqual(Object.fromEntries(copy), Object.fromEntries(await cluster.scan(cache)))
+  })
+}
+
 test('options that cannot work, or would hide changes, are refused at once', async t => {
   const { cache } = await open(t)
   const refused: Array<[object, RegExp]> = [

@@ -69,6 +69,17 @@ test('each kind of record is replayed whole, once, also from a cold shard (SPEC 
   for (const key of keys) t.is(await versionOf(key), undefined, key)
 })
 
+test('a replay is neither skipped as unchanged nor delayed (SPEC W8, C40, C41)', async t => {
+  const options = { skipUnchanged: true, minIntervalMs: 60_000 }
+  const { time, cache, state, versionOf, replay } = await start(t, options)
+  await time.wait(cache.put('k', { n: 1 }))
+  await time.advance(1000)
+  state.isFailing = false
+  t.true(await replay('k'))
+  await time.advance(3000)
+  t.deepEqual([state.given.length, await versionOf('k')], [2, undefined])
+})
+
 test('a replay among writes never gives an older state than before (SPEC C29, W8)', async t => {
   const { time, cache, state, versionOf, replay } = await start(t)
   await time.wait(cache.put('k', { n: 0 }))
