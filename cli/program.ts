@@ -17,8 +17,8 @@ import { withSettingsCommands } from './commands/settings.js'
 import type { CacheFlags, ClusterFlags } from './client.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
-  storeArgument, wholeNumber } from './flags.js'
+import { startPosition, groupArgument, memberName, milliseconds, positiveNumber, storeArgument,
+  wholeNumber } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
   withCluster, metricsHostOption, assertCommand, usageErrorOf, minIntervalOption,
   skipUnchangedOption } from './options.js'

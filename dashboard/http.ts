@@ -6,7 +6,8 @@
  * in the `Host` header.
  */
 import { createHash, timingSafeEqual } from 'node:crypto'
-import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders,
+  ServerResponse } from 'node:http'
 import { isIP } from 'node:net'
 import { messageOf } from '../engine/base/thrown.js'
 import { describe } from '../engine/checks/arguments.js'
@@ -114,7 +115,10 @@ export function checkAccess (
 }
 
 /** Even a read costs the node work. @throws RefusedRequest for a cross-site request */
-export function assertOwnSite ({ 'sec-fetch-site': site }: IncomingHttpHeaders, { server } = DASHBOARD): void {
+export function assertOwnSite (
+  { 'sec-fetch-site': site }: IncomingHttpHeaders,
+  { server } = DASHBOARD
+): void {
   if (site === undefined || site === 'same-origin' || site === 'none') return
   throw new RefusedRequest(403, `${server} refuses requests from pages of other sites`)
 }

@@ -889,11 +889,13 @@ const defaults = Object.freeze({
   /** Bytes of those requests. Parsed JSON takes several times as much. */
   maxApiRequestBytes: 32 * MIB,
   /**
-   * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many. Each
-   * is parsed or built in one turn.
+   * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many.
+   * Each is parsed or built in one turn.
    */
   maxApiMessageBytes: 8 * MIB,
-  /** Consumers that a node runs for clients of its API. Each may hold a batch and its last reply. */
+  /**
+   * Consumers that a node runs for clients of its API. Each may hold a batch and its last reply.
+   */
   maxApiSessions: 512,
   /** Connections to `millpond serve`. Each may be a watch, which holds a batch. */
   maxHttpApiConnections: 1024,

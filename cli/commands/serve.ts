@@ -48,8 +48,8 @@ const NAMES: ServerNames = {
   hostsFlag: '--hosts'
 }
 
-const CODE_OF_STATUS: ReadonlyMap<number, string> = new Map([[401, 'PERMISSION_DENIED'],
-  [403, 'PERMISSION_DENIED'], [413, 'LIMIT_EXCEEDED']])
+const CODE_OF_STATUS: ReadonlyMap<number, string> = new Map([[401, 'PERMISSION_DENIED'], [403,
+  'PERMISSION_DENIED'], [413, 'LIMIT_EXCEEDED']])
 
 export async function runServe (flags: ServeFlags): Promise<number> {
   const access = accessOf(flags)
@@ -200,7 +200,10 @@ class HttpApi {
 
 /** How long the nodes may take. A body is parsed only if it may ask for more than the default. */
 function timeoutOf (body: Buffer): number {
-  const { waitMs, timeoutMs } = (body.includes('Ms"') ? parseBody(body) : {}) as Record<string, unknown>
+  const { waitMs, timeoutMs } = (body.includes('Ms"') ? parseBody(body) : {}) as Record<
+    string,
+    unknown
+  >
   const askedMs = Math.max(0, Number(waitMs ?? timeoutMs) || 0)
   return intervals.httpCallMs + Math.min(askedMs, intervals.maxMemberAwayMs)
 }

@@ -76,7 +76,9 @@ export class WatchEvents {
         history.set(id, cursorsOfBatch.get(batch) as BatchCursors)
         this.#keep(`${cache.name} ${stream}`, history)
         if (changes.length + resets.length > 0) {
-          const json = `{"changes":[${changes.map(jsonOfChange).join()}],"resets":[${resets.join()}]}`
+          const json = `{"changes":[${
+            changes.map(jsonOfChange).join()
+          }],"resets":[${resets.join()}]}`
           send('changes', json, id)
         }
         if (becomesReady) send('ready', '{}', id)

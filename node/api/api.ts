@@ -5,24 +5,33 @@
  * node. Their token names that node, and the others forward the request to it. If it does not
  * answer, the node that has the request starts a new session for the same member.
  */
+import { forEachConcurrently } from '../../engine/async/concurrency.js'
+import { pause, settledWithin } from '../../engine/async/timers.js'
 import { hash32 } from '../../engine/base/hash.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { describe } from '../../engine/checks/arguments.js'
-import { BadRequestError, BusyError, ClosedError, LeaseLostError, LimitError, NobodyListensError
-  } from '../../engine/errors.js'
+import { decodeCursor, isStart } from '../../engine/cursor.js'
+import { BadRequestError, BusyError, ClosedError, LeaseLostError, LimitError,
+  NobodyListensError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import { runInSlices, timeSlicerOf } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
+import { isRetryable } from '../../pubsub/client/request-client.js'
 import { commitsOf } from '../../pubsub/consumer/commits.js'
+import { moveGroupBack } from '../../pubsub/consumer/member.js'
 import { checkGroup, type FixedAssignment } from '../../pubsub/consumer/options.js'
-import { checkTexts, joinTexts } from '../../pubsub/cursors.js'
+import { ConsumerReport } from '../../pubsub/consumer/scope.js'
+import { checkTexts, cursorsSince, joinTexts, type ShardCursor } from '../../pubsub/cursors.js'
+import { defaultWriteTimeoutMs } from '../../replication/deltas/write-concern.js'
 import { tokenOfGroup } from '../../replication/transport/subjects.js'
 import type { Cache } from '../cache/cache.js'
-import { consumerPartsOf, type ConsumerParts } from '../cache/internals.js'
+import { consumerPartsOf, putPartsOf, type ConsumerParts,
+  type PutParts } from '../cache/internals.js'
 import { DONE, RecordCalls } from './records.js'
 import { checkRequest, isConsumerOperation, operationsOf, type ConsumerOperation,
   type OperationName, type Operations, type RequestOf, type WriteItem } from './schemas.js'
-import { Session, type SessionOptions } from './session.js'
+import { Session, type OpenWork, type SessionOptions } from './session.js'
 import { errorBodyOf, errorReply, okReply, parseBody, type ApiReply } from './wire.js'
 
 export interface ApiRequest {
@@ -59,6 +68,8 @@ interface GroupCall {
   readonly group: string
   /** A hash of the cache and the group, with which their tokens end. */
   readonly scope: string
+  /** The cluster time, as a version. */
+  readonly now: () => number
 }
 
 interface Token {
@@ -66,9 +77,11 @@ interface Token {
   readonly node: string
   readonly session: string
   readonly reply: number
+  readonly work: OpenWork | undefined
 }
 
-const TOKEN = /^(\w{1,32})\.([\w-]{1,64})\.(\w{1,32})\.(\d{1,15})\.(\w+)$/
+const TOKEN =
+  /^(\w{1,32})\.([\w-]{1,64})\.(\w{1,32})\.(\d{1,15})\.(\w+)(?:\.(\d{1,16})\.([\da-f]+))?$/
 
 export class Api {
   readonly #options: ApiOptions
@@ -132,7 +145,8 @@ export class Api {
       checkRequest(this.#operations[of].request, json)
     if (isConsumerOperation(operation)) {
       const group = groupOfToken(request.group ?? '', this.#options.limits)
-      const call = { request, parts, group, scope: hash32(`${name} ${group}`).toString(36) }
+      const scope = hash32(`${name} ${group}`).toString(36)
+      const call = { request, parts, group, scope, now: (putPartsOf.get(cache) as PutParts).now }
       return await (operation === 'poll'
         ? this.#poll(call, checked(operation))
         : this.#withLease(call, operation, checked(operation)))
@@ -148,7 +162,9 @@ export class Api {
       case 'query':
         return await records.page(checked(operation))
       case 'shardOf':
-        return okReply(JSON.stringify({ shards: checked(operation).keys.map(cache.shardOf, cache) }))
+        return okReply(
+          JSON.stringify({ shards: checked(operation).keys.map(cache.shardOf, cache) })
+        )
       case 'describe': {
         checked(operation)
         const { shards, groups: placementGroups } = parts.readers.router.topology.shape
@@ -166,8 +182,8 @@ export class Api {
     const assignment = assignmentOf(call, options.placementGroups, cursors)
     if (typeof text !== 'string') {
       const session = this.#open(call, this.#drawId(), options, assignment)
-      // A member joins only once its client has a token. Otherwise a lost reply would leave a member
-      // behind that keeps its shards for a whole lease.
+      // A member joins only once its client has a token. Otherwise a lost reply would leave a
+      // member behind that keeps its shards for a whole lease.
       return assignment === undefined ? session.emptyReply() : await session.poll(0, waitMs)
     }
     const token = parseToken(text, call)
@@ -176,7 +192,9 @@ export class Api {
       if (reply !== undefined) return reply
     }
     const session = this.#sessions.get(sessionKey(call, token.member))
-    if (session?.setup.id === token.session && session.continues(token.reply, options, assignment)) {
+    if (
+      session?.setup.id === token.session && session.continues(token.reply, options, assignment)
+    ) {
       return await session.poll(token.reply, waitMs)
     }
     if (session?.isLapsed === true) await session.end()
@@ -208,7 +226,10 @@ export class Api {
       options,
       assignment,
       maxBytes,
-      tokenOf: reply => `${member}.${node}.${id}.${reply}.${call.scope}`,
+      now: call.now,
+      tokenOf: (reply, work) =>
+        [member, node, id, reply, call.scope, ...work ? [work.since, work.groups.toString(16)] : []]
+          .join('.'),
       onEnded: () => void sessions.delete(key)
     })
     void replaced?.discard()
@@ -226,17 +247,20 @@ export class Api {
     }
     if (text === undefined) return await commitCursors(call, cursors ?? {})
     const token = parseToken(text, call)
+    // After `extend` the client may go on working, so its work is not over yet.
+    const isWorkOver = operation !== 'extend'
     if (this.#isElsewhere(token, call)) {
       const callMs = operation === 'commit' ? intervals.apiCommitMs : 0
-      return await this.#forward(token, call, callMs).catch((error: unknown) => {
+      return await this.#forward(token, call, callMs).catch(async (error: unknown) => {
+        if (isWorkOver) await redeliverSince(call, token.work)
         if (!(error instanceof NobodyListensError)) throw error
         throw new LeaseLostError(`node ${token.node}, which ran this consumer, is gone`)
       })
     }
     const session = this.#sessions.get(sessionKey(call, token.member))
     if (session?.setup.id !== token.session || session.isLapsed) {
-      // After `extend` the client may go on working, so its work is not over yet.
-      if (session?.isLapsed === true && operation !== 'extend') await session.end()
+      const isKnown = session?.setup.id === token.session
+      if (isWorkOver) await (isKnown ? session.end() : redeliverSince(call, token.work))
       throw new LeaseLostError('the lease has lapsed, or the consumer was restarted')
     }
     await (operation === 'commit' ? session.commit(token.reply) : session[operation]())
@@ -269,8 +293,10 @@ function sessionKey ({ request, group }: GroupCall, member: string): string {
 
 /** @throws BadRequestError */
 function parseToken (text: string, { scope }: GroupCall): Token {
-  const [, member = '', node = '', session = '', reply, ofToken] = TOKEN.exec(text) ?? []
-  if (ofToken === scope) return { member, node, session, reply: Number(reply) }
+  const [, member = '', node = '', session = '', reply, ofToken, since, groups] =
+    TOKEN.exec(text) ?? []
+  const work = since === undefined ? since : { since: Number(since), groups: BigInt(`0x${groups}`) }
+  if (ofToken === scope) return { member, node, session, reply: Number(reply), work }
   throw new BadRequestError(
     `token must be the token of a poll of this cache and consumer group, got ${describe(text)}`
   )
@@ -295,6 +321,51 @@ function groupOfToken (token: string, limits: Limits): string {
   }
   checkGroup(group, limits)
   return group
+}
+
+/**
+ * Arranges the redelivery of late work whose session is gone. Another member may have had its
+ * shards meanwhile, because a reservation ends with the lease, or with the node that coordinated
+ * the group. The cursors of the work are gone too. But only a record that was written after it was
+ * read can have been overwritten with an older state, so the group moves back by time. Never
+ * rejects.
+ */
+async function redeliverSince (call: GroupCall, work: OpenWork | undefined): Promise<void> {
+  const { group: consumerGroup, now, parts: { readers, ports } } = call
+  const { router, requests, limits, pace } = readers
+  // No other member can have taken over within one heartbeat.
+  if (work === undefined || now() - work.since < pace().heartbeatMs * VERSION_UNITS_PER_MS) return
+  // A write has its time from its writer, and may have been on its way since then.
+  const since = Math.max(0, work.since - defaultWriteTimeoutMs(pace()) * VERSION_UNITS_PER_MS)
+  const commits = commitsOf(readers, consumerGroup, {})
+  const isRead = ([shard, bytes]: ShardCursor): boolean =>
+    !isStart(decodeCursor(bytes, shard, limits))
+  const moveBack = async (group: number): Promise<void> => {
+    const committed = await commits.readInSync(group, requests.begin({}))
+    const earlier = await cursorsSince(
+      readers,
+      committed.filter(isRead).map(([shard]) => shard),
+      since,
+      request => requests.askReplica(router, group, 'seek', request, requests.begin({}))
+    )
+    await moveGroupBack(readers, commits, earlier.filter(isRead))
+  }
+  const groups = [...router.topology.allGroups()].filter(it => (work.groups >> BigInt(it) & 1n) > 0)
+  const moving = forEachConcurrently(groups, limits.maxGetsInFlight, async group => {
+    const untilMs = ports.clock.monotonicMs() + intervals.handOverMs
+    for (;;) {
+      try {
+        return await moveBack(group)
+      } catch (error) {
+        if (!isRetryable(error) || ports.clock.monotonicMs() >= untilMs) {
+          const shards = router.topology.shardsOf(group)
+          return new ConsumerReport(readers, consumerGroup).commitFailed(shards, error)
+        }
+      }
+      await pause(ports.timers, intervals.commitRetryMs)
+    }
+  })
+  await settledWithin(moving, ports.timers, intervals.apiForwardMs)
 }
 
 /* Explicit mode: the caller assigns the placement groups, and keeps the cursors. */

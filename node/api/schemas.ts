@@ -147,7 +147,11 @@ export function operationsOf (limits: Limits) {
       ...acknowledged
     }),
     get: operation('Read a record', { key }, v.object({ fields: v.nullable(fields) })),
-    getMany: operation('Read records', { keys }, v.object({ records: v.array(v.nullable(fields)) })),
+    getMany: operation(
+      'Read records',
+      { keys },
+      v.object({ records: v.array(v.nullable(fields)) })
+    ),
     scan: operation('Read a page of all records', paged, Page),
     query: operation('Read a page of the records that meet conditions', { where, ...paged }, Page),
     shardOf: operation('Get the shards of keys', { keys }, v.object({ shards: numbers })),

@@ -29,6 +29,14 @@ import { okReply, recordTooLarge, ReplySpace, toJson, type ApiReply } from './wi
 /** The options that a client repeats with each poll. */
 export type SessionOptions = Omit<RequestOf<'poll'>, 'token' | 'waitMs' | 'cursors'>
 
+/** The changes that a member was sent, and has not committed. */
+export interface OpenWork {
+  /** When the first of them was read, as a version. */
+  readonly since: number
+  /** Their placement groups, as a bit set. */
+  readonly groups: bigint
+}
+
 export interface SessionSetup {
   readonly id: string
   readonly group: string
@@ -37,7 +45,9 @@ export interface SessionSetup {
   readonly assignment: FixedAssignment | undefined
   readonly maxBytes: () => number
   /** Makes the token for the reply of this number. */
-  readonly tokenOf: (reply: number) => string
+  readonly tokenOf: (reply: number, work: OpenWork | undefined) => string
+  /** The cluster time, as a version. */
+  readonly now: () => number
   readonly onEnded: () => void
 }
 
@@ -47,6 +57,8 @@ const MAX_OPEN_BATCHES = 4
 /** The items of a batch that no reply has had yet, in the order in which they are sent. */
 interface Unsent {
   readonly batch: ConsumedBatch
+  /** When it was read, as a version. */
+  readonly since: number
   readonly resets: number[]
   readonly changes: Change[]
   readonly caughtUp: number[]
@@ -65,6 +77,7 @@ export class Session {
   #unsent: Unsent | undefined
   #replies = 0
   #lastReply: ApiReply | undefined
+  #work: OpenWork | undefined
   #isCaughtUp = false
   #leastShard: number
   #open: Array<{ readonly reply: number, readonly commit: ConsumedBatch['commit'] }> = []
@@ -147,6 +160,7 @@ export class Session {
     if (this.setup.options.handlesResets !== true) resetNoticeOf.get(batch)?.assertHandled()
     this.#unsent = {
       batch,
+      since: this.setup.now(),
       resets: [...batch.resets],
       changes: [...batch.changes],
       caughtUp: [...batch.caughtUp],
@@ -176,7 +190,9 @@ export class Session {
     }
     const { batch, cursors: [...cursorsBefore] } = unsent
     const resets = take(unsent.resets, String)
+    const changesBefore = [...unsent.changes]
     const changes = take(unsent.changes, jsonOfChange)
+    this.#noteWork(unsent.since, changesBefore.slice(0, changes.length))
     const caughtUp = take(unsent.caughtUp, String)
     const cursors = take(unsent.cursors, ([group, text]) => `"${group}":"${text}"`)
     if (isFull && resets.length + changes.length + caughtUp.length + cursors.length === 0) {
@@ -188,16 +204,29 @@ export class Session {
     this.#isCaughtUp = !isFull && batch.isCaughtUp
     if (!isFull) {
       this.#unsent = undefined
-      const opened = { reply: this.#replies, commit: (it => batch.commit(it)) as typeof batch.commit }
+      const opened = {
+        reply: this.#replies,
+        commit: (it => batch.commit(it)) as typeof batch.commit
+      }
       this.#open = [...this.#open, opened].slice(-MAX_OPEN_BATCHES)
     }
     return this.#lastReply = this.#replyOf(resets, changes, caughtUp, cursors)
   }
 
+  #noteWork (since: number, changes: readonly Change[]): void {
+    if (changes.length === 0 || this.#member === undefined) return
+    const { topology } = this.#parts.readers.router
+    let groups = this.#work?.groups ?? 0n
+    for (const shard of new Set(changes.map(change => change.shard))) {
+      groups |= 1n << BigInt(topology.groupOf(shard))
+    }
+    this.#work = { since: this.#work?.since ?? since, groups }
+  }
+
   #replyOf (resets: string[], changes: string[], caughtUp: string[], cursors: string[]): ApiReply {
     const { tokenOf, assignment } = this.setup
     return okReply(
-      `{"token":"${tokenOf(this.#replies)}","changes":[${changes.join()}],` +
+      `{"token":"${tokenOf(this.#replies, this.#work)}","changes":[${changes.join()}],` +
         `"resets":[${resets.join()}],"caughtUp":[${caughtUp.join()}],` +
         `"isCaughtUp":${this.#isCaughtUp},"leastShard":${this.#leastShard}` +
         `${assignment === undefined ? '' : `,"cursors":{${cursors.join()}}`}}`
@@ -217,6 +246,7 @@ export class Session {
         throw new LeaseLostError('another member has taken over shards of this batch', 'maybe')
       })
       this.#open = this.#open.filter(open => open.reply > last.reply)
+      if (last.reply === this.#replies) this.#work = undefined
     })
   }
 
@@ -241,21 +271,12 @@ export class Session {
 
   #lapse (): void {
     this.#member?.resign(true)
-    if (this.#member === undefined || this.#open.length + Number(this.#isMidBatch) === 0) {
-      return void this.discard()
-    }
+    if (this.#work === undefined) return void this.discard()
     this.isLapsed = true
     this.#open = []
     this.#unsent = this.#lastReply = undefined
     this.#stop.abort()
     this.#timer = this.#parts.ports.timers.after(intervals.handOverMs, () => void this.discard())
-  }
-
-  /** Whether the client has received only some of the replies of a batch. */
-  get #isMidBatch (): boolean {
-    const unsent = this.#unsent
-    return unsent !== undefined && (unsent.changes.length < unsent.batch.changes.length ||
-      unsent.resets.length < unsent.batch.resets.length)
   }
 
   /** Ends the session, and hands its shards to the other members. Never rejects. */
@@ -266,7 +287,7 @@ export class Session {
 
   /** Ends the session of a client that is not known to be alive. Never rejects. */
   discard (): Promise<void> {
-    if (this.isLapsed || this.#open.length === 0) this.#member?.forgetOpenWork()
+    if (this.isLapsed || this.#work === undefined) this.#member?.forgetOpenWork()
     return this.end()
   }
 

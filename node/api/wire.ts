@@ -155,7 +155,9 @@ export function errorBodyOf (thrown: unknown): ErrorBody {
   }
   const { code, changed, retryable } = thrown
   // Only this node is closing, and the next request goes to another one.
-  if (code === 'CLOSED') return { code: 'UNAVAILABLE', message, changed, retryable: changed === 'no' }
+  if (code === 'CLOSED') {
+    return { code: 'UNAVAILABLE', message, changed, retryable: changed === 'no' }
+  }
   return { code, message, changed, retryable }
 }
 

@@ -140,7 +140,8 @@ class LateWork {
   async #redeliver (late: readonly ShardPosition[]): Promise<void> {
     if (late.length === 0) return
     const { context, context: { ports: { clock, timers } } } = this.scope
-    const goBack = (through: ConsumerContext): Promise<void> => this.#goBackTo(late, through)
+    const goBack = (through: ConsumerContext): Promise<void> =>
+      moveGroupBack(through, this.commits(through), cursorsAt(late))
     const untilMs = clock.monotonicMs() + intervals.handOverMs
     const attempt = async (): Promise<void> => {
       try {
@@ -156,31 +157,35 @@ class LateWork {
     }
     await attempt()
   }
+}
 
-  async #goBackTo (late: readonly ShardPosition[], context: ConsumerContext): Promise<void> {
-    const { router: { topology }, requests, limits } = context
-    const commits = this.commits(context)
-    const cursors = inheritEncodedCursors(cursorsAt(late), topology, limits)
-    for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
-      for (let left = ofGroup; left.length > 0;) {
-        const call = requests.begin({})
-        const committed = new Map(await commits.readInSync(group, call))
-        const earlier = left.flatMap(([shard, bytes]): ShardCursor[] => {
-          const own = decodeCursor(bytes, shard, limits)
-          const stored = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
-          if (stored.isForgotten === true) return []
-          // A start cursor in a later generation is reported as a reset. A start of generation 0
-          // must not turn into one.
-          const start = stored.generation > 0 ? stored : own
-          const back = isStart(stored) ? start : beforeBoth(stored, own)
-          return [[shard, encodeCursor(inGeneration(back, stored.generation + 1))]]
-        })
-        const others = await commits.write(earlier, call)
-        // A `lacks-deletes` commit needs no retry, because the next reader starts the shard over.
-        left = left.filter(([shard]) =>
-          others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
-        )
-      }
+/** Moves the group back, so that it gets everything after these cursors again. */
+export async function moveGroupBack (
+  context: ConsumerContext,
+  commits: ReturnType<UnfencedCommits>,
+  late: readonly ShardCursor[]
+): Promise<void> {
+  const { router: { topology }, requests, limits } = context
+  const cursors = inheritEncodedCursors(late, topology, limits)
+  for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
+    for (let left = ofGroup; left.length > 0;) {
+      const call = requests.begin({})
+      const committed = new Map(await commits.readInSync(group, call))
+      const earlier = left.flatMap(([shard, bytes]): ShardCursor[] => {
+        const own = decodeCursor(bytes, shard, limits)
+        const stored = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
+        if (stored.isForgotten === true) return []
+        // A start cursor in a later generation is reported as a reset. A start of generation 0
+        // must not turn into one.
+        const start = stored.generation > 0 ? stored : own
+        const back = isStart(stored) ? start : beforeBoth(stored, own)
+        return [[shard, encodeCursor(inGeneration(back, stored.generation + 1))]]
+      })
+      const others = await commits.write(earlier, call)
+      // A `lacks-deletes` commit needs no retry, because the next reader starts the shard over.
+      left = left.filter(([shard]) =>
+        others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
+      )
     }
   }
 }

@@ -542,7 +542,11 @@ export class ShardReader {
     const isKnown = positions.resume(shard, cursor)
     // If the program's own cursor is at the start, it has no copy of the shard or has handled the
     // reset.
-    if (this.#scope.startsAtOwnCursor(shard) ? positions.isRestarted(shard) : positions.isReplay(shard)) {
+    if (
+      this.#scope.startsAtOwnCursor(shard)
+        ? positions.isRestarted(shard)
+        : positions.isReplay(shard)
+    ) {
       this.#replays.add(shard)
     }
     if (!isKnown) {

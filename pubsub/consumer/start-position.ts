@@ -231,8 +231,8 @@ export class StartCursors {
 
 /**
  * The start of a consumer with a fixed assignment. The caller's cursors may be ahead of its last
- * checkpoint, so they are committed only where they move the group back. Otherwise a tombstone could
- * be purged that the caller needs after it has restored that checkpoint.
+ * checkpoint, so they are committed only where they move the group back. Otherwise a tombstone
+ * could be purged that the caller needs after it has restored that checkpoint.
  * @param others decides for the placement groups without a cursor
  */
 export function assignedStart (

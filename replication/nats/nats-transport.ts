@@ -19,7 +19,8 @@ import { connect, errors, headers, nkeyAuthenticator, PermissionViolationError, 
 import { abortedBy, onAbort } from '../../engine/async/call.js'
 import { pause, settledWithin } from '../../engine/async/timers.js'
 import { asError } from '../../engine/base/thrown.js'
-import { ClosedError, ConnectionError, NobodyListensError, PermissionError, TimeoutError } from '../../engine/errors.js'
+import { ClosedError, ConnectionError, NobodyListensError, PermissionError,
+  TimeoutError } from '../../engine/errors.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { isApiSubject } from '../transport/subjects.js'

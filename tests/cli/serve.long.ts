@@ -75,13 +75,18 @@ test.serial('serve passes calls on, streams watches, and lets no web page in', a
   const second = await watch(path, { 'last-event-id': lastId })
   const caughtUp = await second.until('event: ready')
   t.deepEqual(caughtUp.match(/"key":"[^"]*","fields":\{[^}]*\}/g), ['"key":"a:3","fields":{"n":3}'])
-  const third = await watch(`${url}/v1/default/watch?key=a:1&from=earliest`, { 'last-event-id': 'x' })
+  const third = await watch(`${url}/v1/default/watch?key=a:1&from=earliest`, {
+    'last-event-id': 'x'
+  })
   t.regex(await third.until('event: ready'), /^event: expired\n.*"a:1"/s)
   t.is((await fetch(`${path}&key=k`)).status, 400)
 
   const remove = { key: 'a:1' }
   t.is((await caller({ 'content-type': 'text/plain' })('delete', remove)).status, 415)
-  t.is((await caller({ ...JSON_BODY, 'sec-fetch-site': 'cross-site' })('delete', remove)).status, 403)
+  t.is(
+    (await caller({ ...JSON_BODY, 'sec-fetch-site': 'cross-site' })('delete', remove)).status,
+    403
+  )
   const statusWith = (headers: object, method = 'GET', to = '/openapi.json') =>
     new Promise(resolve =>
       get(url + to, { method, headers: { ...headers } }, it => resolve(it.resume().statusCode))

@@ -8,6 +8,7 @@ import { Api } from '../../../node/api/api.js'
 import { openApiDocument } from '../../../node/api/openapi.js'
 import type { OperationName } from '../../../node/api/schemas.js'
 import { consumerPartsOf, type ConsumerParts } from '../../../node/cache/internals.js'
+import { coordinatorsOf } from '../../../pubsub/consumer/member.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { bytesOf, keysOf, putsOf, RemoteMember, replyOf, type Call, type Reply } from './callers.js'
 
@@ -42,7 +43,7 @@ async function served (t: ExecutionContext, own: Partial<Limits> = {}) {
   }
   const at = (node: string): Call => (...args) => cluster.time.wait(start(node)(...args), args[0])
   const lagOf = async (): Promise<number | undefined> =>
-    (await cluster.time.wait(cluster.cache('b').describeGroup('g'), 'the lag'))?.lag.records
+    (await cluster.time.wait(cluster.cache('b').describeGroup('g'), 'the lag'))?.lag.keys
   return { cluster, a: at('a'), b: at('b'), start, lagOf }
 }
 
@@ -96,8 +97,8 @@ test('api: a bad request is refused with its reason, and changes nothing', async
     ['put', { key: 'k', fields: { n: 'x'.repeat(MAX_BYTES) } }, 'LIMIT_EXCEEDED', /Send less/],
     ['put', `{"key":"k","fields":{"n":${'['.repeat(9000)}${']'.repeat(9000)}}}`, 'LIMIT_EXCEEDED',
       /nest|deep/],
-    ['write', { writes: [{ op: 'put', key: 'k', fields: { n: 1 } }, { op: 'grow' }] }, 'BAD_REQUEST',
-      /writes\.1\.op/],
+    ['write', { writes: [{ op: 'put', key: 'k', fields: { n: 1 } }, { op: 'grow' }] },
+      'BAD_REQUEST', /writes\.1\.op/],
     ['query', { where: { other: 1 } }, 'NOT_INDEXED', /index/],
     ['scan', { after: 'x' }, 'BAD_REQUEST', /after must be/],
     ['poll.g', { token }, 'BAD_REQUEST', /this cache and consumer group/],
@@ -124,7 +125,8 @@ test('api: a batch names its failed writes, and no flush of the node reports the
       { op: 'delete', key: 'k'.repeat(5000) }]
   })
   t.like(reply, { code: 'WRITES_FAILED', changed: 'maybe', retryable: false })
-  t.deepEqual(reply.failures.map(it => [it.index, it.code]), [[0, 'FIELD_KIND'], [2, 'LIMIT_EXCEEDED']])
+  t.deepEqual(reply.failures.map(it => [it.index, it.code]), [[0, 'FIELD_KIND'], [2,
+    'LIMIT_EXCEEDED']])
   t.deepEqual((await a('get', { key: 'ok' })).fields, { n: 1 })
   await t.notThrowsAsync(cluster.flush())
 })
@@ -136,8 +138,11 @@ test('api: scan and query page through any node, also across a split', async t =
   t.is((await a('getMany', { keys })).code, 'LIMIT_EXCEEDED')
   const admin = await cluster.connect('admin')
   let shards = 16
-  for (const [operation, request] of [['scan', { limit: 7 }], ['scan', {}],
-    ['query', { where: { n: { gte: 1 } } }]] as const) {
+  for (
+    const [operation, request] of [['scan', { limit: 7 }], ['scan', {}], ['query', {
+      where: { n: { gte: 1 } }
+    }]] as const
+  ) {
     const found: string[] = []
     for (let after: string | null = null, pages = 0; pages === 0 || after !== null; pages++) {
       const page: Reply = await (pages % 2 === 0 ? a : b)(operation, { ...request, after })
@@ -198,17 +203,28 @@ test('api: a member that never returns causes no second redelivery', async t => 
   t.deepEqual(cluster.node('a').status().consumers, [])
 })
 
-test('api: a member keeps its shards when its node dies, and gets its batch again', async t => {
+/** Two members with uncommitted work at the first, whose node is then killed. */
+async function killedHost (t: ExecutionContext, isCoordinator: boolean) {
   const { a, b, cluster } = await served(t)
-  const [first, second] = [new RemoteMember(a), new RemoteMember(b)]
+  const { router } = (consumerPartsOf.get(cluster.cache('a')) as ConsumerParts).readers
+  const isA = (coordinatorsOf(router, 'g')[0] === 'a') === isCoordinator
+  const [host, survivor] = isA ? [a, b] : [b, a]
+  const [first, second] = [new RemoteMember(host), new RemoteMember(survivor)]
   for (let round = 0; round < 15; round++) for (const it of [first, second]) await it.poll()
   await a('write', putsOf(keysOf(100), { n: 1 }))
+  await cluster.time.advance(10_000)
+  await first.send('extend')
   const open = keysIn(await first.nextChanges())
-  cluster.kill('a')
+  cluster.kill(isA ? 'a' : 'b')
   for (let round = 0; round < 50; round++) await second.until(() => true)
   await second.catchUp()
+  first.call = survivor
+  return { first, second, open, survivor }
+}
+
+test('api: a member keeps its shards when its node dies, and gets its batch again', async t => {
+  const { first, second, open } = await killedHost(t, false)
   t.false(open.some(key => second.copy.has(key)))
-  first.call = b
   t.is((await first.send('commit')).code, 'LEASE_LOST')
   first.copy.clear()
   const uncommitted = keysIn(await first.until(() => first.copy.size + second.copy.size === 100))
@@ -217,7 +233,31 @@ test('api: a member keeps its shards when its node dies, and gets its batch agai
   await second.until(() => uncommitted.every(key => second.copy.has(key)), 25)
 })
 
-test('api: a large batch takes several replies, and too large a record is never skipped', async t => {
+test('api: late work is delivered again even if its session died with its node', async t => {
+  const { first, second, open: [key = ''], survivor } = await killedHost(t, true)
+  await survivor('put', { key, fields: { n: 2 } })
+  t.deepEqual(keysIn(await second.nextChanges()), [key])
+  await second.catchUp()
+  second.copy.set(key, { n: 1 }) // the first member's late write
+  t.is((await first.send('commit')).code, 'LEASE_LOST')
+  await second.until(({ changes }) => changes?.some(change => change.key === key))
+  t.deepEqual(second.copy.get(key), { n: 2 })
+})
+
+test('api: skipUnchanged and minIntervalMs reach the consumer', async t => {
+  const { a } = await served(t)
+  const member = new RemoteMember(a, { skipUnchanged: true, minIntervalMs: 2000 })
+  const put = (n: number) => a('put', { key: 'k', fields: { n } })
+  await put(1)
+  await member.nextChanges()
+  await put(2)
+  t.deepEqual((await member.poll()).changes, [])
+  t.like((await member.nextChanges()).changes, [{ fields: { n: 2 } }])
+  await put(2)
+  for (let polls = 0; polls < 15; polls++) t.deepEqual((await member.poll()).changes, [])
+})
+
+test('api: a large batch takes several replies, and no large record is skipped', async t => {
   const { a, cluster, lagOf } = await served(t)
   const cache = cluster.cache('a')
   const text = '\u0001'.repeat(2000) // six times as long in JSON

@@ -105,9 +105,13 @@ test.serial('the service follows the conventions, and refuses quickly', async t 
 })
 
 test.serial('each role of the API can do its part, and no more', async t => {
-  const grantees: Array<Omit<Grantee, 'cluster'>> = [{ name: 'a', roles: ['node'] },
-    { name: 'b', roles: ['node'] }, { name: 'w', roles: ['api-writer'] },
-    { name: 'r', roles: ['api-reader'], groups: ['eu.g'] }, { name: 'old', roles: ['node'] }]
+  const grantees: Array<Omit<Grantee, 'cluster'>> = [{ name: 'a', roles: ['node'] }, {
+    name: 'b',
+    roles: ['node']
+  }, { name: 'w', roles: ['api-writer'] }, { name: 'r', roles: ['api-reader'], groups: ['eu.g'] }, {
+    name: 'old',
+    roles: ['node']
+  }]
   const users = grantees.map(grantee => {
     const { name } = grantee
     const { publish, subscribe } = permissionsOf({ cluster: 'millpond', ...grantee })
@@ -128,9 +132,11 @@ test.serial('each role of the API can do its part, and no more', async t => {
   const member = new RemoteMember(reader, { batchSize: 10 }, 'eu%2Eg')
   await member.catchUp()
   t.is(member.copy.size, 100)
-  t.is((await nodes[2]?.cache('default').describeGroup('eu.g'))?.lag.records, 0)
-  for (const [call, operation] of [[writer, 'get'], [writer, 'poll.eu%2Eg'], [reader, 'put'],
-    [reader, 'poll.other'], [reader, 'commit.other']] as const) {
+  t.is((await nodes[2]?.cache('default').describeGroup('eu.g'))?.lag.keys, 0)
+  for (
+    const [call, operation] of [[writer, 'get'], [writer, 'poll.eu%2Eg'], [reader, 'put'], [reader,
+      'poll.other'], [reader, 'commit.other']] as const
+  ) {
     await t.throwsAsync(call(operation), { message: /permissions violation/i }, operation)
   }
 })

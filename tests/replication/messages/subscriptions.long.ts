@@ -12,6 +12,9 @@ const PER_CACHE_AND_REGION = 3
 
 const SHAPE = { shards: 256, groups: 256, replicas: 2 }
 
+/** The public API has one for each operation, one for forwarded calls, and nine for discovery. */
+const [API_PER_NODE, API_PER_CACHE] = [10, 22]
+
 async function limitedServer (t: ExecutionContext) {
   const monitor = `127.0.0.1:${await freePort()}`
   const server = await startNatsServer({ config: `max_subscriptions: 100\nhttp: "${monitor}"` })
@@ -60,7 +63,7 @@ test('subscriptions do not grow with placement groups, peers or consumers', asyn
       Array.from({ length: 200 }, (_, n) => client.cache(name).put(`k${n}`, { n }, { ack: 'all' }))
     )
   )
-  const ofNode = PER_NODE + names.length * PER_CACHE
+  const ofNode = PER_NODE + API_PER_NODE + names.length * (PER_CACHE + API_PER_CACHE)
   t.deepEqual(await server.counts(), [ofNode, ofNode, ofNode, PER_CLIENT])
 
   const consumers = [...nodes, client].flatMap((process, i) =>
@@ -81,7 +84,7 @@ test('subscriptions do not grow with placement groups, peers or consumers', asyn
 test('each other region adds a fixed number of subscriptions for a cache', async t => {
   const server = await limitedServer(t)
   const regions = { with: ['east', 'west'] }
-  const node = await server.node({ name: 'a', caches: { offers: SHAPE }, regions })
+  const node = await server.node({ name: 'a', caches: { offers: SHAPE }, regions, api: false })
   t.deepEqual(server.problems, [])
   await node.whenReady()
   t.deepEqual(await server.counts(), [PER_NODE + PER_CACHE + 2 * PER_CACHE_AND_REGION])
