@@ -31,7 +31,7 @@ const BOTH_SERVERS = ['tests/replication/{transport,messages}/**/*.long.js',
 const NOT_IN_CI = ['tests/{bench,chaos}/**/*.long.js', 'tests/real/planted.long.js',
   'tests/sim/{many/run-mutants,run/outages,run/seeds}.long.js', 'tests/cli/{chaos,demo}.long.js',
   'tests/dashboard/browser.long.js', 'tests/examples/{into-databases,pipeline}.long.js',
-  'tests/package/installed.long.js']
+  'tests/package/installed.long.js', 'tests/node/api/nats-command.long.js']
 /** CI runs these on one version of the server only. */
 const NOT_TWICE_IN_CI = ['tests/{acceptance,cli,real}/**']
 

@@ -163,7 +163,7 @@ export class Api {
         return await records.page(checked(operation))
       case 'shardOf':
         return okReply(
-          JSON.stringify({ shards: checked(operation).keys.map(cache.shardOf, cache) })
+          JSON.stringify({ shards: checked(operation).keys.map(key => cache.shardOf(key)) })
         )
       case 'describe': {
         checked(operation)
@@ -215,8 +215,8 @@ export class Api {
       (sessions.size < maxApiSessions ? null : sessions.values().find(it => it.isExpendable))
     if (replaced === undefined) {
       throw new BusyError(
-        `node ${node} already runs ${maxApiSessions} consumers for clients of the API. Try again, ` +
-          'or add nodes'
+        `node ${node} already runs ${maxApiSessions} consumers for clients of the API. Try ` +
+          'again, or add nodes'
       )
     }
     const session = new Session(call.parts, {

@@ -118,7 +118,7 @@ function operation<Entries extends v.ObjectEntries> (
   return { summary, request: v.strictObject(request), reply }
 }
 
-function singleWrite<Name extends WriteName> (name: Name, summary: string) {
+function singleWrite (name: WriteName, summary: string) {
   return operation(summary, { ...WRITES[name], ...acknowledged })
 }
 

@@ -18,7 +18,7 @@ import { LeaseLostError, LimitError, UnavailableError } from '../../engine/error
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { GroupMember } from '../../pubsub/consumer/member.js'
-import type { ConsumedBatch, ConsumeOptions,
+import type { ConsumedBatch,
   FixedAssignment } from '../../pubsub/consumer/options.js'
 import { cursorsOfBatch } from '../../pubsub/consumer/positions.js'
 import { resetNoticeOf } from '../../pubsub/consumer/resets.js'
@@ -104,7 +104,7 @@ export class Session {
       batchBytes: Math.ceil(setup.maxBytes() / 2),
       tellsCaughtUp: true,
       signal: this.#stop.signal
-    } as ConsumeOptions)
+    })
     this.#batches = parts.consume(
       assignment === undefined
         ? { ...checked, onMember: joined => this.#member = joined }

@@ -476,7 +476,10 @@ class NatsTransport implements Transport, NatsAccess {
   }
 
   send (subject: string, payload: Uint8Array, head?: Readonly<Record<string, string>>): void {
-    if (this.#isBlocked) return void this.#dropped++
+    if (this.#isBlocked) {
+      this.#dropped++
+      return
+    }
     const options = head && { headers: headers() }
     for (const [name, value] of Object.entries(head ?? {})) options?.headers.set(name, value)
     try {

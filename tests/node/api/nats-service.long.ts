@@ -1,29 +1,10 @@
 /** The public API on a real nats-server, with nodes in processes of their own. */
-import { execFile } from 'node:child_process'
-import { join } from 'node:path'
-import { promisify } from 'node:util'
-import test, { type ExecutionContext } from 'ava'
-import { openNode } from '../../../index.js'
+import test from 'ava'
 import { permissionsOf, type Grantee } from '../../../replication/transport/subjects.js'
 import { waitFor } from '../../../verification/testing/support.js'
 import { startNode } from '../../support/millpond-process.js'
-import { startNatsServer } from '../../support/nats-server.js'
 import { callerOver, keysOf, plainConnection, putsOf, RemoteMember } from './callers.js'
-
-async function newServer (t: ExecutionContext, config?: string): Promise<string> {
-  t.timeout(180_000)
-  const server = await startNatsServer(config === undefined ? {} : { config })
-  t.teardown(() => server.stop())
-  return server.url
-}
-
-async function nodeHere (t: ExecutionContext, nats: object, more: object = {}) {
-  const config = { cluster: 'millpond', caches: { default: {} }, expectNodes: 1, ...more }
-  const node = await openNode({ ...config, nats: nats as { servers: string } }, { onEvent () {} })
-  t.teardown(() => node.close())
-  await node.whenReady()
-  return node
-}
+import { newServer, nodeHere } from './servers.js'
 
 test.serial('two members end exactly right while their nodes are killed and stopped', async t => {
   const url = await newServer(t)
@@ -157,23 +138,4 @@ test.serial('messages stay small at 30,000 shards', async t => {
   const { cursors } = await call('poll.h', { placementGroups: [3], waitMs: 10_000 })
   t.deepEqual(Object.keys(cursors), ['3'])
   t.true(JSON.stringify(cursors).length < 30_000)
-})
-
-// Building the command takes minutes, which CI does not have.
-const outsideCi = process.env['CI'] === undefined ? test.serial : test.serial.skip
-
-outsideCi('the nats command lists and calls the service', async t => {
-  const url = await newServer(t)
-  t.timeout(900_000)
-  const run = promisify(execFile)
-  const script = join(import.meta.dirname, '../../../scripts/ensure-server.mjs')
-  const program = (await run(process.execPath, [script, 'nats'])).stdout.trim().split('\n').at(-1)
-  await nodeHere(t, { servers: url })
-  const nats = async (...args: string[]): Promise<string> =>
-    (await run(program ?? '', ['--no-context', '--server', url, ...args])).stdout
-  t.regex(await nats('service', 'list'), /millpond/)
-  t.regex(await nats('service', 'info', 'millpond'), /v1\.default\.poll\.\*/)
-  await nats('req', 'millpond.millpond.v1.default.put', '{"key":"k","fields":{"n":1}}')
-  const got = await nats('req', '--raw', 'millpond.millpond.v1.default.get', '{"key":"k"}')
-  t.deepEqual(JSON.parse(got), { fields: { n: 1 } })
 })
