@@ -81,7 +81,9 @@ export class RecordCalls {
     const pending: Array<Promise<void>> = []
     writes.forEach((item, index) => {
       try {
-        pending.push(this.writeOne(item, acknowledged).catch((error: unknown) => fail(index, error)))
+        pending.push(
+          this.writeOne(item, acknowledged).catch((error: unknown) => fail(index, error))
+        )
       } catch (error) {
         fail(index, error)
       }

@@ -18,8 +18,7 @@ import { LeaseLostError, LimitError, UnavailableError } from '../../engine/error
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { GroupMember } from '../../pubsub/consumer/member.js'
-import type { ConsumedBatch,
-  FixedAssignment } from '../../pubsub/consumer/options.js'
+import type { ConsumedBatch, FixedAssignment } from '../../pubsub/consumer/options.js'
 import { cursorsOfBatch } from '../../pubsub/consumer/positions.js'
 import { resetNoticeOf } from '../../pubsub/consumer/resets.js'
 import type { ConsumerParts } from '../cache/internals.js'

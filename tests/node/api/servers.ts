@@ -3,7 +3,11 @@ import type { ExecutionContext } from 'ava'
 import { openNode } from '../../../index.js'
 import { startNatsServer } from '../../support/nats-server.js'
 
-export async function newServer (t: ExecutionContext, config?: string, timeoutMs = 180_000): Promise<string> {
+export async function newServer (
+  t: ExecutionContext,
+  config?: string,
+  timeoutMs = 180_000
+): Promise<string> {
   t.timeout(timeoutMs)
   const server = await startNatsServer(config === undefined ? {} : { config })
   t.teardown(() => server.stop())

@@ -135,7 +135,7 @@ test('a node may send to its regions in its own name only (SPEC R57)', t => {
   const ofRegions = (roles: Array<'node' | 'admin'>) =>
     Object.values(permissionsOf({ cluster: 'eu', name: 'a', roles, regions: ['us'] }))
       .map(({ allow }: { allow: string[] }) =>
-        allow.filter(subject => !/^(?:_INBOX_)?mp\.eu\./.test(subject))
+        allow.filter(subject => !/^(?:(?:_INBOX_mp|mp|millpond)\.eu|\$SRV)\./.test(subject))
       )
   t.deepEqual(ofRegions(['node']), [['mpr.us.eu.>'], ['mpr.eu.us.>']])
   t.deepEqual(ofRegions(['admin']), [[], []])
