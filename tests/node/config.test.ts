@@ -155,8 +155,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
   [{ nats: { servers: 'x', pass: 1234 } }, 'nats.pass must be a string, got a number'],
   [undefined,
     'configuration must be an object of cluster, name, caches, nats, connectTimeoutMs, dataDir, ' +
-    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, regions, api, timing, ' +
-    'got undefined'],
+    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, regions, api, ' +
+    'timing, got undefined'],
   [{ timing: { failureTimeoutMs: 1000 } },
     'failureTimeoutMs 1000 is less than three times heartbeatMs 500 (the default), so one lost ' +
     'heartbeat would look like a dead node. Set heartbeatMs to at most 333 too, or ' +
