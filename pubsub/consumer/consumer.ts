@@ -35,14 +35,15 @@ import { ChangeWatch } from './change-watch.js'
 import { Commits, commitsOf, type RejectedCommit } from './commits.js'
 import { GroupMember, type CheckedMember } from './member.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
-import { BatchCursors, cursorsAt, type ShardPosition } from './positions.js'
+import { BatchCursors, cursorsAt, cursorsOfBatch, type ShardPosition } from './positions.js'
 import { Replays, replaysOfBatch } from './replays.js'
 import { DeliveredResets, ResetNotice, resetNoticeOf, watchGenerations, withMissedDeletes,
   type Starts } from './resets.js'
 import { ConsumerScope } from './scope.js'
 import { CaughtUp, ShardReader, type ReadResult } from './shard-reader.js'
-import { shareOfKey } from './share.js'
-import { CursorSearch, StartCursors } from './start-position.js'
+import { fixedShare, shareOfKey, type MemberShare } from './share.js'
+import { assignedStart, CursorSearch, StartCursors } from './start-position.js'
+import type { Suppression } from './suppression.js'
 
 /* Committing a batch: when the commit is retried, and when it rejects (SPEC C37). */
 
@@ -178,7 +179,7 @@ class Consumer implements LiveConsumer {
   #replays: Replays | undefined
   #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
-  /** When the last batch was delivered, and below whether the filter has skipped changes since. */
+  /** When the last batch was delivered, and below whether changes were skipped since. */
   #batchMs = -Infinity
   #hasSkipped = false
   #batches = 0
@@ -189,13 +190,16 @@ class Consumer implements LiveConsumer {
   constructor (context: ConsumerContext, options: CheckedOptions, closing: AbortSignal) {
     const { clock, timers } = context.ports
     this.#scope = new ConsumerScope(context, options.group, this.#ending.signal)
-    this.#scope.hasOwnCursors = options.from.kind === 'own'
+    const { assignment } = options
+    this.#scope.hasOwnCursors = options.from.kind === 'own' || assignment !== undefined
+    this.#scope.groupsWithCursors = assignment && new Set(assignment.cursors.keys())
     this.#scope.hasFixedCursors = options.hasFixedCursors
     this.#options = options
     this.#closing = closing
     this.#caughtUp = new CaughtUp(this.#scope)
     this.#commits = new Commits(this.#scope)
     this.#reader = new ShardReader(this.#scope, this.#commits, options)
+    if (this.#reader.suppression !== undefined) options.onSuppression?.(this.#reader.suppression)
     this.#rate = new RateLimit(clock, Math.min(options.ratePerSecond, options.groupRatePerSecond))
     this.#wake = new Wake(timers)
     this.#resets = new DeliveredResets(this.#scope, this.#commits, starts => {
@@ -205,7 +209,9 @@ class Consumer implements LiveConsumer {
     })
     this.#startCursors = new StartCursors(this.#scope, this.#commits, options.from)
     this.#search = new CursorSearch(this.#scope, {
-      beginning: this.#startCursors,
+      beginning: assignment === undefined
+        ? this.#startCursors
+        : assignedStart(this.#scope, this.#commits, assignment, this.#startCursors),
       commits: this.#commits,
       reader: this.#reader,
       onChange: () => {
@@ -233,7 +239,7 @@ class Consumer implements LiveConsumer {
     for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#waitForNode()
-    const { member, onlyKey } = this.#options
+    const { member, onlyKey, assignment } = this.#options
     if (!this.#closed && member !== undefined) await this.#startCursors.prepare()
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
@@ -243,11 +249,16 @@ class Consumer implements LiveConsumer {
     // before the search, because an event listener may end the consumer during it
     watch.add(this.#watch)
     if (this.#member === undefined) {
-      return this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
+      const { topology } = this.#scope.positions
+      const share = onlyKey === undefined
+        ? assignment && fixedShare(topology, assignment.groups)
+        : shareOfKey(topology, onlyKey)
+      return this.#search.begin(share && this.#narrowTo(share))
     }
     this.#member.heartbeats.onReplay = (key, letter) => {
       this.#replays ??= new Replays(this.#scope, this.#options.filter)
       this.#replays.add(key, letter)
+      this.#reader.suppression?.forgetKey(key)
       this.#wake.now()
     }
     this.#member.heartbeats.beat()
@@ -256,9 +267,9 @@ class Consumer implements LiveConsumer {
     }
   }
 
-  /** Restricts the consumer to the placement group of one key, and returns the shards to read. */
-  #narrowTo (key: string): number[] {
-    const share = this.#scope.share = shareOfKey(this.#scope.positions.topology, key)
+  /** Restricts the consumer to a fixed share, and returns the shards to read. */
+  #narrowTo (share: MemberShare): number[] {
+    this.#scope.share = share
     this.#scope.positions.readOnly(share)
     return share.shardsOf([...share.held.keys()])
   }
@@ -271,6 +282,7 @@ class Consumer implements LiveConsumer {
       unfencedCommits: context => commitsOf(context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
+        for (const shard of shards) this.#reader.suppression?.dropHeld(shard)
         // Keep the positions: the program gave its cursors only once, so they cannot be loaded
         // again.
         if (this.#scope.hasFixedCursors) return
@@ -327,9 +339,14 @@ class Consumer implements LiveConsumer {
         if (changes.length === 0) continue
         return this.#batchOf(changes, positions.at(changes.map(({ shard }) => shard)))
       }
+      const { suppression } = this.#reader
+      if (suppression?.waitMs === 0 && this.#rate.allowed > 0) {
+        const batch = this.#releaseHeld(suppression)
+        if (batch !== null) return batch
+      }
       const isSpare = this.#member?.share.isStable === true && this.#scope.shardCount === 0
       if (isSpare) this.#scope.report.started(0, 0)
-      if (positions.isClean) {
+      if (positions.isClean || suppression?.isFull === true) {
         if (this.#pendingResets.size > 0 || this.#owesCaughtUp) return this.#batchOf([])
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
         if (this.#hasSkipped && Math.min(leftMs, this.#emptyBatchLeftMs) <= 0) {
@@ -338,8 +355,9 @@ class Consumer implements LiveConsumer {
         if (leftMs <= 0) return 'idle'
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
         const checkMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
+        const heldMs = suppression ? Math.max(suppression.waitMs, this.#rate.waitMs) : Infinity
         await this.#wake.wait(
-          Math.min(checkMs, this.#emptyBatchLeftMs, this.#replays?.waitMs ?? Infinity)
+          Math.min(checkMs, heldMs, this.#emptyBatchLeftMs, this.#replays?.waitMs ?? Infinity)
         )
         for (const shard of this.#caughtUp.takeUnsure(this.#scope.context)) {
           positions.markDirty(shard)
@@ -373,13 +391,32 @@ class Consumer implements LiveConsumer {
     // Waiting for a replica or an assignment does not count as being idle.
     if (positions.unknownGroups.size > 0 || this.#scope.share?.isStable === false) return Infinity
     if (this.#options.isBusy?.() === true || this.#scope.share?.leaving.length) return Infinity
+    if (this.#reader.suppression?.isHolding === true) return Infinity
     return this.#idleSinceMs + this.#options.stopWhenIdleMs - clock.monotonicMs()
+  }
+
+  get #batchSize (): number {
+    return Math.min(this.#options.batchSize, this.#options.maxRecords?.() ?? Infinity)
+  }
+
+  /** Delivers the changes that have waited for `minIntervalMs`. */
+  #releaseHeld (suppression: Suppression): ConsumedBatch | null {
+    const { ports: { clock }, limits } = this.#scope.context
+    const { changes, before, hasSkipped } = suppression.release(
+      Math.min(this.#batchSize, this.#rate.allowed),
+      Math.min(this.#options.batchBytes, limits.maxPollReplyBytes)
+    )
+    this.#hasSkipped ||= hasSkipped
+    if (changes.length === 0) return null
+    this.#rate.take(changes.length)
+    this.#idleSinceMs = clock.monotonicMs()
+    return this.#batchOf(changes, before)
   }
 
   async #read (): Promise<ConsumedBatch | null> {
     const { context, positions, behindShards, ending } = this.#scope
     const { slots, ports: { clock } } = context
-    const batchSize = Math.min(this.#options.batchSize, this.#options.maxRecords?.() ?? Infinity)
+    const batchSize = this.#batchSize
     const read = (): Promise<ReadResult> =>
       this.#reader.read(
         Math.min(batchSize, this.#rate.allowed),
@@ -414,7 +451,7 @@ class Consumer implements LiveConsumer {
     return this.#options.tellsCaughtUp && this.#caughtUp.hasUnreported
   }
 
-  /** The time until an empty batch is due, so that changes skipped by the filter get committed. */
+  /** The time until an empty batch is due, so that skipped changes get committed. */
   get #emptyBatchLeftMs (): number {
     const nowMs = this.#scope.context.ports.clock.monotonicMs()
     return this.#hasSkipped ? this.#batchMs + intervals.emptyBatchMs - nowMs : Infinity
@@ -469,6 +506,7 @@ class Consumer implements LiveConsumer {
       numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
     }
+    if (member === undefined) cursorsOfBatch.set(batch, texts)
     if (notice !== undefined) {
       resetNoticeOf.set(batch, notice)
       tokensOfBatch.set(batch, tokenOf)

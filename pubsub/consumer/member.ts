@@ -80,6 +80,11 @@ class LateWork {
     return this.#open.size > 0
   }
 
+  /** Forgets the open work, so that none of it is delivered again. */
+  forget (): void {
+    this.#open.clear()
+  }
+
   /** @param before the previous positions of the shards that have changes in the batch */
   begun (batch: number, before: readonly ShardPosition[]): void {
     // A program with its own cursors does the fencing in its target. The group's cursors only
@@ -135,7 +140,8 @@ class LateWork {
   async #redeliver (late: readonly ShardPosition[]): Promise<void> {
     if (late.length === 0) return
     const { context, context: { ports: { clock, timers } } } = this.scope
-    const goBack = (through: ConsumerContext): Promise<void> => this.#goBackTo(late, through)
+    const goBack = (through: ConsumerContext): Promise<void> =>
+      moveGroupBack(through, this.commits(through), cursorsAt(late))
     const untilMs = clock.monotonicMs() + intervals.handOverMs
     const attempt = async (): Promise<void> => {
       try {
@@ -151,31 +157,35 @@ class LateWork {
     }
     await attempt()
   }
+}
 
-  async #goBackTo (late: readonly ShardPosition[], context: ConsumerContext): Promise<void> {
-    const { router: { topology }, requests, limits } = context
-    const commits = this.commits(context)
-    const cursors = inheritEncodedCursors(cursorsAt(late), topology, limits)
-    for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
-      for (let left = ofGroup; left.length > 0;) {
-        const call = requests.begin({})
-        const committed = new Map(await commits.readInSync(group, call))
-        const earlier = left.flatMap(([shard, bytes]): ShardCursor[] => {
-          const own = decodeCursor(bytes, shard, limits)
-          const stored = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
-          if (stored.isForgotten === true) return []
-          // A start cursor in a later generation is reported as a reset. A start of generation 0
-          // must not turn into one.
-          const start = stored.generation > 0 ? stored : own
-          const back = isStart(stored) ? start : beforeBoth(stored, own)
-          return [[shard, encodeCursor(inGeneration(back, stored.generation + 1))]]
-        })
-        const others = await commits.write(earlier, call)
-        // A `lacks-deletes` commit needs no retry, because the next reader starts the shard over.
-        left = left.filter(([shard]) =>
-          others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
-        )
-      }
+/** Moves the group back, so that it gets everything after these cursors again. */
+export async function moveGroupBack (
+  context: ConsumerContext,
+  commits: ReturnType<UnfencedCommits>,
+  late: readonly ShardCursor[]
+): Promise<void> {
+  const { router: { topology }, requests, limits } = context
+  const cursors = inheritEncodedCursors(late, topology, limits)
+  for (const [group, ofGroup] of groupedBy(cursors, ([shard]) => topology.groupOf(shard))) {
+    for (let left = ofGroup; left.length > 0;) {
+      const call = requests.begin({})
+      const committed = new Map(await commits.readInSync(group, call))
+      const earlier = left.flatMap(([shard, bytes]): ShardCursor[] => {
+        const own = decodeCursor(bytes, shard, limits)
+        const stored = decodeCursor(committed.get(shard) ?? bytes, shard, limits)
+        if (stored.isForgotten === true) return []
+        // A start cursor in a later generation is reported as a reset. A start of generation 0
+        // must not turn into one.
+        const start = stored.generation > 0 ? stored : own
+        const back = isStart(stored) ? start : beforeBoth(stored, own)
+        return [[shard, encodeCursor(inGeneration(back, stored.generation + 1))]]
+      })
+      const others = await commits.write(earlier, call)
+      // A `lacks-deletes` commit needs no retry, because the next reader starts the shard over.
+      left = left.filter(([shard]) =>
+        others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
+      )
     }
   }
 }
@@ -279,14 +289,15 @@ class MemberHeartbeats {
   /**
    * Sends the last heartbeat without waiting. If it is lost, the coordinator notices the absence a
    * little later.
+   * @param awayMs how long its shards stay reserved
    */
-  leave (): void {
+  leave (awayMs = this.options.awayMs): void {
     if (this.#isStopped) return
     this.stop()
-    if (this.#sequence > 0) void this.#send(true)
+    if (this.#sequence > 0) void this.#send(true, awayMs)
   }
 
-  async #send (isLast: boolean): Promise<void> {
+  async #send (isLast: boolean, awayMs = this.options.awayMs): Promise<void> {
     const { context: { router, requests, pace, ports }, consumerGroup, report, ending } = this.scope
     const sequence = ++this.#sequence
     try {
@@ -311,7 +322,7 @@ class MemberHeartbeats {
         sequence,
         heartbeatMs,
         failureTimeoutMs,
-        awayMs: this.options.awayMs,
+        awayMs,
         handOverMs: this.options.handOverMs,
         isExclusive: this.scope.hasFixedCursors,
         claimsVersion: sent.version,
@@ -618,6 +629,21 @@ export class GroupMember {
       this.scope.context.ports.clock.monotonicMs()
     )
     this.share.abortWork()
+  }
+
+  /**
+   * Hands the shards to the other members at once, even if this one has a static name.
+   * @param mayBeAtWork whether the program may still be writing. `leave` then has its uncommitted
+   *   changes delivered again
+   */
+  resign (mayBeAtWork: boolean): void {
+    if (mayBeAtWork) { for (const slice of this.share.held.keys()) this.share.lose(slice) }
+    this.heartbeats.leave(0)
+  }
+
+  /** Call it before `leave` if the program is taken for dead, so that its work never ends. */
+  forgetOpenWork (): void {
+    this.#lateWork.forget()
   }
 
   /** Leaves the group once the work on the batches has ended. Never rejects. */
