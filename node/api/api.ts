@@ -187,18 +187,22 @@ export class Api {
       return assignment === undefined ? session.emptyReply() : await session.poll(0, waitMs)
     }
     const token = parseToken(text, call)
-    if (this.#isElsewhere(token, call)) {
+    const isElsewhere = this.#isElsewhere(token, call)
+    if (isElsewhere) {
       const reply = await this.#forward(token, call, waitMs).catch(() => undefined)
       if (reply !== undefined) return reply
     }
     const session = this.#sessions.get(sessionKey(call, token.member))
-    if (
-      session?.setup.id === token.session && session.continues(token.reply, options, assignment)
-    ) {
+    const isKnown = session?.setup.id === token.session
+    if (isKnown && session.continues(token.reply, options, assignment)) {
       return await session.poll(token.reply, waitMs)
     }
     if (session?.isLapsed === true) await session.end()
-    return await this.#open(call, token.member, options, assignment).poll(0, waitMs)
+    // A poll ends the work on earlier replies, and the client's commit may never have arrived.
+    if (!isKnown) await redeliverSince(call, token.work)
+    const opened = this.#open(call, token.member, options, assignment)
+    // The wait for a silent node has used up the client's time.
+    return isElsewhere ? opened.emptyReply() : await opened.poll(0, waitMs)
   }
 
   /** @throws BusyError; the errors of the options */

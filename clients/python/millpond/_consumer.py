@@ -139,8 +139,7 @@ class Consumer:
         failures = 0
         while not self._is_closed:
             try:
-                # If the member's node is silent, another one waits for it, and then polls itself.
-                return await self._call("poll", self._request, 2 * self._request["waitMs"])
+                return await self._call("poll", self._request, self._request["waitMs"])
             except MillpondError as error:
                 if self._is_closed:
                     break

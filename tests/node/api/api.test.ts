@@ -233,6 +233,25 @@ test('api: a member keeps its shards when its node dies, and gets its batch agai
   await second.until(() => uncommitted.every(key => second.copy.has(key)), 25)
 })
 
+test('api: late work is delivered again if its client only polls', async t => {
+  const { first, second, open: [key = ''], survivor } = await killedHost(t, true)
+  await survivor('put', { key, fields: { n: 2 } })
+  await second.nextChanges()
+  await second.catchUp()
+  t.deepEqual((await first.poll()).changes, [])
+  await second.until(({ changes }) => changes?.some(change => change.key === key))
+})
+
+test('api: a poll that cannot be forwarded does not wait a second time', async t => {
+  const { a, b, cluster } = await served(t)
+  const { token } = await a('poll.g')
+  cluster.kill('a')
+  const { clock } = (consumerPartsOf.get(cluster.cache('b')) as ConsumerParts).ports
+  const begunMs = clock.monotonicMs()
+  t.like(await b('poll.g', { token, waitMs: 20_000 }), { status: 200, changes: [] })
+  t.true(clock.monotonicMs() - begunMs < 100)
+})
+
 test('api: late work is delivered again even if its session died with its node', async t => {
   const { first, second, open: [key = ''], survivor } = await killedHost(t, true)
   await survivor('put', { key, fields: { n: 2 } })
