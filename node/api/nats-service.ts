@@ -4,9 +4,11 @@
  *
  * That library gets a stand-in for the connection, whose subscriptions belong to the node's
  * transport. So they are retried if the server refuses them, and replies go through the bounded
- * send buffer. On the real connection, one refusal would stop the service for good.
+ * send buffer. On the real connection, one refusal would stop the service for good. The stand-in
+ * also lets all endpoints of a cache share one subscription, because servers may limit them.
  */
 import { ServiceErrorCodeHeader, ServiceErrorHeader, Svcm, type Service } from '@nats-io/services'
+import { BadRequestError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
@@ -19,7 +21,7 @@ import { consumerPartsOf, type ConsumerParts } from '../cache/internals.js'
 import { readVersion } from '../observe/metrics.js'
 import { Api, type ApiRequest } from './api.js'
 import { isConsumerOperation, OPERATION_NAMES } from './schemas.js'
-import { OK, type ApiReply } from './wire.js'
+import { errorBodyOf, errorReply, OK, type ApiReply } from './wire.js'
 
 export interface ApiHost {
   readonly cluster: string
@@ -32,6 +34,8 @@ export interface ApiHost {
 /** Room for the headers of an error, which count against `max_payload`. */
 const HEADER_BYTES = 512
 const MAX_HEADER_CHARS = 300
+/** The default queue group of ADR-32. */
+const QUEUE = 'q'
 
 /** The most bytes of a request or reply on this connection. */
 export function maxApiBytes (nats: NatsAccess, limits: Limits): number {
@@ -75,6 +79,8 @@ export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
     if (!isConsumerOperation(operation)) return
     void answer(message, { cache, operation, group, isForwarded: true })
   })
+  // These come before the subscriptions for discovery, which are then the first to give way.
+  for (const { cache } of host.caches) link.listenForEndpoints(subjects.call(cache.name, '>'))
 
   const stats = new Map<string, EndpointStats>()
   const addEndpoints = (service: Service): void => {
@@ -104,6 +110,7 @@ export function serveApi (nats: NatsAccess, host: ApiHost): () => void {
   void new Svcm(link.asConnection()).add({
     name: SERVICE_NAME,
     version: readVersion(),
+    queue: QUEUE,
     description: 'Writes, reads and consumer groups of Millpond caches, in JSON',
     metadata: { cluster, node },
     statsHandler: async endpoint => showStats(endpoint, stats.get(endpoint.subject))
@@ -139,6 +146,8 @@ function showStats (endpoint: object, counted: EndpointStats | undefined): undef
 /** The subscriptions and replies of the service. */
 class ServiceLink {
   readonly #drains: Array<() => Promise<void>> = []
+  /** By subject, which ends with `*` if it has a consumer group. */
+  readonly #endpoints = new Map<string, (message: PlainMessage) => void>()
   #isDrained = false
 
   constructor (private readonly nats: NatsAccess) {}
@@ -149,6 +158,19 @@ class ServiceLink {
     this.#drains.push(this.nats.listen(pattern, queue, message => {
       if (mayAnswerOn(message.reply ?? '', message.subject)) handle(message)
     }))
+  }
+
+  listenForEndpoints (pattern: string): void {
+    this.listen(pattern, QUEUE, message => {
+      const { subject, reply = '' } = message
+      const handle = this.#endpoints.get(subject) ??
+        this.#endpoints.get(`${subject.slice(0, subject.lastIndexOf('.'))}.*`)
+      if (handle !== undefined) return handle(message)
+      if (reply === '') return // The pattern also matches the notifications of changes.
+      const problem = 'the subject must end with an operation, followed by a group only if the ' +
+        'operation is one of a consumer'
+      this.respond(message, errorReply(errorBodyOf(new BadRequestError(problem))))
+    })
   }
 
   respond ({ reply }: PlainMessage, { status, body, problem = '' }: ApiReply): void {
@@ -170,12 +192,14 @@ class ServiceLink {
     const closed = new Promise<void>(() => {})
     type Options = { queue?: string, callback: (error: null, message: object) => unknown }
     const subscribe = (pattern: string, { queue = '', callback }: Options): object => {
-      this.listen(pattern, queue === '' ? undefined : queue, message => {
+      const handle = (message: PlainMessage): void => {
         const { subject, reply, data } = message
         const respond = (json: string | Uint8Array): void =>
           this.respond(message, { status: OK, body: Buffer.from(json) })
         callback(null, { subject, reply, data, respond })
-      })
+      }
+      if (queue === QUEUE) this.#endpoints.set(pattern, handle)
+      else this.listen(pattern, undefined, handle)
       return { closed }
     }
     return { closed: () => closed, subscribe } as unknown as ConstructorParameters<typeof Svcm>[0]

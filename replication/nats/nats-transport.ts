@@ -13,7 +13,7 @@
  *   ping, and is reopened from here after a reconnect.
  */
 import { randomBytes } from 'node:crypto'
-import { connect, errors, headers, nkeyAuthenticator, PermissionViolationError, ProtocolHandler,
+import { connect, headers, nkeyAuthenticator, PermissionViolationError, ProtocolHandler,
   type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions,
   type Subscription as ClientSubscription } from '@nats-io/transport-node'
 import { abortedBy, onAbort } from '../../engine/async/call.js'
@@ -23,7 +23,6 @@ import { ClosedError, ConnectionError, NobodyListensError, PermissionError,
   TimeoutError } from '../../engine/errors.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { isApiSubject } from '../transport/subjects.js'
 import { assertMessage, assertPattern, ConnectionListeners, type IncomingMessage, type Subscription,
   type Transport } from '../transport/transport.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
@@ -119,12 +118,13 @@ interface ClientMessage {
   }
 }
 
-function toIncomingMessage (
-  { subject, reply, data, headers: head }: ClientMessage
-): IncomingMessage {
-  if (data.length === 0 && head?.code === 503) {
-    return { subject, bytes: new Uint8Array(0), noResponders: true }
-  }
+function isNoResponders ({ data, headers: head }: ClientMessage): boolean {
+  return data.length === 0 && head?.code === 503
+}
+
+function toIncomingMessage (received: ClientMessage): IncomingMessage {
+  const { subject, reply, data, headers: head } = received
+  if (isNoResponders(received)) return { subject, bytes: new Uint8Array(0), noResponders: true }
   // The client never reuses a buffer, so a view is safe. But a retained view would pin the whole
   // buffer, so a small part of a large buffer is copied.
   const { buffer, byteOffset, length } = data
@@ -147,6 +147,8 @@ function toIncomingMessage (
 
 interface RefusedSubscription {
   readonly pattern: string
+  /** Whether it serves the public API. A node works without those, so they give way to others. */
+  readonly isOfApi: boolean
   readonly reopen: () => void
 }
 
@@ -175,9 +177,9 @@ class RefusedSubscriptions {
     this.#options = options
   }
 
-  /** The patterns that are refused, or not yet known to work again. */
-  get patterns (): string[] {
-    return [...this.#waiting, ...this.#retrying].map(({ pattern }) => pattern)
+  /** Those that are refused, or not yet known to work again. */
+  get all (): RefusedSubscription[] {
+    return [...this.#waiting, ...this.#retrying]
   }
 
   /**
@@ -185,7 +187,7 @@ class RefusedSubscriptions {
    * public API do not count, because a node works without them.
    */
   get limitProblem (): string | undefined {
-    return this.#overLimit.entries().find(([{ pattern }]) => !isApiSubject(pattern))?.[1]
+    return this.#overLimit.entries().find(([{ isOfApi }]) => !isOfApi)?.[1]
   }
 
   /** @param limitProblem the error message, if the cause is the server's limit */
@@ -349,8 +351,17 @@ export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'ser
   assertCredentials(nats, nkeyAuthenticator)
 }
 
+interface PendingRequest {
+  readonly subject: string
+  readonly resolve: (reply: Msg) => void
+  readonly reject: (error: Error) => void
+  /** Stops waiting. The request may still have taken effect. */
+  readonly expire: () => void
+}
+
 /** A subscription of the Transport. It outlives the client's subscriptions across reconnects. */
 interface OpenSubscription extends RefusedSubscription {
+  readonly isOpen: () => boolean
   /** Ends the client's subscription. `reopen` makes a new one. */
   readonly suspend: () => void
   /** Unsubscribes at the server, and resolves when its last message has been delivered. */
@@ -394,6 +405,9 @@ const REPORTS_PER_TALLY = 8
 class NatsTransport implements Transport, NatsAccess {
   readonly inbox: string
   #requests = 0
+  /** The requests that wait for a reply, by reply subject. */
+  readonly #asked = new Map<string, PendingRequest>()
+  #replies: OpenSubscription | undefined
   #up = true
   #dropped = 0
   #leaving: Promise<void> | undefined
@@ -438,10 +452,10 @@ class NatsTransport implements Transport, NatsAccess {
     return this.#up && this.#leaving === undefined
   }
   get refusedPatterns (): readonly string[] {
-    return this.#refused.patterns.filter(pattern => !isApiSubject(pattern))
+    return this.#refused.all.filter(it => !it.isOfApi).map(it => it.pattern)
   }
   get isApiRefused (): boolean {
-    return this.#refused.patterns.some(isApiSubject)
+    return this.#refused.all.some(it => it.isOfApi)
   }
   get maxPayload (): number {
     return this.#nc.info?.max_payload ?? this.maxMessageBytes
@@ -491,19 +505,37 @@ class NatsTransport implements Transport, NatsAccess {
   }
 
   async request (subject: string, payload: Uint8Array, timeoutMs: number): Promise<PlainMessage> {
-    if (this.#isBlocked) throw new ConnectionError(`${this.#options.name} cannot send to NATS now`)
-    // The client's own inbox is outside the prefix that the permissions allow.
-    const reply = `${this.inbox}-api.${++this.#requests}`
-    const asking = this.#nc.request(subject, payload, { timeout: timeoutMs, noMux: true, reply })
+    if (this.#isBlocked || !this.connected) {
+      throw new ConnectionError(`${this.#options.name} cannot send to NATS now`)
+    }
+    const reply = `${this.#listenForReplies()}.${++this.#requests}`
+    this.#nc.publish(subject, payload, { reply })
     this.#flushes.add(payload.length + subject.length + reply.length + COMMAND_BYTES)
-    return await asking.catch((error: unknown) => {
-      const { cause = error } = asError(error)
-      if (cause instanceof errors.NoRespondersError) {
-        throw new NobodyListensError(`no node listens on ${subject}`, error)
-      }
-      if (cause instanceof PermissionViolationError) throw new PermissionError('publish', subject)
-      throw new TimeoutError(`the request on ${subject}`, timeoutMs, { cause: error })
-    })
+    const { promise, resolve, reject } = Promise.withResolvers<Msg>()
+    const expire = (): void => reject(new TimeoutError(`the request on ${subject}`, timeoutMs))
+    this.#asked.set(reply, { subject, resolve, reject, expire })
+    const timer = this.#options.timers.after(timeoutMs, expire)
+    try {
+      const message = await promise
+      if (!isNoResponders(message)) return message
+      throw new NobodyListensError(`no node listens on ${subject}`)
+    } finally {
+      timer.cancel()
+      this.#asked.delete(reply)
+    }
+  }
+
+  /**
+   * All requests share one subscription. That of the client cannot give way to others, and is
+   * outside the prefix that the permissions allow.
+   * @returns the prefix of the reply subjects
+   */
+  #listenForReplies (): string {
+    const prefix = `${this.inbox}-api`
+    this.#replies ??= this.#open(`${prefix}.*`, undefined, message => {
+      this.#asked.get(message.subject)?.resolve(message)
+    }, true)
+    return prefix
   }
 
   subscribe (pattern: string, onMessage: (message: IncomingMessage) => void): Subscription {
@@ -516,7 +548,9 @@ class NatsTransport implements Transport, NatsAccess {
     queue: string | undefined,
     onMessage: (message: PlainMessage) => void
   ): () => Promise<void> {
-    const entry = this.#open(pattern, queue, onMessage)
+    // A node that takes requests must be able to forward them, so this is the last to give way.
+    this.#listenForReplies()
+    const entry = this.#open(pattern, queue, onMessage, true)
     return async () => {
       const draining = entry.drain().catch(() => {}) // it fails only with the connection
       await settledWithin(draining, this.#options.timers, intervals.natsCloseTimeoutMs)
@@ -527,7 +561,8 @@ class NatsTransport implements Transport, NatsAccess {
   #open (
     pattern: string,
     queue: string | undefined,
-    onMessage: (message: Msg) => void
+    onMessage: (message: Msg) => void,
+    isOfApi = false
   ): OpenSubscription {
     this.#assertOpen()
     assertPattern(pattern, this.#options.limits)
@@ -556,16 +591,26 @@ class NatsTransport implements Transport, NatsAccess {
       })
       this.#checkLimit(reason => {
         if (inner !== opened) return
+        const spare = [...this.#subscriptions].findLast(it => it.isOfApi && it.isOpen())
+        if (isOfApi || spare === undefined) return this.#suspendOverLimit(entry, reason)
+        this.#suspendOverLimit(spare, reason)
         suspend()
-        const error = new PermissionError('subscribe', pattern, 'no', reason)
-        this.#refused.add(entry, error.message)
-        if (this.#refused.noteRefusal(pattern)) this.#reportLimited(error)
+        reopen()
       })
     }
-    const entry = { pattern, reopen, suspend, drain: async () => await inner?.drain() }
+    const isOpen = (): boolean => inner !== undefined
+    const drain = async (): Promise<void> => await inner?.drain()
+    const entry = { pattern, isOfApi, isOpen, reopen, suspend, drain }
     this.#subscriptions.add(entry)
     reopen()
     return entry
+  }
+
+  #suspendOverLimit (entry: OpenSubscription, reason: string): void {
+    entry.suspend()
+    const error = new PermissionError('subscribe', entry.pattern, 'no', reason)
+    this.#refused.add(entry, error.message)
+    if (this.#refused.noteRefusal(entry.pattern)) this.#reportLimited(error)
   }
 
   #unsubscribe (entry: OpenSubscription): void {
@@ -611,6 +656,7 @@ class NatsTransport implements Transport, NatsAccess {
     this.#dialer.stop()
     this.#endSearch()
     this.#refused.close()
+    for (const { expire } of this.#asked.values()) expire()
     for (const entry of this.#subscriptions) this.#unsubscribe(entry)
     if (this.#up) {
       await settledWithin(this.#flushes.start(), this.#options.timers, intervals.natsCloseTimeoutMs)
@@ -646,6 +692,11 @@ class NatsTransport implements Transport, NatsAccess {
     const denied = error instanceof PermissionViolationError
       ? new PermissionError(error.operation === 'publish' ? 'publish' : 'subscribe', error.subject)
       : undefined
+    if (denied?.operation === 'publish') {
+      for (const asked of this.#asked.values()) {
+        if (asked.subject === denied.subject) asked.reject(denied)
+      }
+    }
     if (denied?.operation === 'subscribe' && !this.#refused.noteRefusal(denied.subject)) return
     this.#reportLimited(denied ?? reportedBy(error))
   }

@@ -79,7 +79,7 @@ export function apiSubjectsOf (cluster: string) {
 }
 
 /** Whether a subject belongs to the public API, or to the discovery of services. */
-export function isApiSubject (subject: string): boolean {
+function isApiSubject (subject: string): boolean {
   return subject.startsWith(`${SERVICE_NAME}.`) || subject.startsWith('$SRV.')
 }
 

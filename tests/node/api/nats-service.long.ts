@@ -61,6 +61,9 @@ test.serial('the service follows the conventions, and refuses quickly', async t 
   t.is(headers?.get('Nats-Service-Error-Code'), '400')
   t.regex(headers?.get('Nats-Service-Error') ?? '', /^the request is not JSON/)
   t.like(await call('put', ' '.repeat(131_000)), { status: 413, code: 'LIMIT_EXCEEDED' })
+  for (const wrong of ['putt', 'poll', 'get.g', 'poll.g.h']) {
+    t.like(await call(wrong), { status: 400, code: 'BAD_REQUEST' }, wrong)
+  }
   const tooMany = { writes: keysOf(4097).map(key => ({ op: 'delete', key })) }
   t.is((await call('write', tooMany)).code, 'BAD_REQUEST')
 

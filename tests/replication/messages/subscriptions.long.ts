@@ -12,8 +12,8 @@ const PER_CACHE_AND_REGION = 3
 
 const SHAPE = { shards: 256, groups: 256, replicas: 2 }
 
-/** The public API has one for each operation, one for forwarded calls, and nine for discovery. */
-const [API_PER_NODE, API_PER_CACHE] = [10, 22]
+/** The public API has two for forwarded calls and their replies, and nine for discovery. */
+const [API_PER_NODE, API_PER_CACHE] = [11, 1]
 
 async function limitedServer (t: ExecutionContext) {
   const monitor = `127.0.0.1:${await freePort()}`

@@ -1,6 +1,7 @@
 /** A server with `max_subscriptions`: at a start, and while nodes and clients run. */
 import test from 'ava'
 import { connect, health, openNode } from '../../../../index.js'
+import { natsAccessOf, type NatsAccess } from '../../../../replication/nats/nats-transport.js'
 import type { Transport } from '../../../../replication/transport/transport.js'
 import { waitFor } from '../../../../verification/testing/support.js'
 import { connectFor, LONG_MS, serverFor } from './servers.js'
@@ -36,6 +37,26 @@ test('exactly the subscriptions over the limit are refused, until there is room'
   for (const subject of ['c', 'd', 'e']) transport.publish(subject, new Uint8Array(1))
   await transport.flush()
   t.deepEqual([received, problems.length, changes], [['c', 'd', 'e'], 2, []])
+})
+
+test('subscriptions of the API give way to others, and its requests need only one', async t => {
+  const { url } = await serverFor(t, { config: 'max_subscriptions: 3' })
+  const { transport } = await connectFor(t, url)
+  const nats = natsAccessOf(transport) as NatsAccess
+  nats.listen('millpond.echo', 'q', ({ reply = '', data }) => nats.send(reply, data))
+  nats.listen('$SRV.PING', undefined, () => {})
+  let received = 0
+  transport.subscribe('own', () => received++)
+  await waitFor(() => nats.isApiRefused, 'the API to give way', LONG_MS)
+  transport.publish('own', new Uint8Array(1))
+  const replies = await Promise.all(
+    [1, 2, 3].map(n => nats.request('millpond.echo', Uint8Array.of(n), LONG_MS))
+  )
+  t.deepEqual(replies.map(({ data }) => data[0]), [1, 2, 3])
+  t.deepEqual([received, transport.refusedPatterns], [1, []])
+  await t.throwsAsync(nats.request('$SRV.PING', new Uint8Array(1), LONG_MS), {
+    message: /no node listens/
+  })
 })
 
 test('a node and a client do not start with refused subscriptions', async t => {
