@@ -337,6 +337,8 @@ class Consumer implements LiveConsumer {
       if (this.#replays?.waitMs === 0) {
         const changes = await this.#replays.read()
         if (changes.length === 0) continue
+        // The program gets a state that `skipUnchanged` has not seen, so what it knows is outdated.
+        for (const { key } of changes) this.#reader.suppression?.forgetKey(key)
         return this.#batchOf(changes, positions.at(changes.map(({ shard }) => shard)))
       }
       const { suppression } = this.#reader
