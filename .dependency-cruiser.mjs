@@ -12,7 +12,7 @@ const FOLDERS = {
     'rebalance', 'maintenance', 'regions'],
   pubsub: ['protocol', 'server', 'client', 'consumer', 'admin'],
   node: ['observe', 'guards', 'cache', 'replica', 'lifecycle'],
-  connectors: ['files', 'streams', 'databases', 'yjs'],
+  connectors: ['files', 'streams', 'databases', 'bridges', 'yjs'],
   dashboard: ['page', 'records', 'stats'],
   cli: ['demo', 'commands']
 }

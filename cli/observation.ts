@@ -26,6 +26,8 @@ export interface CommandStats {
   readonly shown: () => Partial<MetricsSnapshot>
   /** Why the command is not ready, or undefined if it is. */
   readonly waitsFor: () => string | undefined
+  /** Further metrics, in Prometheus' text format. */
+  readonly text?: () => Promise<string>
 }
 
 export interface Observation {
@@ -68,6 +70,7 @@ export function observe (
         const { isHealthy, reason = own?.waitsFor() } = metrics.health()
         return { isHealthy, isReady: reason === undefined, reason }
       }
+      const text = async (): Promise<string> => await metrics.text() + (await own?.text?.() ?? '')
       metrics.more = () => ({ ...own?.shown(), isReady: health().isReady })
       const dashboard = page && (await import('../dashboard/dashboard.js')).createDashboard(
         metrics,
@@ -75,7 +78,7 @@ export function observe (
       )
       try {
         const server = await serveMetrics(
-          { contentType: metrics.contentType, text: () => metrics.text(), health },
+          { contentType: metrics.contentType, text, health },
           { port, ...host !== undefined && { host }, ...dashboard && { dashboard } }
         )
         const ofPage = dashboard && { dashboard: new URL('/', server.url).href }

@@ -6,6 +6,7 @@
  * restarting node does not wait for the chaos suite to be compiled.
  */
 import { readVersion } from '../node/observe/metrics.js'
+import type { BridgeFlags } from './commands/bridge.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import { withFileCommands, withGroupCommands, withStatusCommands, withAdminCommands,
   withRecordCommands, withSetupCommands, withStoreCommands,
@@ -108,6 +109,19 @@ export function createProgram (end: (status: number) => void): Command {
     .action(async (flags: ConsumeFlags) => {
       const { runConsume } = await import('./commands/consume.js')
       end(await runConsume(flags))
+    })
+
+  withCluster(
+    program.command('bridge')
+      .description('feed a cache from Kafka or NATS, or send its changes there or to PostgreSQL')
+      .argument('<file>', 'the configuration of the bridge, in JSON')
+  )
+    .option('--check', 'print the checked configuration, and connect to nothing')
+    .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('info'))
+    .addOption(jsonAnywayOption())
+    .action(async (file: string, flags: BridgeFlags) => {
+      const { runBridge } = await import('./commands/bridge.js')
+      end(await runBridge(file, flags))
     })
 
   withFileCommands(program, end)

@@ -242,7 +242,7 @@ export function withAbsolutePaths (
   })
 }
 
-async function loadConfigFile (file: string): Promise<unknown> {
+export async function loadConfigFile (file: string): Promise<unknown> {
   if (!/\.[cm]?[jt]s$/.test(file)) {
     return parseJson(new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file)))
   }

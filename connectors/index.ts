@@ -31,6 +31,17 @@ export { postgresDatabase, type PostgresConnection,
 export { sqliteDatabase, type SqliteConnection } from './databases/cursor-database.js'
 export { childrenOf, type TableMapping } from './databases/change-capture.js'
 
+// Bridges.
+export { Bridge } from './bridges/bridge.js'
+export type { BridgeConfig, JetStreamSinkOptions, JetStreamSourceOptions, KafkaSinkOptions,
+  KafkaSourceOptions, MessageMapping, PostgresTableOptions,
+  SubjectSourceOptions } from './bridges/config.js'
+export { KafkaSink, KafkaSource } from './bridges/kafka.js'
+export { MapMessages, type MapMessagesOptions } from './bridges/mapping.js'
+export { JetStreamSink, JetStreamSource, SubjectSource } from './bridges/nats.js'
+export { openPostgresTable, type PostgresTable } from './bridges/postgres.js'
+export type { OnRefused, SourceMessage } from './bridges/streams.js'
+
 // Request and response.
 export type { RequestCaches } from './requests.js'
 export { Requester, ResponderError, type RequesterOptions,

@@ -961,6 +961,20 @@ const defaults = Object.freeze({
   maxEventBytesInFlight: 2 * MIB,
   /** Different warnings of one ChangeCapture. Each is remembered, so that it comes once. */
   maxCaptureWarnings: 10_000,
+  /** Messages that a bridge takes from its source, or sends to its target, at a time. */
+  maxBridgeBatch: 1000,
+  /** Bytes that a bridge sends at a time. Half of what a Kafka broker takes by default. */
+  maxBridgeBatchBytes: 512 * KIB,
+  /** Bytes of one fetch from Kafka. The client decodes them in one turn of the event loop. */
+  maxBridgeFetchBytes: 4 * MIB,
+  /** Bytes of a message that a bridge parses. It is what Kafka and NATS carry by default. */
+  maxBridgeMessageBytes: MIB,
+  /** Bytes of plain NATS messages that wait in a bridge. Their publishers cannot be slowed. */
+  maxBridgeQueueBytes: 64 * MIB,
+  /** Unacknowledged messages of a JetStream consumer: two marks' worth for five bridges. */
+  maxBridgeUnacknowledged: 100_000,
+  /** Recent deletes that a bridge remembers, to order messages of the same time after them. */
+  maxBridgeDeletes: 50_000,
   /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
   maxCopyTimes: 65_536,
   /**

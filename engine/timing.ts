@@ -963,6 +963,12 @@ export const intervals = Object.freeze({
    * redelivered after a kill.
    */
   markEveryMs: 1000,
+  /** The longest time for which a bridge holds a record back, or an acknowledgment. */
+  bridgeMarkMs: 250,
+  /** After this long, Kafka or JetStream gives the messages of a silent bridge to another one. */
+  bridgeRedeliveryMs: 20_000,
+  /** How long a bridge waits for a connection to PostgreSQL, or for an answer of JetStream. */
+  bridgeRequestMs: 10_000,
   /**
    * The default time that a Source waits for the commit of a checkpoint barrier. Slow targets need
    * minutes.

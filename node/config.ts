@@ -38,10 +38,11 @@ export interface Described {
 }
 
 /** Settings whose values must not appear in a log. */
-const SECRETS: ReadonlySet<unknown> = new Set(['nats', 'pass', 'token', 'authenticator'])
+const SECRETS: ReadonlySet<unknown> = new Set(['nats', 'pass', 'token', 'authenticator', 'sasl',
+  'postgres', 'url'])
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
-function parseSettings<T extends v.GenericSchema> (
+export function parseSettings<T extends v.GenericSchema> (
   schema: T,
   value: unknown
 ): v.InferOutput<T> {
@@ -239,7 +240,7 @@ const cacheConfig = (limits: Limits) =>
     indexes: v.optional(v.record(v.string(), v.picklist(['equality', 'range'])))
   })
 
-const Nats = v.strictObject({
+export const Nats = v.strictObject({
   /**
    * One or more servers of one NATS cluster, as `nats://host:port`. A server that is down is
    * skipped. Do not put the login in the URL.

@@ -274,6 +274,30 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
   throw messagesTooSmall(dialer.present, maxBytes, options.limits.minMessageBytes)
 }
 
+/** A connection of the NATS client itself, for traffic that is not Millpond's protocol. */
+export interface PlainConnection {
+  readonly connection: NatsConnection
+  close(): Promise<void>
+}
+
+/**
+ * Connects with the same login, TLS and reconnects as `connectNats`.
+ * @throws ConfigError, ConnectionError, AbortedError
+ */
+export async function connectPlain (options: NatsOptions): Promise<PlainConnection> {
+  const { servers } = checkNatsOptions(options)
+  assertCredentials(options, nkeyAuthenticator)
+  const dialer = new Dialer(options, servers, nkeyAuthenticator)
+  const connection = await firstConnection(options, dialer)
+  return {
+    connection,
+    close () {
+      dialer.stop()
+      return connection.close()
+    }
+  }
+}
+
 /** Dials the servers in rounds, until one accepts or refuses the login, or the timeout expires. */
 async function firstConnection (options: NatsOptions, dialer: Dialer): Promise<NatsConnection> {
   const { signal, onWaiting } = options
