@@ -3,6 +3,7 @@
  * target is missed.
  */
 import { Argument, Command, Option } from 'commander'
+import { bridgeTable, runBridge } from './bridge/bridge.js'
 import { callsTable, runCalls } from './calls/calls.js'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
 import { documentsTable, runDocuments } from './documents/documents.js'
@@ -40,6 +41,10 @@ interface Measured {
 }
 
 const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured> } = {
+  bridge: async ({ quick }) => {
+    const report = await runBridge(quick)
+    return { report, text: bridgeTable(report) }
+  },
   calls: async ({ quick, only, records }) => {
     const report = await runCalls(quick, only, records === undefined ? undefined : Number(records))
     return { report, text: callsTable(report) }

@@ -17,6 +17,7 @@ const between = (least: number, most: number) =>
 
 const Text = matching(/^\S(?:.*\S)?$/s, 'give a text that neither starts nor ends with a space')
 const HOUR_MS = 3_600_000
+const SAFE = Number.MAX_SAFE_INTEGER
 
 /* Kafka. */
 
@@ -125,7 +126,7 @@ export type PostgresTableOptions = v.InferInput<typeof PostgresTableOptions>
 
 const Path = Text
 const Paths = v.union([Path, listOf(Path)])
-const Amounts = v.record(v.string(), v.union([Path, v.picklist([1, -1])]))
+const Amounts = v.record(v.string(), v.union([Path, between(-SAFE, SAFE)]))
 
 /** Each string is a path into the message, such as `offer.price` or `$key`. */
 const MessageMapping = v.strictObject({
@@ -145,13 +146,13 @@ const MessageMapping = v.strictObject({
    * message, unless there are counters or sets.
    */
   fields: v.optional(v.union([Path, listOf(Path), Names])),
-  /** For each counter, the path of the amount, or 1 or -1. */
+  /** For each counter, the path of the amount, or a fixed amount. */
   counters: v.optional(Amounts),
   /** For each set, the path of an element or of a list of elements. */
   sets: v.optional(Names),
   /** A message is a delete if it has all these values, by path. */
   deleteWhen: v.optional(
-    v.record(v.string(), v.union([v.string(), v.boolean(), between(-(2 ** 53), 2 ** 53)]))
+    v.record(v.string(), v.union([v.string(), v.boolean(), between(-SAFE, SAFE)]))
   )
 })
 export type MessageMapping = v.InferInput<typeof MessageMapping>
@@ -214,7 +215,7 @@ const Inbound = v.strictObject({
   debezium: v.optional(Debezium),
   /** Weaker write concerns could lose a message that was acknowledged. */
   ack: v.optional(v.picklist(['in-sync', 'majority', 'all'])),
-  ttlMs: v.optional(between(1, Number.MAX_SAFE_INTEGER)),
+  ttlMs: v.optional(between(1, SAFE)),
   ifForgotten: v.optional(v.picklist(['refuse', 'take']))
 })
 export type InboundConfig = v.InferInput<typeof Inbound>
@@ -277,7 +278,7 @@ export async function loadPeer<T> (name: string, loading: Promise<T>): Promise<T
   try {
     return await loading
   } catch (error) {
-    if (errorCodeOf(error) !== 'ERR_MODULE_NOT_FOUND') throw error
+    if (!errorCodeOf(error).endsWith('MODULE_NOT_FOUND')) throw error
     throw new ConfigError(
       `this bridge needs the package ${name}. Install it beside millpond: npm install ${name}`,
       error

@@ -5,6 +5,8 @@
  * A rebalance needs no care: an offset is committed only after all messages before it are written,
  * and a message that two members write has the same position in both.
  */
+import { createRequire } from 'node:module'
+import type * as Kafka from '@platformatic/kafka'
 import type { BaseOptions, ClusterMetadata, Consumer, MessagesBatch } from '@platformatic/kafka'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError } from '../../engine/errors.js'
@@ -15,7 +17,15 @@ import { checked, KafkaSinkOptions, KafkaSourceOptions, loadPeer,
 import { applyOrSplit, MessageSink, MessageSource, type OnRefused, type Outgoing, type Session,
   type SourceMessage, type Target } from './streams.js'
 
-const loadKafka = () => loadPeer('@platformatic/kafka', import('@platformatic/kafka'))
+/**
+ * The client loads its codecs with `require`. If it is imported under a loader such as tsx, these
+ * get a second copy of its classes, and every request fails.
+ * @throws rejects with ConfigError if it is not installed
+ */
+export function loadKafka (): Promise<typeof Kafka> {
+  const name = '@platformatic/kafka'
+  return loadPeer(name, Promise.try(() => createRequire(import.meta.url)(name) as typeof Kafka))
+}
 
 /** How long the broker holds an empty fetch. A stop and a rebalance may wait for it. */
 const FETCH_WAIT_MS = 500

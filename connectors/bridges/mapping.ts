@@ -233,12 +233,12 @@ class Mapping {
       const by = typeof amount === 'number' ? amount : amount.read(body, message)
       isMapped ||= by !== undefined
       if (by === undefined || by === null) continue
-      if (!Number.isSafeInteger(by)) unusable(amount as Path, by, 'an integer below 2^53')
+      if (typeof by !== 'number') unusable(amount as Path, by, 'a number below 2^53')
       // An id of its own lets the sink retry the increment of a message that has no position.
       const identity = this.#id === undefined && position !== undefined
         ? { position }
         : { id: this.#id?.(body, message) ?? randomUUID() }
-      addIncrement(events, { key, increment, by: by as number, at, ...identity })
+      addIncrement(events, { key, increment, by, at, ...identity })
     }
     for (const [addTo, path] of this.#sets) {
       const value = path.read(body, message)

@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries of a Kafka broker. broker.ts asks Maven for their class path. -->
+<!-- The libraries of a Kafka broker for tests and benchmarks.
+     broker.ts asks Maven for their class path. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>millpond</groupId>

@@ -1,0 +1,159 @@
+/** Bridges from and to a real nats-server with JetStream. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { jetstreamManager, type JetStreamManager } from '@nats-io/jetstream'
+import { connect, type NatsConnection } from '@nats-io/transport-node'
+import test from 'ava'
+import { startNatsServer, type NatsServer } from '../../support/nats-server.js'
+import { becomes, openBridgeNode } from './support.js'
+
+const folder = mkdtempSync(join(tmpdir(), 'millpond-jetstream-'))
+let server: NatsServer
+let connection: NatsConnection
+let manager: JetStreamManager
+let nats: { servers: string }
+
+test.before(async () => {
+  server = await startNatsServer({ config: `jetstream { store_dir: ${JSON.stringify(folder)} }` })
+  nats = { servers: server.url }
+  connection = await connect(nats)
+  manager = await jetstreamManager(connection)
+})
+test.after.always(async () => {
+  await connection.close()
+  await server.stop()
+  rmSync(folder, { recursive: true })
+})
+
+const addStream = (name: string, more = {}) =>
+  manager.streams.add({ name, subjects: [`${name}.>`], ...more })
+const publish = (stream: string, values: readonly unknown[]) =>
+  Promise.all(values.map(it => manager.jetstream().publish(`${stream}.x`, JSON.stringify(it))))
+const from = (stream: string, consumer = 'bridge') => ({
+  cache: 'main',
+  from: { jetstream: { nats, stream, consumer, ackWaitMs: 1000 } },
+  mapping: { key: 'k', fields: ['n'], counters: { count: 1 } }
+})
+const sales = (count: number) => Array.from({ length: count }, (_, n) => ({ k: 'a', n }))
+const unacknowledged = async (stream: string, consumer = 'bridge') => {
+  const info = await manager.consumers.info(stream, consumer)
+  return info.num_pending + info.num_ack_pending
+}
+
+test('two bridges share a stream, and a replay of it changes nothing (SPEC P12)', async t => {
+  const { start, records } = await openBridgeNode(t)
+  await addStream('shared')
+  const both = [start(from('shared')), start(from('shared'))]
+  await Promise.all(both.map(it => it.ready()))
+  await publish('shared', sales(5000))
+  await becomes(t, () => unacknowledged('shared'), 0)
+  await Promise.all(both.map(it => it.stop()))
+  t.deepEqual(await records(), { a: { n: 4999, count: 5000 } })
+  await start(from('shared', 'replay')).ready()
+  await becomes(t, () => unacknowledged('shared', 'replay'), 0)
+  t.deepEqual(await records(), { a: { n: 4999, count: 5000 } })
+})
+
+test('the messages of a recreated stream count, although their numbers repeat', async t => {
+  const { start, records } = await openBridgeNode(t)
+  await addStream('again')
+  await publish('again', sales(3))
+  start(from('again'))
+  await becomes(t, records, { a: { n: 2, count: 3 } })
+  await manager.streams.delete('again')
+  await addStream('again')
+  await publish('again', sales(2))
+  await becomes(t, records, { a: { n: 1, count: 5 } })
+})
+
+test('an unusable message stops a bridge until it has dead letters (SPEC P12)', async t => {
+  const { start, records, letters, main } = await openBridgeNode(t)
+  await addStream('bad')
+  await main.put('plain', { count: 'text' })
+  await publish('bad', [{ k: 'a', n: 1 }, { n: 2 }, { k: 'plain' }, { k: 'a', n: 3 }])
+  await t.throwsAsync(start(from('bad')).ended, {
+    code: 'VALUE_REFUSED',
+    message: /stopped at offset 2 of bad@.*has no k.*deadLetters/
+  })
+  t.is(await unacknowledged('bad'), 4)
+  for (const consumer of ['bridge', 'replay']) {
+    await start({ ...from('bad', consumer), deadLetters: 'dead' }).ready()
+    await becomes(t, () => unacknowledged('bad', consumer), 0)
+    t.deepEqual((await records())['a'], { n: 3, count: 2 })
+    const found = await letters()
+    t.deepEqual(found.map(it => it['code']).sort(), ['FIELD_KIND', 'VALUE_REFUSED'])
+    t.like(found.find(it => 'message' in it), {
+      reason: 'the message has no k',
+      message: '{"n":2}',
+      subject: 'bad.x',
+      offset: 2
+    })
+  }
+})
+
+test('a missing stream, and a consumer that could skip messages, are refused', async t => {
+  const { start } = await openBridgeNode(t)
+  await t.throwsAsync(start(from('absent')).ended, { message: /absent: stream not found/ })
+  await addStream('lossy')
+  await manager.consumers.add('lossy', {
+    durable_name: 'bridge',
+    ack_policy: 'explicit',
+    max_deliver: 3
+  })
+  await t.throwsAsync(start(from('lossy')).ended, { code: 'CONFIG_INVALID', message: /max_deliver/ })
+})
+
+test('bridges share a plain subject, and write all they have before they stop', async t => {
+  const { start, records } = await openBridgeNode(t)
+  const config = {
+    cache: 'main',
+    from: { subject: { nats, subject: 'views.*', queue: 'bridges' } },
+    mapping: { key: '$subject.1', counters: { views: 1 } }
+  }
+  const both = [start(config), start(config)]
+  await Promise.all(both.map(it => it.ready()))
+  for (let i = 0; i < 3000; i++) connection.publish('views.home', '{}')
+  await connection.flush()
+  await Promise.all(both.map(it => it.stop()))
+  t.deepEqual(await records(), { home: { views: 3000 } })
+})
+
+test("Debezium's envelope is a mapping", async t => {
+  const { start, records, letters } = await openBridgeNode(t)
+  await addStream('cdc')
+  const source = (lsn: number) => ({ table: 'items', lsn })
+  await publish('cdc', [
+    { op: 'u', source: source(20), before: { id: 1, price: 1 }, after: { id: 1, price: 2 } },
+    { op: 'c', source: source(10), after: { id: 1, price: 1 } },
+    { op: 't', source: source(30) }
+  ])
+  const debezium = { tables: { items: { key: 'id', fields: ['price'] } } }
+  await start({ cache: 'main', from: from('cdc').from, debezium, deadLetters: 'dead' }).ready()
+  await becomes(t, () => unacknowledged('cdc'), 0)
+  t.deepEqual(await records(), { 1: { price: 2 } })
+  t.like(await letters(), [{ offset: 3 }])
+})
+
+test('a stream gets the last state of each key, and a key stays one token (SPEC P13)', async t => {
+  const { start, main, letters } = await openBridgeNode(t)
+  await addStream('out', { max_msg_size: 1000 })
+  const config = (subject: string) => ({
+    cache: 'main',
+    group: 'out',
+    to: { jetstream: { nats, stream: 'out', subject } }
+  })
+  await t.throwsAsync(start(config('other.*')).ended, { message: /does not store other/ })
+  await main.putMany([['a b.>é', { n: 1 }], ['gone', { n: 2 }], ['large', { n: 'x'.repeat(2000) }]])
+  await t.throwsAsync(start(config('out.*')).ended, { message: /refuses the record "large"/ })
+  start({ ...config('out.*'), deadLetters: 'dead' })
+  const last = (token: string) => async () => {
+    const message = await manager.streams.getMessage('out', { last_by_subj: `out.${token}` })
+    const { key, deleted, fields } = message?.json<Record<string, unknown>>() ?? {}
+    return { key, deleted, fields }
+  }
+  await becomes(t, async () => (await letters()).map(it => it['key']), ['large'])
+  await main.delete('gone')
+  await becomes(t, last('a%20b%2E%3E%C3%A9'), { key: 'a b.>é', deleted: false, fields: { n: 1 } })
+  await becomes(t, last('gone'), { key: 'gone', deleted: true, fields: {} })
+})
