@@ -3,6 +3,7 @@
  * target is missed.
  */
 import { Argument, Command, Option } from 'commander'
+import { apiTable, runApi } from './api/api.js'
 import { bridgeTable, runBridge } from './bridge/bridge.js'
 import { callsTable, runCalls } from './calls/calls.js'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
@@ -41,6 +42,10 @@ interface Measured {
 }
 
 const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured> } = {
+  api: async ({ quick }) => {
+    const report = await runApi(quick)
+    return { report, text: apiTable(report) }
+  },
   bridge: async ({ quick }) => {
     const report = await runBridge(quick)
     return { report, text: bridgeTable(report) }

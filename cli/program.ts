@@ -13,14 +13,16 @@ import { withFileCommands, withGroupCommands, withStatusCommands, withAdminComma
   withDemoAndChaosCommands } from './commands/definitions.js'
 import { runForget } from './commands/admin.js'
 import { runForgetGroup } from './commands/groups.js'
+import type { ServeFlags } from './commands/serve.js'
 import { withSettingsCommands } from './commands/settings.js'
 import type { CacheFlags, ClusterFlags } from './client.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { startPosition, groupArgument, memberName, milliseconds, positiveNumber,
-  storeArgument } from './flags.js'
+import { startPosition, groupArgument, memberName, milliseconds, positiveNumber, storeArgument,
+  wholeNumber } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
-  withCluster, metricsHostOption, assertCommand, usageErrorOf } from './options.js'
+  withCluster, metricsHostOption, assertCommand, usageErrorOf, minIntervalOption,
+  skipUnchangedOption } from './options.js'
 
 /**
  * Runs the command that the arguments name.
@@ -98,6 +100,7 @@ export function createProgram (end: (status: number) => void): Command {
       'the most changes per second (default: no limit)',
       positiveNumber('--rate', leastRatePerSecond())
     )
+    .addOption(skipUnchangedOption()).addOption(minIntervalOption())
     .option(
       '--until-idle <ms>',
       'exit when no change has arrived for this long; with status 1 if changes may be ' +
@@ -122,6 +125,19 @@ export function createProgram (end: (status: number) => void): Command {
     .action(async (file: string, flags: BridgeFlags) => {
       const { runBridge } = await import('./commands/bridge.js')
       end(await runBridge(file, flags))
+    })
+
+  withCluster(
+    program.command('serve').description('serve the JSON API over HTTP, until SIGINT or SIGTERM')
+  )
+    .option('--port <port>', '0 takes any free port', wholeNumber('--port', 0, 65_535), 8420)
+    .option('--listen <address>', 'any but a loopback address needs --token-file', '127.0.0.1')
+    .option('--token-file <file>', 'a file with the bearer token that each request must have')
+    .option('--hosts <names>', 'host names under which it may be called, comma-separated')
+    .option('--json', 'print the address as one JSON object')
+    .action(async (flags: ServeFlags) => {
+      const { runServe } = await import('./commands/serve.js')
+      end(await runServe(flags))
     })
 
   withFileCommands(program, end)

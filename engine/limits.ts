@@ -778,6 +778,20 @@ const defaults = Object.freeze({
    * notification: one short poll.
    */
   maxUnsureAtHint: 16,
+  /**
+   * Keys whose last state a consumer with `skipUnchanged` remembers, in 12 bytes each. The others
+   * may be delivered unchanged.
+   */
+  maxDeliveredStates: 1_048_576,
+  /**
+   * Keys whose last delivery a consumer with `minIntervalMs` remembers. If it delivers more within
+   * one interval, the oldest may come again early.
+   */
+  maxRecentKeys: 262_144,
+  /** Changes that wait in a consumer for `minIntervalMs`. It stops polling at this many. */
+  maxHeldChanges: 65_536,
+  /** The same in bytes, for large records. */
+  maxHeldChangeBytes: 64 * MIB,
   /** Bytes of cursors in one poll. The replica takes at most 20 ms to read them. */
   maxPollCursorBytes: 128 * KIB,
   /** Bytes of records in one poll reply: it ends early rather than growing past this. */
@@ -870,6 +884,25 @@ const defaults = Object.freeze({
    * took. So it measures for at most a twentieth of the time, however large the lag.
    */
   lagRestFactor: 19,
+  /** Requests that the public API of a node works on at a time. A waiting poll is one of them. */
+  maxApiRequests: 4096,
+  /** Bytes of those requests. Parsed JSON takes several times as much. */
+  maxApiRequestBytes: 32 * MIB,
+  /**
+   * Bytes of one request or reply of the public API, if `max_payload` of NATS allows that many.
+   * Each is parsed or built in one turn.
+   */
+  maxApiMessageBytes: 8 * MIB,
+  /**
+   * Consumers that a node runs for clients of its API. Each may hold a batch and its last reply.
+   */
+  maxApiSessions: 512,
+  /** Connections to `millpond serve`. Each may be a watch, which holds a batch. */
+  maxHttpApiConnections: 1024,
+  /** Watches of `millpond serve` that can be resumed after their connection has ended. */
+  maxResumableWatches: 128,
+  /** The last events of a watch at which it can be resumed. Each retains a set of cursors. */
+  maxResumableEvents: 64,
   /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
   maxMetricsConnections: 256,
   /**
