@@ -84,7 +84,11 @@ function isReportedByCall ({ operation, subject }: PermissionError): boolean {
  * Reports a misspelled cache name at once. A program would instead wait for the cache to be added.
  * @throws ConfigError if no node runs the cache
  */
-export async function assertRuns (client: MillpondClient, cluster: string, cache: string): Promise<void> {
+export async function assertRuns (
+  client: MillpondClient,
+  cluster: string,
+  cache: string
+): Promise<void> {
   if (client.caches.includes(cache)) return
   const { nodes } = await askMembers(client) // the client may not have discovered all nodes yet
   // the role `writer` may not read the status

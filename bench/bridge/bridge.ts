@@ -1,7 +1,7 @@
 /**
  * A Kafka bridge beside its Kafka client, which only reads the same topic and parses its JSON. Both
- * run in this process, in turns, and each round has a new consumer group and new keys. A rate counts
- * from the first message to the last, which for the bridge is when two replicas have stored it.
+ * run in this process, in turns, and each round has a new consumer group and new keys. A rate
+ * counts from the first message to the last, which for the bridge is when two replicas have it.
  */
 import { loadKafka } from '../../connectors/bridges/kafka.js'
 import { Bridge, type Sink } from '../../connectors/index.js'
@@ -9,7 +9,8 @@ import { limits } from '../../engine/limits.js'
 import type { Cache } from '../../index.js'
 import { waitFor } from '../../verification/testing/support.js'
 import { CACHE, inPlace, startCluster } from '../cluster.js'
-import { atLeast, median, medianRatio, short, table, targetsTable, type Target } from '../measure.js'
+import { atLeast, median, medianRatio, short, table, targetsTable,
+  type Target } from '../measure.js'
 import { retailRecords } from '../retail.js'
 import { startKafka } from './broker.js'
 
@@ -40,7 +41,10 @@ function startMeter (): (messages: number) => Measured {
   const [startMs, before] = [performance.now(), process.cpuUsage()]
   return messages => {
     const { user, system } = process.cpuUsage(before)
-    return { rate: messages / (performance.now() - startMs) * 1000, cpu: (user + system) / messages }
+    return {
+      rate: messages / (performance.now() - startMs) * 1000,
+      cpu: (user + system) / messages
+    }
   }
 }
 

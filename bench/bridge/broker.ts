@@ -57,8 +57,11 @@ export async function startKafka (scope: Scope): Promise<KafkaBroker> {
   const pems = ['server.key', 'good.pem'].map(name => readFileSync(certificates.fileOf(name)))
   writeFileSync(at('server.pem'), pems.join(''))
   const ports = [await freePort(), await freePort(), await freePort()] as const
-  const [plain, secure, controller] = ports.map(port => `127.0.0.1:${port}`) as [string, string,
-    string]
+  const [plain, secure, controller] = ports.map(port => `127.0.0.1:${port}`) as [
+    string,
+    string,
+    string
+  ]
   const security = 'org.apache.kafka.common.security'
   const settings = {
     'process.roles': 'broker,controller',
@@ -137,7 +140,9 @@ export async function startKafka (scope: Scope): Promise<KafkaBroker> {
       })
       try {
         for (let i = 0; i < messages.length; i += 2000) {
-          await producer.send({ messages: messages.slice(i, i + 2000).map(it => ({ topic, ...it })) })
+          await producer.send({
+            messages: messages.slice(i, i + 2000).map(it => ({ topic, ...it }))
+          })
         }
       } finally {
         await producer.close()

@@ -73,7 +73,9 @@ function pathOf (text: string): Path {
     return from((_, { subject }) => steps.length === 0 ? subject : subject.split('.'))
   }
   if (root === '$key') {
-    return from((_, { key }) => key && (steps.length === 0 ? textOfKey(key) : parse(key, 'the key')))
+    return from((_, { key }) =>
+      key && (steps.length === 0 ? textOfKey(key) : parse(key, 'the key'))
+    )
   }
   throw new ConfigError(
     `mapping: ${describe(text)} must begin with $key or $subject. For a member that begins with ` +
@@ -107,7 +109,9 @@ function identifierOf (given: string | readonly string[]) {
       if (Number.isSafeInteger(value)) return `${value as number}`
       return unusable(path, value, 'a text that is not empty, or an integer')
     })
-    return parts.length === 1 ? parts.join() : parts.map(it => it.replace(/[\\:]/g, '\\$&')).join(':')
+    return parts.length === 1
+      ? parts.join()
+      : parts.map(it => it.replace(/[\\:]/g, '\\$&')).join(':')
   }
 }
 
@@ -226,7 +230,9 @@ class Mapping {
       if (!isCount(sequence)) unusable(this.#sequence, sequence, 'an integer from 0 below 2^53')
       events.push({ key, fields, sequence, at })
     } else if (fields !== undefined) {
-      events.push(position && at !== undefined ? { key, fields, at, position } : { key, fields, at })
+      events.push(
+        position && at !== undefined ? { key, fields, at, position } : { key, fields, at }
+      )
     }
     let isMapped = fields !== undefined
     for (const [increment, amount] of this.#counters) {

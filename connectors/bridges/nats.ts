@@ -177,7 +177,9 @@ export class JetStreamSource extends MessageSource {
     ] as const).find(([isSo]) => isSo)
     if (problem === undefined) return info
     throw new ConfigError(
-      `the consumer ${consumer} of the stream ${stream} ${problem[1]}. Change it, or give a new name`
+      `the consumer ${consumer} of the stream ${stream} ${
+        problem[1]
+      }. Change it, or give a new name`
     )
   }
 }
@@ -250,8 +252,10 @@ export class SubjectSource extends MessageSource {
 
 /** Percent-encodes all but letters, digits, '_' and '-', so that any key is one subject token. */
 function tokenOf (key: string): string {
-  return key.replace(/[^\w-]+/g, text =>
-    Buffer.from(text).toString('hex').toUpperCase().replace(/../g, '%$&'))
+  return key.replace(
+    /[^\w-]+/g,
+    text => Buffer.from(text).toString('hex').toUpperCase().replace(/../g, '%$&')
+  )
 }
 
 /** Room for the header that names the stream. */
@@ -281,7 +285,9 @@ export class JetStreamSink extends MessageSink {
       const client = manager.jetstream()
       const publish = async (message: Outgoing): Promise<Array<readonly [Outgoing, string]>> => {
         const maxBytes = (plain.connection.info?.max_payload ?? Infinity) - HEADER_BYTES
-        if (message.json.length > maxBytes) return [[message, "it exceeds the server's max_payload"]]
+        if (message.json.length > maxBytes) {
+          return [[message, "it exceeds the server's max_payload"]]
+        }
         try {
           const expect = { streamName: stream }
           await client.publish(subjectOf(message.record.key), message.json, { expect })

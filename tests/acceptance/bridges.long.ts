@@ -125,9 +125,12 @@ test.before(async t => {
     installPythonClient(at('venv')),
     startKafka(scope).then(started => kafka = started),
     ...['a', 'b', 'c'].map(name =>
-      supervise(`node ${name}`, () =>
-        startNode(scope, [...cluster, '--cache', 'sales', '--name', name, '--data', at(name),
-          '--expect-nodes', '3']))
+      supervise(
+        `node ${name}`,
+        () =>
+          startNode(scope, [...cluster, '--cache', 'sales', '--name', name, '--data', at(name),
+            '--expect-nodes', '3'])
+      )
     )
   ])
   restarts.set('Kafka', () => kafka.restart())
@@ -179,7 +182,8 @@ test.before(async t => {
     CREATE TABLE records (key text PRIMARY KEY, fields text, token text, member text)`)
   for (const name of ['one', 'two']) {
     await supervise(`member ${name}`, () => {
-      const child = spawn(python, [join(import.meta.dirname, 'member.py'), url, at('copy.db'), name])
+      const child = spawn(python, [join(import.meta.dirname, 'member.py'), url, at('copy.db'),
+        name])
       const [member, ended] = [{ child, stderr: '' }, once(child, 'close')]
       child.stderr.setEncoding('utf8').on('data', (text: string) => member.stderr += text)
       scope.teardown(() => child.kill('SIGKILL') && ended)
@@ -209,7 +213,8 @@ for (const [part, name] of VICTIMS.entries()) {
   })
 }
 
-test.serial(`each sale of ${isReal ? 'the real file' : 'made-up rows'} has counted once`, async t => {
+const input = isReal ? 'the real file' : 'made-up rows'
+test.serial(`each sale of ${input} has counted once`, async t => {
   t.timeout(2 * STEP_MS)
   t.log(describeSeed(seed), `${log.length} messages from each source`)
   const isAcknowledged = async (): Promise<boolean> => {

@@ -18,7 +18,8 @@ function fileOf (t: ExecutionContext, config: object): string {
 const WITHOUT_PEERS = `data:text/javascript,${
   encodeURIComponent(`import { registerHooks } from 'node:module'
     const isPeer = name => ['pg', '@platformatic/kafka'].includes(name)
-    registerHooks({ resolve: (name, context, next) => next(isPeer(name) ? name + '-' : name, context) })`)
+    const resolve = (name, context, next) => next(isPeer(name) ? name + '-' : name, context)
+    registerHooks({ resolve })`)
 }`
 
 test.serial('--check resolves files, and prints no secret', async t => {

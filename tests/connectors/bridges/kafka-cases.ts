@@ -19,9 +19,10 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
     const { start, records } = await openBridgeNode(t)
     await kafka().createTopic('shared', 2)
     const send = (key: string) =>
-      kafka().send('shared', [0, 1].flatMap(partition =>
-        sales(500, key + partition).map(it => ({ ...it, partition }))
-      ))
+      kafka().send(
+        'shared',
+        [0, 1].flatMap(partition => sales(500, key + partition).map(it => ({ ...it, partition })))
+      )
     const first = start(from('shared'))
     await send('a')
     await becomes(t, () => kafka().committed('shared'), 1000)
@@ -47,8 +48,10 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
   test('a tombstone deletes, and an unusable message is not committed (SPEC P12)', async t => {
     const { start, records, letters } = await openBridgeNode(t)
     await kafka().createTopic('bad')
-    await kafka().send('bad', [...sales(2, 'gone'), { key: 'gone' }, ...sales(2), { key: 'a' },
-      { key: 'a', value: 'oops' }, ...sales(1)])
+    await kafka().send('bad', [...sales(2, 'gone'), { key: 'gone' }, ...sales(2), { key: 'a' }, {
+      key: 'a',
+      value: 'oops'
+    }, ...sales(1)])
     await t.throwsAsync(start(from('bad')).ended, { message: /stopped at offset 6 of bad@/ })
     t.is(await kafka().committed('bad'), 0)
     start({ ...from('bad'), deadLetters: 'dead' })
@@ -75,7 +78,8 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
     await kafka().createTopic('secure')
     await kafka().send('secure', sales(1))
     const sasl = { mechanism: 'SCRAM-SHA-512', ...LOGIN } as const
-    const secure = (more: object) => start(from('secure', { brokers, tls: { caFile }, sasl, ...more }))
+    const secure = (more: object) =>
+      start(from('secure', { brokers, tls: { caFile }, sasl, ...more }))
     secure({})
     await secure({ group: 'plain', sasl: { ...sasl, mechanism: 'PLAIN' } }).ready()
     await becomes(t, records, { a: { n: 0, count: 1 } })
@@ -92,8 +96,9 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
     const { brokers } = kafka()
     await kafka().createTopic('out', 3, 1000)
     const keys = Array.from({ length: 30 }, (_, n) => `k${n}`)
-    await main.putMany([...keys.map(key => [key, { key }] as const),
-      ['large', { text: 'x'.repeat(2000) }]])
+    await main.putMany([...keys.map(key => [key, { key }] as const), ['large', {
+      text: 'x'.repeat(2000)
+    }]])
     const to = { kafka: { brokers, topic: 'out' } }
     start({ cache: 'main', group: 'out', to, deadLetters: 'dead' })
     const { Consumer, stringDeserializers } = await loadKafka()

@@ -81,9 +81,12 @@ test('an id and a sequence make up for a producer that repeats itself', async t 
   })
   const sale = (k: string, row: number) => ({ k, row, time: '2026-01-01', price: row, units: 10 })
   const delisted = { k: 'b', op: 'delete', time: '2026-01-02' }
-  t.deepEqual(await write(logOf(sale('a', 2), sale('a', 1), delisted, sale('b', 3), sale('a', 1))), {
-    a: { price: 2, sold: 20 }
-  })
+  t.deepEqual(
+    await write(logOf(sale('a', 2), sale('a', 1), delisted, sale('b', 3), sale('a', 1))),
+    {
+      a: { price: 2, sold: 20 }
+    }
+  )
 })
 
 test('large integers keep their digits, and the parts of keys stay apart', async t => {

@@ -101,7 +101,10 @@ test('a missing stream, and a consumer that could skip messages, are refused', a
     ack_policy: 'explicit',
     max_deliver: 3
   })
-  await t.throwsAsync(start(from('lossy')).ended, { code: 'CONFIG_INVALID', message: /max_deliver/ })
+  await t.throwsAsync(start(from('lossy')).ended, {
+    code: 'CONFIG_INVALID',
+    message: /max_deliver/
+  })
 })
 
 test('bridges share a plain subject, and write all they have before they stop', async t => {

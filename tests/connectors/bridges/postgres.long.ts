@@ -47,8 +47,9 @@ test.serial('columns get their types, and a row that does not fit is a dead lett
   await pool.query('CREATE TABLE typed (sku text PRIMARY KEY, n int, tags text[], image bytea)')
   const config = to({ table: 'typed', key: 'sku', columns: { n: 'count', tags: 't', image: 'i' } })
   const all = rows('SELECT * FROM typed ORDER BY sku')
-  await main.putMany([['a', { count: 1, t: ['x'], i: new Uint8Array([0, 255]) }],
-    ['bad', { count: 'many' }], ['c', { count: 3 }], ['nul', { t: ['\0'] }]])
+  await main.putMany([['a', { count: 1, t: ['x'], i: new Uint8Array([0, 255]) }], ['bad', {
+    count: 'many'
+  }], ['c', { count: 3 }], ['nul', { t: ['\0'] }]])
   await t.throwsAsync(start(config).ended, { code: 'VALUE_REFUSED', message: /refuses the record/ })
   start({ ...config, deadLetters: 'dead' })
   await becomes(t, all, [['a', 1, ['x'], Buffer.from([0, 255])], ['c', 3, null, null]])
@@ -62,9 +63,9 @@ test.serial('a table that cannot be kept equal is refused, and left alone', asyn
   await pool.query(`CREATE TABLE used (key text PRIMARY KEY, n int); INSERT INTO used VALUES ('x');
     CREATE TABLE loose (key text, n int); CREATE TABLE numbered (key int PRIMARY KEY, n int)`)
   for (
-    const [table, column, message] of [['absent', 'n', /does not exist/],
-      ['used', 'm', /has no column m/], ['used', 'n', /has rows that this bridge has not written/],
-      ['loose', 'n', /no unique/], ['numbered', 'n', /must have the type text/]] as const
+    const [table, column, message] of [['absent', 'n', /does not exist/], ['used', 'm',
+      /has no column m/], ['used', 'n', /has rows that this bridge has not written/], ['loose', 'n',
+      /no unique/], ['numbered', 'n', /must have the type text/]] as const
   ) {
     const { ended } = start(to({ table, columns: [column] }))
     await t.throwsAsync(ended, { code: 'CONFIG_INVALID', message })

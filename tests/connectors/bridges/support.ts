@@ -24,7 +24,10 @@ export async function becomes (
 }
 
 export async function openBridgeNode (t: ExecutionContext) {
-  const node = await openNode({ cluster: 'shop', caches: { main: { shards: 4 }, dead: { shards: 1 } } })
+  const node = await openNode({
+    cluster: 'shop',
+    caches: { main: { shards: 4 }, dead: { shards: 1 } }
+  })
   t.teardown(() => node.close())
   const start = (config: BridgeConfig) => {
     const [bridge, stopping] = [new Bridge(config), new AbortController()]
