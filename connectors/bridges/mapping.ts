@@ -121,33 +121,35 @@ function identifierOf (given: string | readonly string[]) {
  * what follows it in its partition with the same time is dated after it.
  */
 
-const TICK_MS = 1 / VERSION_UNITS_PER_MS
-
 interface RecentDelete {
-  readonly at: number
+  /** The time of its message and the time that it was given, in microseconds. */
+  readonly from: number
+  readonly to: number
   readonly position: NonNullable<SourceMessage['position']>
-  readonly ticks: number
 }
 
 class RecentDeletes {
   #recent = new Map<string, RecentDelete>()
   #older = new Map<string, RecentDelete>()
 
+  /** @param position undefined if offsets do not order the events of a key */
   timeOf (key: string, at: number, position: SourceMessage['position'], isDelete: boolean): number {
-    if (position === undefined) return isDelete ? at + TICK_MS : at
-    const last = this.#recent.get(key) ?? this.#older.get(key)
-    const isTied = last?.at === at && last.position.partition === position.partition &&
-      last.position.source === position.source
+    const last = position && (this.#recent.get(key) ?? this.#older.get(key))
+    if (last === undefined && !isDelete) return at
+    const time = Math.round(at * VERSION_UNITS_PER_MS)
+    const isTied = last !== undefined && time >= last.from && time <= last.to &&
+      last.position.partition === position?.partition && last.position.source === position.source
     const follows = isTied && position.offset > last.position.offset
-    if (!isDelete) return follows ? at + (last.ticks + 1) * TICK_MS : at
-    if (isTied && !follows) return at + TICK_MS // redelivered
-    const ticks = follows ? last.ticks + 2 : 1
-    if (this.#recent.size >= limits.maxBridgeDeletes) {
-      this.#older = this.#recent
-      this.#recent = new Map()
+    const to = (follows ? last.to + 1 : time) + Number(isDelete)
+    // A tied delete that does not follow is a redelivery.
+    if (isDelete && position !== undefined && (follows || !isTied)) {
+      if (this.#recent.size >= limits.maxBridgeDeletes) {
+        this.#older = this.#recent
+        this.#recent = new Map()
+      }
+      this.#recent.set(key, { from: follows ? last.from : time, to, position })
     }
-    this.#recent.set(key, { at, position, ticks })
-    return at + ticks * TICK_MS
+    return to / VERSION_UNITS_PER_MS
   }
 }
 
@@ -162,6 +164,8 @@ type Increment = Extract<SinkEvent, { increment: string }>
 class Mapping {
   readonly #prefix: string
   readonly #key: ReturnType<typeof identifierOf>
+  /** Whether the key can be read without the body. */
+  readonly #hasOuterKey: boolean
   readonly #id: ReturnType<typeof identifierOf> | undefined
   readonly #at: Path | undefined
   readonly #readTime: ReturnType<typeof timeReader>
@@ -179,6 +183,7 @@ class Mapping {
     const { key, at, id, sequence, counters = {}, sets = {}, deleteWhen = {} } = given
     this.#prefix = given.keyPrefix ?? ''
     this.#key = identifierOf(key)
+    this.#hasOuterKey = [key].flat().every(path => /^\$(?:key|subject)/.test(path))
     this.#id = id === undefined ? undefined : identifierOf(id)
     this.#at = at === undefined ? undefined : pathOf(at)
     const { atFormat, atZone } = given
@@ -214,6 +219,9 @@ class Mapping {
 
   /** @param body undefined for a tombstone. @throws ValueError */
   addEvents (events: SinkEvent[], body: Fields | undefined, message: SourceMessage): void {
+    if (body === undefined && !this.#hasOuterKey) {
+      throw new ValueError('the message is a tombstone, which needs a key from $key')
+    }
     const key = this.#prefix + this.#key(body, message)
     const { position } = message
     const isDelete = body === undefined || (this.#deleteWhen.length > 0 &&

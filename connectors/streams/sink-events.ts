@@ -15,7 +15,8 @@ import { checkedRow, fieldsIn, NO_ROW, sizeOfRow, type Row } from '../../engine/
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/internals.js'
-import type { IsRetried, PutOptions, SourcePosition } from '../../node/cache/write-arguments.js'
+import { checkPosition, type IsRetried, type PutOptions,
+  type SourcePosition } from '../../node/cache/write-arguments.js'
 import { isRetryable } from '../../pubsub/client/request-client.js'
 import type { Retries, RetryContext } from '../common.js'
 
@@ -63,6 +64,9 @@ export type CopiedEvent =
 
 export type SinkEvent = PutEvent | SequencedEvent | OtherEvent | CopiedEvent
 
+type PositionedEvent = Extract<OtherEvent, { fields: Fields }>
+type NonPutEvent = SequencedEvent | Exclude<OtherEvent, PositionedEvent>
+
 /** A validated copy of an event, which shares nothing with the caller's object. */
 export interface CheckedEvent {
   readonly key: string
@@ -70,11 +74,13 @@ export interface CheckedEvent {
   /** Its event time in microseconds since 1970, or its sequence number. */
   readonly version: number | undefined
   readonly atMs: number | undefined
+  /** The source position of a put. */
+  readonly position?: SourcePosition
   /**
-   * Set for all events but plain puts. Events of a key with the same `slot` overwrite each other.
+   * Set for all events but puts. Events of a key with the same `slot` overwrite each other.
    */
   readonly other?: {
-    readonly event: SequencedEvent | OtherEvent | CopiedEvent,
+    readonly event: NonPutEvent | CopiedEvent,
     readonly slot: unknown
   }
 }
@@ -101,7 +107,8 @@ export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes)
   for (const [kind, known] of OF_OTHERS) {
     if ((event as Readonly<Record<string, unknown>>)[kind] === undefined) continue
     assertKnown(event, known, `an event of a Sink with ${kind}`)
-    return checkOther(event as SequencedEvent | OtherEvent)
+    if (kind === 'position') return checkPositioned(event as PositionedEvent, parts)
+    return checkOther(event as NonPutEvent)
   }
   assertKnown(event, OF_PUT, 'an event of a Sink')
   const { key, fields, at } = event as PutEvent
@@ -141,14 +148,23 @@ function checkCopied (given: CopiedEvent, times: CopyTimes): CheckedEvent {
   return { key, row, version: undefined, atMs: undefined, other: { event, slot: event } }
 }
 
-function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
+/** A bridge sends one of these for each message, so its fields are encoded once, like a put's. */
+function checkPositioned (given: PositionedEvent, parts: PutParts): CheckedEvent {
+  const { key, fields, at } = given
+  const [row, position] = [parts.check(key, fields), checkPosition(given.position, limits)]
+  return at === undefined
+    ? { key, row, version: undefined, atMs: undefined, position }
+    : { key, row, version: parts.versionAt(at), atMs: Number(at), position }
+}
+
+function checkOther (given: NonPutEvent): CheckedEvent {
   const base = { key: checkKey(given.key, limits), atMs: undefined }
   const named = Object.fromEntries(Object.entries(given).filter(([, it]) => it !== undefined))
   if (named['sequence'] === undefined) {
     if (named['deleted'] !== undefined && named['deleted'] !== true) {
       throw new TypeError(`deleted of an event must be true, got ${describe(named['deleted'])}`)
     }
-    const event = structuredClone(named) as OtherEvent
+    const event = structuredClone(named) as NonPutEvent
     return { ...base, row: NO_ROW, version: undefined, other: { event, slot: event } }
   }
   const { fields, sequence, at } = given as SequencedEvent
@@ -176,7 +192,7 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
  */
 export function sendOther (
   cache: Cache,
-  event: SequencedEvent | OtherEvent | CopiedEvent,
+  event: NonPutEvent | CopiedEvent,
   given: PutOptions
 ): Promise<void> {
   if ('changed' in event) return sendCopied(cache, event, given)
@@ -193,8 +209,7 @@ export function sendOther (
     if ('addTo' in event) {
       return cache.addToSet(key, event.addTo, event.elements, { ...options, ...dated })
     }
-    if ('deleted' in event) return cache.delete(key, { ...rest, ...dated })
-    return cache.put(key, event.fields, { ...options, ...dated, position: event.position })
+    return cache.delete(key, { ...rest, ...dated })
   }
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)
@@ -266,7 +281,8 @@ export class WaitingEvents {
     let ofKey = this.#byKey.get(event.key)
     if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<unknown, CheckedEvent>())
     const { text } = event.row.shape
-    const slot = event.other?.slot ?? (event.version === undefined ? text : `dated ${text}`)
+    const slot = event.other?.slot ?? event.position ??
+      (event.version === undefined ? text : `dated ${text}`)
     const earlier = ofKey.get(slot)
     if (earlier !== undefined) {
       if ((earlier.version ?? 0) > (event.version ?? 0)) return true

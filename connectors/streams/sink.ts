@@ -322,8 +322,10 @@ export class Sink<S extends Schema = Schema> extends Writable {
       closing: partsOfCache(cache, 'a Sink').closing,
       retries: this.#retries,
       send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
-      onFailed: (error, { key, row, atMs, other }) =>
-        this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs }),
+      onFailed: (error, { key, row, atMs: at, position, other }) => {
+        const put = { key, fields: fieldsIn(row) as Fields, at, ...position && { position } }
+        this.#failed(error, other?.event ?? put)
+      },
       onProgress: () => this.#checkAfter(0),
       onError: error => this.destroy(asError(error))
     })
@@ -416,7 +418,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
   }
 
   #send (
-    { key, row, atMs, other }: CheckedEvent,
+    { key, row, atMs, position, other }: CheckedEvent,
     isRetried: IsRetried,
     written: () => void,
     failed: (error: unknown) => void
@@ -427,7 +429,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const options = this.#ofPut
     if (other !== undefined) sendOther(this.#cache, other.event, options).then(written, failed)
     else {
-      this.#parts.send(key, row, atMs === undefined ? options : { ...options, at: atMs })
+      this.#parts.send(key, row, atMs === undefined ? options : { ...options, at: atMs }, position)
         .listen(written, failed)
     }
   }

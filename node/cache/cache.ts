@@ -151,7 +151,13 @@ export class Cache<out S extends Schema = Schema> {
         checkKey(key, this.#limits)
         return this.#registers(fields)
       },
-      send: (key, row, how) => this.#dispatcher.start(this.#dispatcher.stamped(key, row, how), how),
+      send: (key, row, how, position) => {
+        const write = this.#dispatcher.stamped(key, row, how)
+        return this.#dispatcher.start(
+          position ? this.#positioned(write, how, position) : write,
+          how
+        )
+      },
       isWindowFull: () => this.#dispatcher.isWindowFull,
       sendBackdated: (key, row, version, how) =>
         this.#dispatcher.send(this.#dispatcher.backdated(key, row, version, how.ttlMs), how),
@@ -190,12 +196,12 @@ export class Cache<out S extends Schema = Schema> {
     assertOptions(options, POSITIONED_PUT, 'put')
     const write = this.#putOf(key, fields, options)
     return this.#dispatcher.send(
-      options.position === undefined ? write : this.#positioned(write, options),
+      options.position === undefined ? write : this.#positioned(write, options, options.position),
       options
     )
   }
 
-  #positioned (write: Write, { at, position }: PositionedPutOptions): Write {
+  #positioned (write: Write, { at }: PutOptions, position: unknown): Write {
     const { offset } = checkPosition(position, this.#limits)
     if (at === undefined) {
       throw new TypeError('the position of a put orders events of equal time, so it needs `at`')

@@ -11,13 +11,18 @@ import type { CheckedOptions, ConsumedBatch,
 import type { ConsumerContext } from '../../pubsub/context.js'
 import type { DocumentChange } from './document-edits.js'
 import type { WriteCall } from './pending-writes.js'
-import type { AckOptions, PutOptions } from './write-arguments.js'
+import type { AckOptions, PutOptions, SourcePosition } from './write-arguments.js'
 
 export interface PutParts {
   readonly ports: SlicerPorts
   /** `check` and `send` are the two halves of a put, and throw its errors. */
   readonly check: (key: string, fields: unknown) => Row
-  readonly send: (key: string, row: Row, options: PutOptions) => Pick<WriteCall, 'listen'>
+  readonly send: (
+    key: string,
+    row: Row,
+    options: PutOptions,
+    position?: SourcePosition
+  ) => Pick<WriteCall, 'listen'>
   /** Whether a write to another process would be queued. */
   readonly isWindowFull: () => boolean
   /** Like `send`, but with exactly this version. `ttlMs` counts from now, and `at` is ignored. */

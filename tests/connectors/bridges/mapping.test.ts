@@ -69,6 +69,15 @@ test('deletes and writes of one timestamp keep the order of their partition', as
   }
 })
 
+test('a write one microsecond after a delete stands', async t => {
+  const { write } = await open(t, { key: '$key' })
+  const log = logOf(['a', undefined], ['a', { n: 1 }]).map((it, i) => ({
+    ...it,
+    at: AT + i / 1000
+  }))
+  t.deepEqual(await write(log), { a: { n: 1 } })
+})
+
 test('an id and a sequence make up for a producer that repeats itself', async t => {
   const { write } = await open(t, {
     key: 'k',
@@ -114,6 +123,7 @@ test('an unusable message writes nothing, and has its reason', async t => {
   const cases: Array<[object | string, RegExp]> = [
     ['{"k":', /is not JSON/],
     ['', /is not JSON/],
+    [['a', undefined], /is a tombstone/],
     ['[1]', /must be a JSON object/],
     [{ ...good, k: undefined }, /has no k/],
     [{ ...good, k: 1.5 }, /k must be a text/],
