@@ -150,8 +150,8 @@ export async function startKafka (scope: Scope): Promise<KafkaBroker> {
     },
     committed: group =>
       withAdmin(async admin => {
-        const [{ topics = [] } = {}] = await admin.listConsumerGroupOffsets({ groups: [group] })
-        return topics.flatMap(it => it.partitions)
+        const groups = await admin.listConsumerGroupOffsets({ groups: [group] })
+        return groups.flatMap(it => it.topics).flatMap(it => it.partitions)
           .reduce((sum, it) => sum + Number(it.committedOffset), 0)
       }),
     async restart () {

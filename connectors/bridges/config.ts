@@ -261,7 +261,7 @@ export function checkBridgeConfig (given: unknown): BridgeConfig {
  */
 export function checked<T extends v.GenericSchema> (schema: T, given: unknown): v.InferInput<T> {
   parseSettings(schema, given)
-  return given as v.InferInput<T>
+  return given
 }
 
 /** Reads a secret or a certificate, without its final line break. @throws ConfigError */

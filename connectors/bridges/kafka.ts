@@ -8,7 +8,7 @@
 import { createRequire } from 'node:module'
 import type * as Kafka from '@platformatic/kafka'
 import type { BaseOptions, ClusterMetadata, Consumer, MessagesBatch } from '@platformatic/kafka'
-import { messageOf } from '../../engine/base/thrown.js'
+import { asError, messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
@@ -147,7 +147,7 @@ class KafkaSession implements Session {
       })
       void joining.then(async stream => {
         stream.on('error', () => {}) // the loop below gets it
-        await this.#ended.promise.then(() => stream.destroy(), error => stream.destroy(error))
+        await this.#ended.promise.then(() => stream.destroy(), (error: unknown) => stream.destroy(asError(error)))
       }, () => {})
       for await (const batch of await Promise.race([joining, this.#ended.promise]) ?? []) {
         await this.#assertSameTopics(false)

@@ -286,7 +286,7 @@ class Mapping {
       if (Object.hasOwn(object, '__proto__')) throw new ValueError('__proto__ cannot be a field')
       for (const name in object) {
         if (name === this.#keyMember) continue
-        fields[name] = (object as Fields)[name] ?? null
+        fields[name] = object[name] ?? null
         isEmpty = false
       }
     } else {
@@ -366,15 +366,15 @@ export class MapMessages extends Stage<SourceMessage, SinkEvent> {
       if (body !== undefined && !isPlainObject(body)) {
         throw new ValueError(`the message must be a JSON object, got ${describe(body)}`)
       }
-      for (const mapping of this.#mappings) mapping.addEvents(events, body as Fields, message)
+      for (const mapping of this.#mappings) mapping.addEvents(events, body, message)
     } catch (error) {
-      return this.#failed(asError(error), message)
+      return this.#failed(message, asError(error))
     }
     this.counts.mapped++
     for (const event of events) this.give(event)
   }
 
-  #failed (error: Error, message: SourceMessage): void {
+  #failed (message: SourceMessage, error: Error): void {
     this.counts.failed++
     if (this.#onFailed === undefined) throw new ValueError(`${placeOf(message)}: ${error.message}`)
     this.open++

@@ -88,7 +88,9 @@ export abstract class MessageSource extends Readable {
 
   override _read (): void {
     this.#running ??= this.#run().then(
-      () => void (this.destroyed || this.push(null)),
+      () => {
+        if (!this.destroyed) this.push(null)
+      },
       (error: unknown) => void this.destroy(asError(error))
     )
     this.#resume?.()
@@ -256,7 +258,11 @@ export abstract class MessageSink extends Writable {
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#retries.stop()
-    callBackAfter(this.#target?.then(target => target.close()), () => destroyed(error))
+    callBackAfter(this.#close(), () => destroyed(error))
+  }
+
+  async #close (): Promise<void> {
+    await (await this.#target)?.close()
   }
 
   async #flush (): Promise<void> {

@@ -71,7 +71,7 @@ function logOf (lines: readonly string[]) {
 const { log, expected } = logOf(isReal ? rows : rows.slice(0, GENERATED_ROWS))
 const logs = { kafka: shuffle(log, seed), jetstream: shuffle(log, seed + 1) }
 
-const scope = new RunScope(console.error, new AbortController().signal)
+const scope = new RunScope(line => process.stderr.write(`${line}\n`), new AbortController().signal)
 /** By the name of a process, a function that kills it and starts it again. */
 const restarts = new Map<string, () => Promise<unknown>>()
 let kafka: KafkaBroker

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { LOGIN, type KafkaBroker } from '../../../bench/bridge/broker.js'
 import { loadKafka } from '../../../connectors/bridges/kafka.js'
-import type { KafkaSourceOptions } from '../../../connectors/index.js'
+import type { KafkaSource, KafkaSourceOptions } from '../../../connectors/index.js'
 import { becomes, openBridgeNode } from './support.js'
 
 const sales = (count: number, key = 'a') =>
@@ -28,7 +28,7 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
     await becomes(t, () => kafka().committed('shared'), 1000)
     const second = start(from('shared'))
     let sent = 1000
-    const hasRead = () => (second.bridge.connectors['source']?.counts as { read: number }).read > 0
+    const hasRead = () => (second.bridge.connectors['source'] as KafkaSource).counts.read > 0
     const expected: Record<string, object> = {}
     for (const key of ['a0', 'a1']) expected[key] = { n: 499, count: 500 }
     const more = async (): Promise<void> => {

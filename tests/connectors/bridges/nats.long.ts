@@ -82,7 +82,7 @@ test('an unusable message stops a bridge until it has dead letters (SPEC P12)', 
     await becomes(t, () => unacknowledged('bad', consumer), 0)
     t.deepEqual((await records())['a'], { n: 3, count: 2 })
     const found = await letters()
-    t.deepEqual(found.map(it => it['code']).sort(), ['FIELD_KIND', 'VALUE_REFUSED'])
+    t.deepEqual(found.map(it => it['code'] as string).sort(), ['FIELD_KIND', 'VALUE_REFUSED'])
     t.like(found.find(it => 'message' in it), {
       reason: 'the message has no k',
       message: '{"n":2}',
