@@ -4,6 +4,7 @@
  */
 import { Argument, Command, Option } from 'commander'
 import { apiTable, runApi } from './api/api.js'
+import { bridgeTable, runBridge } from './bridge/bridge.js'
 import { callsTable, runCalls } from './calls/calls.js'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
 import { documentsTable, runDocuments } from './documents/documents.js'
@@ -44,6 +45,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   api: async ({ quick }) => {
     const report = await runApi(quick)
     return { report, text: apiTable(report) }
+  },
+  bridge: async ({ quick }) => {
+    const report = await runBridge(quick)
+    return { report, text: bridgeTable(report) }
   },
   calls: async ({ quick, only, records }) => {
     const report = await runCalls(quick, only, records === undefined ? undefined : Number(records))
