@@ -598,7 +598,9 @@ function edit (
 async function acrossDelete (writer: Writer, key: string): Promise<void> {
   const { host, random, world: { model }, options: { cache: name } } = writer
   if ((await edit(writer, key, ALL))?.outcome !== 'acked') return
-  const old = await host.cacheOf?.(name)?.getDocument(key, DOCUMENT_FIELD).catch(() => undefined)
+  // A closed cache throws instead of rejecting.
+  const old = await Promise.try(() => host.cacheOf?.(name)?.getDocument(key, DOCUMENT_FIELD))
+    .catch(() => undefined)
   if (old === undefined || !writer.going) return
   const deleted = await operate<'document'>(
     writer,
