@@ -147,7 +147,10 @@ class KafkaSession implements Session {
       })
       void joining.then(async stream => {
         stream.on('error', () => {}) // the loop below gets it
-        await this.#ended.promise.then(() => stream.destroy(), (error: unknown) => stream.destroy(asError(error)))
+        await this.#ended.promise.then(
+          () => stream.destroy(),
+          (error: unknown) => stream.destroy(asError(error))
+        )
       }, () => {})
       for await (const batch of await Promise.race([joining, this.#ended.promise]) ?? []) {
         await this.#assertSameTopics(false)

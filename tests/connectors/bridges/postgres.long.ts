@@ -53,7 +53,8 @@ test.serial('columns get their types, and a row that does not fit is a dead lett
   await t.throwsAsync(start(config).ended, { code: 'VALUE_REFUSED', message: /refuses the record/ })
   start({ ...config, deadLetters: 'dead' })
   await becomes(t, all, [['a', 1, ['x'], Buffer.from([0, 255])], ['c', 3, null, null]])
-  await becomes(t, async () => (await letters()).map(it => it['key'] as string).sort(), ['bad', 'nul'])
+  await becomes(t, async () => (await letters()).map(it => it['key'] as string).sort(), ['bad',
+    'nul'])
   await main.unset('a', ['t', 'i'])
   await becomes(t, all, [['a', 1, null, null], ['c', 3, null, null]])
 })
