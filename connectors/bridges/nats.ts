@@ -4,11 +4,12 @@
  * the writes, and so that it can use another server or login than the cluster.
  */
 import { Readable } from 'node:stream'
-import type { ConsumerInfo, ConsumerMessages, JetStreamManager, JsMsg } from '@nats-io/jetstream'
+import type { Consumer, ConsumerInfo, JetStreamManager, JsMsg } from '@nats-io/jetstream'
 import { settledWithin } from '../../engine/async/timers.js'
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
+import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { systemPorts } from '../../node/system.js'
 import { connectPlain, type PlainConnection } from '../../replication/nats/nats-transport.js'
@@ -115,41 +116,8 @@ export class JetStreamSource extends MessageSource {
           ? (await manager.consumers.info(stream, consumer)).config.description === description
           : (await manager.streams.info(stream)).created === created
       const pulling = await manager.jetstream().consumers.get(stream, consumer)
-      const messages: ConsumerMessages = await pulling.consume({
-        max_messages: 2 * limits.maxBridgeBatch,
-        expires: intervals.bridgeRequestMs,
-        abort_on_missing_resource: true
-      })
-      let unacknowledged: JsMsg[] = []
-      return {
-        async *batches () {
-          const arriving = Readable.from(messages, { highWaterMark: limits.maxBridgeBatch })
-          try {
-            for await (const batch of batchesOf<JsMsg>(arriving)) {
-              if (!await isSameStream()) throw new Error('it was recreated')
-              unacknowledged.push(...batch)
-              yield batch.map(({ subject, data, info }) => ({
-                subject,
-                value: data,
-                at: Math.floor(info.timestampNanos / 1000) / 1000,
-                position: { source, partition: 0, offset: info.streamSequence }
-              }))
-            }
-          } catch (error) {
-            throw errorOf(error, what)
-          }
-        },
-        checkpoint () {
-          const covered = unacknowledged
-          unacknowledged = []
-          return async () => {
-            for (const message of covered) message.ack()
-            await flush(plain)
-          }
-        },
-        stop: () => void messages.close(),
-        close: () => plain.close()
-      }
+      const ackWaitMs = (config.backoff?.[0] ?? config.ack_wait ?? 0) / 1e6
+      return new JetStreamSession(plain, pulling, { what, source, ackWaitMs, isSameStream })
     })
   }
 
@@ -181,6 +149,97 @@ export class JetStreamSource extends MessageSource {
         problem[1]
       }. Change it, or give a new name`
     )
+  }
+}
+
+/** How long the server holds a fetch that it cannot fill. A stop waits for it. */
+const FETCH_WAIT_MS = 1000
+
+interface StreamFacts {
+  readonly what: string
+  /** The source of the positions. */
+  readonly source: string
+  readonly ackWaitMs: number
+  readonly isSameStream: () => Promise<boolean>
+}
+
+/**
+ * If the cache is slow, messages wait here for longer than the server waits for acknowledgments.
+ * Their redeliveries would then crowd out all new messages. So a batch is fetched only when the
+ * last one is taken, and the server is told regularly that the held messages are in progress.
+ */
+class JetStreamSession implements Session {
+  readonly #held = new Set<JsMsg>()
+  #unmarked: JsMsg[] = []
+  #progressTimer: Timer | undefined
+  #isStopped = false
+
+  constructor (
+    private readonly plain: PlainConnection,
+    private readonly consumer: Consumer,
+    private readonly facts: StreamFacts
+  ) {
+    this.#reportProgress()
+  }
+
+  #reportProgress (): void {
+    if (this.plain.connection.isClosed()) return
+    for (const message of this.#held) message.working()
+    const everyMs = Math.max(intervals.bridgeMarkMs, this.facts.ackWaitMs / 3)
+    this.#progressTimer = systemPorts.timers.after(everyMs, () => this.#reportProgress())
+  }
+
+  async *#fetch (): AsyncGenerator<JsMsg> {
+    const options = { max_messages: limits.maxBridgeBatch, expires: FETCH_WAIT_MS }
+    for await (const message of await this.consumer.fetch(options)) {
+      this.#held.add(message)
+      yield message
+    }
+  }
+
+  async *batches (): AsyncGenerator<SourceMessage[]> {
+    const { what, source, isSameStream } = this.facts
+    const assertSameStream = async (): Promise<void> => {
+      if (!await isSameStream()) throw new Error('it was recreated')
+    }
+    try {
+      while (!this.#isStopped) {
+        const arriving = Readable.from(this.#fetch(), { highWaterMark: limits.maxBridgeBatch })
+        for await (const batch of batchesOf<JsMsg>(arriving)) {
+          await assertSameStream()
+          this.#unmarked.push(...batch)
+          yield batch.map(({ subject, data, info }) => ({
+            subject,
+            value: data,
+            at: Math.floor(info.timestampNanos / 1000) / 1000,
+            position: { source, partition: 0, offset: info.streamSequence }
+          }))
+        }
+        // A fetch from a consumer that is gone may just end empty.
+        if (!arriving.readableDidRead) await assertSameStream()
+      }
+    } catch (error) {
+      throw errorOf(error, what)
+    }
+  }
+
+  checkpoint (): () => Promise<void> {
+    const covered = this.#unmarked
+    this.#unmarked = []
+    return async () => {
+      for (const message of covered) this.#held.delete(message)
+      for (const message of covered) message.ack()
+      await flush(this.plain)
+    }
+  }
+
+  stop (): void {
+    this.#isStopped = true
+  }
+
+  close (): Promise<void> {
+    this.#progressTimer?.cancel()
+    return this.plain.close()
   }
 }
 

@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { jetstreamManager, type JetStreamManager } from '@nats-io/jetstream'
 import { connect, type NatsConnection } from '@nats-io/transport-node'
 import test from 'ava'
+import { JetStreamSource, Mark } from '../../../connectors/index.js'
 import { startNatsServer, type NatsServer } from '../../support/nats-server.js'
 import { becomes, openBridgeNode } from './support.js'
 
@@ -53,6 +55,24 @@ test('two bridges share a stream, and a replay of it changes nothing (SPEC P12)'
   await start(from('shared', 'replay')).ready()
   await becomes(t, () => unacknowledged('shared', 'replay'), 0)
   t.deepEqual(await records(), { a: { n: 4999, count: 5000 } })
+})
+
+test('a stalled pipeline holds few messages, and none is delivered again', async t => {
+  await addStream('slow')
+  await publish('slow', sales(5000))
+  const source = new JetStreamSource({ nats, stream: 'slow', consumer: 'bridge', ackWaitMs: 4000 })
+  t.teardown(() => void source.destroy())
+  let read = 0
+  for await (const item of source) {
+    if (item instanceof Mark) await item.commit()
+    else if (++read === 5000) source.stop()
+    else if (read === 1) {
+      await sleep(5000)
+      t.true((await manager.consumers.info('slow', 'bridge')).num_ack_pending <= 3000)
+    }
+  }
+  t.is((await manager.consumers.info('slow', 'bridge')).delivered.consumer_seq, 5000)
+  await becomes(t, () => unacknowledged('slow'), 0)
 })
 
 test('the messages of a recreated stream count, although their numbers repeat', async t => {
