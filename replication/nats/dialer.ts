@@ -509,9 +509,11 @@ const EXAMPLE_URL = 'nats://127.0.0.1:4222'
 
 /**
  * Masks the login in a URL. A password may contain any character, so all up to the last @ is
- * masked.
+ * masked, and so is the query. If an @ follows a ?, either may be part of a password, so only the
+ * scheme is left.
  */
 export function withoutLogin (servers: string): string {
+  if (/\?.*@/s.test(servers)) return servers.replace(/^(\w+:\/\/)?.*/s, '$1***')
   return servers.replace(/^(\w+:\/\/)?.*@/s, '$1***@').replace(/\?.*/s, '?***')
 }
 

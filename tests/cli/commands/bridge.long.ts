@@ -32,6 +32,12 @@ test.serial('--check resolves files, and prints no secret', async t => {
   })
 })
 
+test.serial('--check prints no password from the query of a URL', async t => {
+  const postgres = { url: 'postgres://db/shop?user=me@srv&password=hunter2', table: 't' }
+  const file = fileOf(t, { cache: 'views', group: 'g', to: { postgres } })
+  t.is(JSON.parse(await output(t, ['bridge', file, '--check'])).to.postgres.url, 'postgres://***')
+})
+
 test.serial('a bridge needs no optional package for NATS, and ends cleanly', async t => {
   const nats = await startNatsServer()
   t.teardown(() => nats.stop())
