@@ -34,8 +34,9 @@ export type { CallOptions } from './engine/async/call.js'
 export type { Cache, LoadedDocument, QueryOptions, ReadOptions } from './node/cache/cache.js'
 export type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema,
   WhereOf } from './node/cache/schema.js'
-export type { AckOptions, IncrementOptions, OperationOptions, PositionedPutOptions, PutOptions,
-  RepeatableOptions, UpdateOptions, WriteOptions } from './node/cache/write-arguments.js'
+export type { AckOptions, IncrementOptions, OperationOptions, PositionedPutOptions,
+  PositionedWriteOptions, PutOptions, RepeatableOptions, UpdateOptions,
+  WriteOptions } from './node/cache/write-arguments.js'
 export type { StatusOptions } from './node/caches.js'
 export type { SourcePosition } from './node/cache/write-arguments.js'
 export type { IfForgotten } from './node/cache/write-arguments.js'

@@ -46,7 +46,7 @@ export interface SequencedEvent {
 export type OtherEvent =
   & { readonly key: string, readonly at?: Date | number | undefined }
   & (
-    | { readonly deleted: true }
+    | { readonly deleted: true, readonly position?: SourcePosition }
     | {
       readonly increment: string,
       readonly by?: number,
@@ -88,7 +88,7 @@ export interface CheckedEvent {
 const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
 const OF_OTHERS = Object.entries({
   sequence: ['fields', 'at'],
-  deleted: ['at'],
+  deleted: ['at', 'position'],
   increment: ['by', 'id', 'position', 'at'],
   addTo: ['elements', 'at'],
   position: ['fields', 'at']
@@ -210,7 +210,8 @@ export function sendOther (
     if ('addTo' in event) {
       return cache.addToSet(key, event.addTo, event.elements, { ...options, ...dated })
     }
-    return cache.delete(key, { ...rest, ...dated })
+    const { position } = event
+    return cache.delete(key, { ...rest, ...dated, ...position !== undefined && { position } })
   }
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)

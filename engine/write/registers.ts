@@ -265,7 +265,8 @@ function unsetsOfRaised (head: Entry | undefined, write: Write): Write[] {
     version: versionAbove(entry, write),
     stamp: write.stamp,
     row: unsetting(entry.shape.names),
-    late: Math.max(1, write.version)
+    late: Math.max(1, write.version),
+    ...write.written !== undefined && { written: write.written }
   }))
 }
 

@@ -38,7 +38,7 @@ export function writeIdentityOf (id: string): WriteIdentity {
 export const MAX_OFFSET_OF_PUT = 2 ** 48 - 1
 
 /**
- * The write time of a put with a source position. It orders puts of equal event time as their
+ * The write time of a write with a source position. It orders those of equal event time as their
  * source did, whenever they were written. The next write time is reserved for the put's expiry
  * (write-buffer.ts).
  */
@@ -56,7 +56,7 @@ export interface Write extends WriteBody {
    * shard's incarnation and the write time.
    */
   readonly entered?: WriteIdentity
-  /** The real write time of a put with a source position, whose `stamp` encodes the offset. */
+  /** The real write time of a write with a source position, whose `stamp` encodes the offset. */
   readonly written?: number
   /** The version before the write was raised or restamped, if it was. Only the writer has this. */
   readonly firstVersion?: number

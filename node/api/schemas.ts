@@ -62,8 +62,8 @@ const WRITES = {
     fields: anyObject('By field name, { value?, at?, sequence? }. Without a value it is unset.'),
     ...dated
   },
-  unset: { key, names: v.array(field), ...dated },
-  delete: { key, ...dated },
+  unset: { key, names: v.array(field), ...dated, position },
+  delete: { key, ...dated, position },
   increment: { key, field, by: optional(v.number()), ...dated, ttlMs, id, position },
   addToSet: { key, field, elements, ...dated, id },
   removeFromSet: { key, field, elements, ...dated },

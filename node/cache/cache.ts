@@ -55,11 +55,11 @@ import { consumerPartsOf, documentPartsOf, putPartsOf } from './internals.js'
 import type { BatchOf, CacheRecord, FieldKinds, HandlerOf, NameOf, RecordOf, RegistersOf, Schema,
   WatchedBatchOf, WhereOf } from './schema.js'
 import { ACK, assertIfForgotten, assertOptions, checkPosition, checkRecords, eventVersion,
-  INCREMENT, IS_RETRIED, MUST_APPLY, partitionNumberOf, POSITIONED_PUT, PUT, readPutOptions,
-  rejectOption, REPEATABLE, splitPatch, UPDATE, WRITE, type AckOptions, type IncrementOptions,
-  type OperationOptions, type Patch, type PositionedPutOptions, type PutOptions,
-  type RepeatableOptions, type RetriedOptions, type UpdateOptions, type WriteOptions,
-  type WriteTimeOptions } from './write-arguments.js'
+  INCREMENT, IS_RETRIED, MUST_APPLY, partitionNumberOf, POSITIONED_PUT, POSITIONED_WRITE, PUT,
+  readPutOptions, rejectOption, REPEATABLE, splitPatch, UPDATE, WRITE, type AckOptions,
+  type IncrementOptions, type OperationOptions, type Patch, type PositionedPutOptions,
+  type PositionedWriteOptions, type PutOptions, type RepeatableOptions, type RetriedOptions,
+  type UpdateOptions, type WriteOptions, type WriteTimeOptions } from './write-arguments.js'
 import { RecentAdds, WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
 
 const EXPORT: ReadonlySet<string> = new Set<keyof ExportOptions>([...CALL_OPTIONS, 'after',
@@ -204,10 +204,12 @@ export class Cache<out S extends Schema = Schema> {
   #positioned (write: Write, { at }: PutOptions, position: unknown): Write {
     const { offset } = checkPosition(position, this.#limits)
     if (at === undefined) {
-      throw new TypeError('the position of a put orders events of equal time, so it needs `at`')
+      throw new TypeError('a position orders events of equal time, so it needs `at`')
     }
     if (offset > MAX_OFFSET_OF_PUT) {
-      throw new LimitError(`position.offset of a put must be below 2^48, got ${offset}`)
+      throw new LimitError(
+        `position.offset of a put, unset or delete must be below 2^48, got ${offset}`
+      )
     }
     // Use the original event time. The version of a current event may have been raised above that
     // of an earlier call, which would let it win over a greater offset.
@@ -276,8 +278,12 @@ export class Cache<out S extends Schema = Schema> {
    * Removes fields of any kind from a record. A counter, set or similar field starts from empty if
    * it is written again. Fails as `put` does.
    */
-  unset (key: string, names: readonly NameOf<S>[], options: WriteOptions = NONE): Promise<void> {
-    assertOptions(options, WRITE, 'unset')
+  unset (
+    key: string,
+    names: readonly NameOf<S>[],
+    options: PositionedWriteOptions = NONE
+  ): Promise<void> {
+    assertOptions(options, POSITIONED_WRITE, 'unset')
     const checked = checkKey(key, this.#limits)
     return this.#remove(checked, checkBody({ unset: names }, this.#limits).row, options)
   }
@@ -286,14 +292,18 @@ export class Cache<out S extends Schema = Schema> {
    * Removes a record. Writes with an older time do not bring it back, however late they come. With
    * `at`, it leaves the fields and operations that are dated later. Fails as put does.
    */
-  delete (key: string, options: WriteOptions = NONE): Promise<void> {
-    assertOptions(options, WRITE, 'delete')
+  delete (key: string, options: PositionedWriteOptions = NONE): Promise<void> {
+    assertOptions(options, POSITIONED_WRITE, 'delete')
     return this.#remove(checkKey(key, this.#limits), NO_ROW, options)
   }
 
-  #remove (key: string, row: Row, options: WriteOptions): Promise<void> {
-    const { at, ifForgotten } = options
-    return this.#dispatcher.send(this.#dispatcher.stamped(key, row, { at, ifForgotten }), options)
+  #remove (key: string, row: Row, options: PositionedWriteOptions): Promise<void> {
+    const { at, ifForgotten, position } = options
+    const write = this.#dispatcher.stamped(key, row, { at, ifForgotten })
+    return this.#dispatcher.send(
+      position === undefined ? write : this.#positioned(write, options, position),
+      options
+    )
   }
 
   /**

@@ -86,14 +86,16 @@ export interface PutOptions extends WriteOptions {
   readonly ttlMs?: number
 }
 
-export interface PositionedPutOptions extends PutOptions {
+export interface PositionedWriteOptions extends WriteOptions {
   /**
-   * Where the event stands in its source. Of two puts to a field with equal `at`, the one with the
-   * greater offset wins, in any order of arrival. A write without a position wins over both. It
-   * needs `at`, and an offset below 2^48.
+   * Where the event stands in its source. Of two puts, unsets or deletes with equal `at`, the one
+   * with the greater offset wins, in any order of arrival. A write without a position wins over
+   * both. It needs `at`, and an offset below 2^48.
    */
   readonly position?: SourcePosition
 }
+
+export interface PositionedPutOptions extends PutOptions, PositionedWriteOptions {}
 
 export interface OperationOptions extends AckOptions, Pick<WriteOptions, 'ifForgotten'> {
   /**
@@ -146,6 +148,7 @@ export const UPDATE: ReadonlySet<string> = new Set([...ACK, 'generation'])
 const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
 export const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
 export const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])
+export const POSITIONED_WRITE: ReadonlySet<string> = new Set([...WRITE, 'position'])
 export const POSITIONED_PUT: ReadonlySet<string> = new Set([...PUT, 'position'])
 export const REPEATABLE: ReadonlySet<string> = new Set([...WRITE, 'id'])
 export const INCREMENT: ReadonlySet<string> = new Set([...POSITIONED_PUT, 'id'])

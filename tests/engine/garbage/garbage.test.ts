@@ -18,6 +18,7 @@ import { compactWhole } from '../../../engine/blocks/compaction.js'
 import { decodeSnapshot } from '../../../engine/blocks/snapshot.js'
 import { assertWhole, del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
+import { stampOfOffset } from '../../../engine/write/write.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 const ALWAYS = { before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 }
@@ -83,6 +84,26 @@ test('a tombstone goes once all have seen it, and nothing else does (SPEC E21)',
     )
   )
 })
+
+for (const [name, row] of [['delete', NO_ROW], ['unset', rowOf({ n: undefined })]] as const) {
+  test(`a positioned ${name} ages from its write, and orders ties once purged (SPEC E10)`, t => {
+    const shard = openShard(1)
+    const placed = (offset: number) => ({ stamp: stampOfOffset(offset), written: 500 })
+    shard.write({ key: 'k', version: 100, row, ...placed(5) })
+    shard.flush()
+    const copy = openShard(2)
+    copy.merge(shard.encode())
+    for (const it of [shard, copy]) {
+      t.is(it.collect({ stable: it.known, before: 500, forcedBefore: 0 }), 0)
+      t.is(it.collect({ stable: it.known, before: 501, forcedBefore: 0 }), 1)
+      it.write({ ...put('k', 100, { n: 4 }), ...placed(4) })
+      t.deepEqual(dump(it), {})
+      it.write({ ...put('k', 100, { n: 6 }), ...placed(6) })
+      it.write({ key: 'k', version: 100, row, ...placed(5) })
+      t.deepEqual(dump(it), { k: { n: 6 } })
+    }
+  })
+}
 
 test('a peer that missed a dropped tombstone is reset, so what it hid stays gone (SPEC E21)', t => {
   const [a, b] = [openShard(1), openShard(2)]

@@ -279,6 +279,19 @@ test('the position of a put orders events of equal time, whenever they come', as
   t.like(await time.wait(first()), { key: 'k' }, 'it was written today')
 })
 
+test('a position orders an unset and a delete among puts of equal time', async t => {
+  const { time, cache, get, now } = await start(t, ['a', 'b'])
+  const at = now()
+  const placed = (offset: number) => ({ at, position: { source: 'prices', offset } })
+  await time.wait(cache.put('k', { a: 1, b: 1 }, placed(1)))
+  await time.wait(cache.put('k', { c: 3, d: 3 }, placed(3)))
+  await time.wait(cache.put('k', { c: 5 }, placed(5)))
+  await time.wait(cache.unset('k', ['c', 'd'], placed(4)))
+  await time.wait(cache.delete('k', placed(2)))
+  t.deepEqual(await get(), { c: 5 })
+  t.throws(() => cache.delete('k', { position: placed(6).position }), { message: /needs `at`/ })
+})
+
 test('a position decides also between puts of "now" that follow another write', async t => {
   const { time, cache, get, now } = await start(t, ['a', 'b'])
   const at = now()
