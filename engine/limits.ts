@@ -1002,12 +1002,12 @@ const defaults = Object.freeze({
   maxBridgeFetchBytes: 4 * MIB,
   /** Bytes of a message that a bridge parses. It is what Kafka and NATS carry by default. */
   maxBridgeMessageBytes: MIB,
-  /** Bytes of plain NATS messages that wait in a bridge. Their publishers cannot be slowed. */
+  /** Bytes of plain NATS messages that wait in a bridge, or that it asks JetStream for at once. */
   maxBridgeQueueBytes: 64 * MIB,
   /** Unacknowledged messages of a JetStream consumer: two marks' worth for five bridges. */
   maxBridgeUnacknowledged: 100_000,
-  /** Recent deletes that a bridge remembers, to order messages of the same time after them. */
-  maxBridgeDeletes: 50_000,
+  /** Bytes of messages in one buffer of a bridge's source, and between two of its marks. */
+  maxBridgeBufferBytes: 16 * MIB,
   /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
   maxCopyTimes: 65_536,
   /**

@@ -17,10 +17,10 @@ import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { systemPorts } from '../../node/system.js'
-import type { DeadLetters } from '../../pubsub/consumer/handle.js'
 import { Retries, warnOnStream, type RetryEvent } from '../common.js'
 import { ChangeCapture, type ChangeCaptureOptions } from '../databases/change-capture.js'
-import { Sink } from '../streams/sink.js'
+import type { SinkEvent } from '../streams/sink-events.js'
+import { isNeverWritten, Sink, textOfEvent } from '../streams/sink.js'
 import { Source, type SourceOptions } from '../streams/source.js'
 import { MapItems } from '../streams/transforms.js'
 import { checkBridgeConfig, type BridgeConfig, type InboundConfig, type OutboundConfig,
@@ -90,14 +90,12 @@ export class Bridge extends EventEmitter {
 
   #runInbound (cache: Cache, config: InboundConfig, { signal, nats }: RunOptions): Promise<void> {
     const { from: { kafka, jetstream, subject }, ack, ttlMs, ifForgotten } = config
-    const letters: DeadLetters = {
-      replace: (_, letter) => this.#writeLetter(JSON.stringify(letter['event']), letter)
-    }
+    const onFailed = (error: Error, event: SinkEvent) => this.#refused(error, event)
     const sink = new Sink(cache, {
       ...ack && { ack },
       ...ttlMs !== undefined && { ttlMs },
       ...ifForgotten && { ifForgotten },
-      ...this.#deadLetters && { onFailed: letters }
+      ...this.#deadLetters && { onFailed }
     })
     const source: MessageSource = kafka
       ? new KafkaSource(kafka)
@@ -192,10 +190,25 @@ export class Bridge extends EventEmitter {
     })
   }
 
+  #refused (error: Error, event: SinkEvent): Promise<void> {
+    // An event that is not ahead of this clock was refused because the clock itself is wrong.
+    const isAhead = errorCodeOf(error) === 'VERSION_IN_FUTURE' &&
+      Number(event.at) > systemPorts.clock.wallMs()
+    if (!isAhead && !isNeverWritten(error)) throw error
+    return this.#writeLetter(JSON.stringify(event), {
+      ...reasonOf(error),
+      ...'position' in event && event.position,
+      key: event.key.slice(0, limits.maxKeyBytes).toWellFormed(),
+      event: textOfEvent(event)
+    })
+  }
+
   /** @param identity gives the key, so that a redelivery adds no second letter */
   async #writeLetter (identity: string, letter: Fields): Promise<void> {
     const key = createHash('sha256').update(identity).digest('hex').slice(0, 32)
-    await this.#retries.run(() => this.#deadLetters?.replace(key, letter), systemPorts)
+    const ack = 'from' in this.config ? this.config.ack : undefined
+    const write = () => this.#deadLetters?.replace(key, letter, { ...ack && { ack } })
+    await this.#retries.run(write, systemPorts)
     this.emit('deadLetter', letter['reason'])
   }
 }

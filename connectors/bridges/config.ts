@@ -137,6 +137,8 @@ const MessageMapping = v.strictObject({
   at: v.optional(Path),
   atFormat: v.optional(Text),
   atZone: v.optional(Text),
+  /** With `at`, lets a tombstone delete as of its Kafka timestamp. Default: it is unusable. */
+  tombstoneAt: v.optional(v.picklist(['timestamp'])),
   /** Identifies the event for counters. Default: the position of the message. */
   id: v.optional(Paths),
   /** A number that orders the values of `fields`, in place of their time. */

@@ -9,9 +9,10 @@ import { asError, messageOf } from '../../engine/base/thrown.js'
 import { checkName, type Fields, type Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/arguments.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
-import { ConfigError, ValueError } from '../../engine/errors.js'
+import { ConfigError, FutureVersionError, ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
+import { systemPorts } from '../../node/system.js'
 import { assertFunctions, callBackAfter, knownOptions, Stage } from '../common.js'
 import { timeReader } from '../files/time-formats.js'
 import { parseJson, valueOfJson } from '../files/values.js'
@@ -115,42 +116,13 @@ function identifierOf (given: string | readonly string[]) {
   }
 }
 
-/*
- * A delete has no position, so only its time orders it among the messages of its key. Many messages
- * share one timestamp. So a delete is dated one microsecond later, which ends all of that time, and
- * what follows it in its partition with the same time is dated after it.
- */
-
-interface RecentDelete {
-  /** The time of its message and the time that it was given, in microseconds. */
-  readonly from: number
-  readonly to: number
-  readonly position: NonNullable<SourceMessage['position']>
-}
-
-class RecentDeletes {
-  #recent = new Map<string, RecentDelete>()
-  #older = new Map<string, RecentDelete>()
-
-  /** @param position undefined if offsets do not order the events of a key */
-  timeOf (key: string, at: number, position: SourceMessage['position'], isDelete: boolean): number {
-    const last = position && (this.#recent.get(key) ?? this.#older.get(key))
-    if (last === undefined && !isDelete) return at
-    const time = Math.round(at * VERSION_UNITS_PER_MS)
-    const isTied = last !== undefined && time >= last.from && time <= last.to &&
-      last.position.partition === position?.partition && last.position.source === position.source
-    const follows = isTied && position.offset > last.position.offset
-    const to = (follows ? last.to + 1 : time) + Number(isDelete)
-    // A tied delete that does not follow is a redelivery.
-    if (isDelete && position !== undefined && (follows || !isTied)) {
-      if (this.#recent.size >= limits.maxBridgeDeletes) {
-        this.#older = this.#recent
-        this.#recent = new Map()
-      }
-      this.#recent.set(key, { from: follows ? last.from : time, to, position })
-    }
-    return to / VERSION_UNITS_PER_MS
-  }
+/** The nodes would refuse the writes too, but could not say which message they came from. */
+function assertNotAhead (at: number): void {
+  const aheadMs = at - systemPorts.clock.wallMs()
+  if (aheadMs <= limits.maxFutureMs) return
+  throw new FutureVersionError(
+    `its event time is ${Math.round(aheadMs / 1000)} s ahead of the clock of the bridge`
+  )
 }
 
 /* One mapping. */
@@ -165,7 +137,8 @@ class Mapping {
   readonly #prefix: string
   readonly #key: ReturnType<typeof identifierOf>
   /** Whether the key can be read without the body. */
-  readonly #hasOuterKey: boolean
+  readonly hasOuterKey: boolean
+  readonly #canDateTombstones: boolean
   readonly #id: ReturnType<typeof identifierOf> | undefined
   readonly #at: Path | undefined
   readonly #readTime: ReturnType<typeof timeReader>
@@ -179,11 +152,12 @@ class Mapping {
   readonly #deleteWhen: ReadonlyArray<readonly [Path, unknown]>
 
   /** @throws ConfigError */
-  constructor (given: MessageMapping, private readonly deletes: RecentDeletes) {
+  constructor (given: MessageMapping) {
     const { key, at, id, sequence, counters = {}, sets = {}, deleteWhen = {} } = given
     this.#prefix = given.keyPrefix ?? ''
     this.#key = identifierOf(key)
-    this.#hasOuterKey = [key].flat().every(path => /^\$(?:key|subject)/.test(path))
+    this.#canDateTombstones = at === undefined || given.tombstoneAt !== undefined
+    this.hasOuterKey = [key].flat().every(path => /^\$(?:key|subject)/.test(path))
     this.#id = id === undefined ? undefined : identifierOf(id)
     this.#at = at === undefined ? undefined : pathOf(at)
     const { atFormat, atZone } = given
@@ -219,18 +193,19 @@ class Mapping {
 
   /** @param body undefined for a tombstone. @throws ValueError */
   addEvents (events: SinkEvent[], body: Fields | undefined, message: SourceMessage): void {
-    if (body === undefined && !this.#hasOuterKey) {
-      throw new ValueError('the message is a tombstone, which needs a key from $key')
+    if (body === undefined && !this.#canDateTombstones) {
+      throw new ValueError(
+        `the message is a tombstone, so it has no ${this.#at?.text}. If Kafka's timestamps are ` +
+          'on the same clock as that, set tombstoneAt to "timestamp"'
+      )
     }
     const key = this.#prefix + this.#key(body, message)
     const { position } = message
     const isDelete = body === undefined || (this.#deleteWhen.length > 0 &&
       this.#deleteWhen.every(([path, value]) => path.read(body, message) === value))
-    const time = body === undefined ? message.at : this.#timeOf(body, message)
-    // If producers repeat themselves, a greater offset does not mean a later event.
-    const order = this.#id === undefined && this.#sequence === undefined ? position : undefined
-    const at = time === undefined ? time : this.deletes.timeOf(key, time, order, isDelete)
-    if (isDelete) return void events.push({ key, deleted: true, at })
+    const at = body === undefined ? message.at : this.#timeOf(body, message)
+    if (at !== undefined) assertNotAhead(at)
+    if (isDelete) return void events.push(this.#deleteOf(key, at, position))
 
     const fields = this.#fieldsOf(body, message)
     if (fields !== undefined && this.#sequence !== undefined) {
@@ -257,13 +232,25 @@ class Mapping {
     for (const [addTo, path] of this.#sets) {
       const value = path.read(body, message)
       isMapped ||= value !== undefined
-      const elements: unknown[] = Array.isArray(value) ? value : [value ?? []].flat()
+      const given: unknown[] = Array.isArray(value) ? value : [value]
+      const elements = given.filter(it => it !== null && it !== undefined)
       if (elements.some(it => typeof it === 'object')) {
         unusable(path, value, 'a text, a number, a boolean or a list of these')
       }
       if (elements.length > 0) events.push({ key, addTo, elements: elements as Element[], at })
     }
     if (!isMapped) throw new ValueError('the message has none of the mapped values')
+  }
+
+  #deleteOf (key: string, at: number | undefined, position: SourceMessage['position']): SinkEvent {
+    if (at === undefined) return { key, deleted: true }
+    // If producers repeat themselves, a greater offset does not mean a later event.
+    if (position !== undefined && this.#id === undefined && this.#sequence === undefined) {
+      return { key, deleted: true, at, position }
+    }
+    // Nothing orders the events of this time, so the delete ends them all.
+    const next = Math.round(at * VERSION_UNITS_PER_MS) + 1
+    return { key, deleted: true, at: next / VERSION_UNITS_PER_MS }
   }
 
   #timeOf (body: Fields, message: SourceMessage): number | undefined {
@@ -351,8 +338,7 @@ export class MapMessages extends Stage<SourceMessage, SinkEvent> {
     const { onFailed } = knownOptions(options, ['onFailed'], 'MapMessages')
     assertFunctions({ onFailed })
     this.#onFailed = onFailed
-    const deletes = new RecentDeletes()
-    this.#mappings = checkMappings(mapping).map(it => new Mapping(it, deletes))
+    this.#mappings = checkMappings(mapping).map(it => new Mapping(it))
   }
 
   protected get hasCapacity (): boolean {
@@ -366,7 +352,11 @@ export class MapMessages extends Stage<SourceMessage, SinkEvent> {
       if (body !== undefined && !isPlainObject(body)) {
         throw new ValueError(`the message must be a JSON object, got ${describe(body)}`)
       }
-      for (const mapping of this.#mappings) mapping.addEvents(events, body, message)
+      const mappings = body ? this.#mappings : this.#mappings.filter(it => it.hasOuterKey)
+      if (mappings.length === 0) {
+        throw new ValueError('the message is a tombstone, which needs a key from $key')
+      }
+      for (const mapping of mappings) mapping.addEvents(events, body, message)
     } catch (error) {
       return this.#failed(message, asError(error))
     }

@@ -4,7 +4,8 @@
  * the writes, and so that it can use another server or login than the cluster.
  */
 import { Readable } from 'node:stream'
-import type { ConsumerInfo, ConsumerMessages, JetStreamManager, JsMsg } from '@nats-io/jetstream'
+import type { ConsumerInfo, ConsumerMessages, JetStreamManager, JsMsg,
+  StreamInfo } from '@nats-io/jetstream'
 import { settledWithin } from '../../engine/async/timers.js'
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError, MillpondError } from '../../engine/errors.js'
@@ -80,12 +81,55 @@ async function* batchesOf<T> (items: Readable): AsyncGenerator<T[]> {
   }
 }
 
+/** Like `batchesOf`, but stops reading ahead at `limits.maxBridgeBufferBytes`. */
+async function* boundedBatchesOf (messages: ConsumerMessages): AsyncGenerator<JsMsg[]> {
+  let bytes = 0
+  let resume: (() => void) | undefined
+  async function* metered (): AsyncGenerator<JsMsg> {
+    for await (const message of messages) {
+      bytes += message.data.length
+      yield message
+      while (bytes >= limits.maxBridgeBufferBytes) {
+        await new Promise<void>(resolve => resume = resolve)
+      }
+    }
+  }
+  try {
+    const arriving = Readable.from(metered(), { highWaterMark: limits.maxBridgeBatch })
+    for await (const batch of batchesOf<JsMsg>(arriving)) {
+      yield batch
+      for (const { data } of batch) bytes -= data.length
+      resume?.()
+    }
+  } finally {
+    bytes = 0
+    resume?.()
+  }
+}
+
 /**
- * Begins the description of a consumer that a bridge has created. The rest is the creation time of
- * the stream, which tells a recreated stream from its predecessor. It is kept there because some
- * servers report another time after a stream was edited and the server restarted.
+ * How many messages to ask for, so that they fit into `limits.maxBridgeQueueBytes` at their largest
+ * size. The client's own `max_bytes` can stall at a message that exceeds the rest of a request.
+ */
+function pullSizeOf ({ connection }: PlainConnection, { config }: StreamInfo): number {
+  const largest = Math.min(
+    connection.info?.max_payload ?? limits.maxBridgeMessageBytes,
+    config.max_msg_size > 0 ? config.max_msg_size : Infinity
+  )
+  const fitting = Math.floor(limits.maxBridgeQueueBytes / largest)
+  return Math.max(2, Math.min(fitting, 2 * limits.maxBridgeBatch))
+}
+
+/**
+ * In the description of a consumer, this precedes the creation time of the stream, which tells a
+ * recreated stream from its predecessor. It is kept there because some servers report another time
+ * after a stream was edited and the server restarted.
  */
 const DESCRIPTION = 'Millpond bridge of the stream created '
+
+function streamCreatedOf ({ config }: ConsumerInfo): string | undefined {
+  return config.description?.split(DESCRIPTION)[1]?.split(/\s/)[0]
+}
 
 /** Reads a JetStream stream through a durable pull consumer. */
 export class JetStreamSource extends MessageSource {
@@ -102,30 +146,23 @@ export class JetStreamSource extends MessageSource {
     const what = `the JetStream stream ${stream}`
     return withConnection(nats, what, async plain => {
       const manager = await managerOf(plain, domain)
-      const { created } = await manager.streams.info(stream)
-      const { config } = await this.#consumerOf(manager, created)
-      const { description = '' } = config
-      const isOwn = description.startsWith(DESCRIPTION)
-      const source = `${stream.slice(0, 50)}@${
-        isOwn ? description.slice(DESCRIPTION.length) : created
-      }`
+      const streamInfo = await manager.streams.info(stream)
+      const created = streamCreatedOf(await this.#consumerOf(manager, streamInfo.created))
+      const source = `${stream.slice(0, 50)}@${created}`
       // Another bridge may have put a consumer of the same name on a recreated stream.
       const isSameStream = async (): Promise<boolean> =>
-        isOwn
-          ? (await manager.consumers.info(stream, consumer)).config.description === description
-          : (await manager.streams.info(stream)).created === created
+        streamCreatedOf(await manager.consumers.info(stream, consumer)) === created
       const pulling = await manager.jetstream().consumers.get(stream, consumer)
       const messages: ConsumerMessages = await pulling.consume({
-        max_messages: 2 * limits.maxBridgeBatch,
+        max_messages: pullSizeOf(plain, streamInfo),
         expires: intervals.bridgeRequestMs,
         abort_on_missing_resource: true
       })
       let unacknowledged: JsMsg[] = []
       return {
         async *batches () {
-          const arriving = Readable.from(messages, { highWaterMark: limits.maxBridgeBatch })
           try {
-            for await (const batch of batchesOf<JsMsg>(arriving)) {
+            for await (const batch of boundedBatchesOf(messages)) {
               if (!await isSameStream()) throw new Error('it was recreated')
               unacknowledged.push(...batch)
               yield batch.map(({ subject, data, info }) => ({
@@ -153,7 +190,10 @@ export class JetStreamSource extends MessageSource {
     })
   }
 
-  /** @throws ConfigError if an existing consumer could skip messages */
+  /**
+   * @returns the consumer, whose description has the creation time of the stream
+   * @throws ConfigError if an existing consumer could skip messages
+   */
   async #consumerOf (manager: JetStreamManager, created: string): Promise<ConsumerInfo> {
     const { stream, consumer, subject, ackWaitMs = intervals.bridgeRedeliveryMs } = this.#options
     const info = await manager.consumers.info(stream, consumer).catch((error: unknown) => {
@@ -175,12 +215,13 @@ export class JetStreamSource extends MessageSource {
       [config.headers_only === true, 'delivers only headers'],
       [subject !== undefined && config.filter_subject !== subject, `does not filter by ${subject}`]
     ] as const).find(([isSo]) => isSo)
-    if (problem === undefined) return info
-    throw new ConfigError(
-      `the consumer ${consumer} of the stream ${stream} ${
-        problem[1]
-      }. Change it, or give a new name`
-    )
+    if (problem !== undefined) {
+      const name = `the consumer ${consumer} of the stream ${stream}`
+      throw new ConfigError(`${name} ${problem[1]}. Change it, or give a new name`)
+    }
+    if (streamCreatedOf(info) !== undefined) return info
+    const description = `${config.description ?? ''} ${DESCRIPTION}${created}`.trimStart()
+    return await manager.consumers.update(stream, consumer, { description })
   }
 }
 

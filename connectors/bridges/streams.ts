@@ -64,6 +64,9 @@ export abstract class MessageSource extends Readable {
   #running: Promise<void> | undefined
   #session: Session | undefined
   #unmarked = 0
+  #unmarkedBytes = 0
+  /** What was pushed since the buffer was last empty, which is at least what it holds. */
+  #bufferedBytes = 0
   #markTimer: Timer | undefined
   /** Resolves when the last mark was committed, or never will be. */
   #lastMark = Promise.withResolvers<void>()
@@ -84,6 +87,17 @@ export abstract class MessageSource extends Readable {
     this.#retries.stop()
     this.#session?.stop()
     this.#resume?.()
+  }
+
+  /** `_read` is not called again before the next push, so it cannot tell that all was read. */
+  override read (size?: number): unknown {
+    const item: unknown = super.read(size)
+    if (this.#isFull && this.readableLength === 0) this.#resume?.()
+    return item
+  }
+
+  get #isFull (): boolean {
+    return this.#bufferedBytes >= limits.maxBridgeBufferBytes
   }
 
   override _read (): void {
@@ -128,14 +142,20 @@ export abstract class MessageSource extends Readable {
       if (this.#isStopped) return
       for await (const batch of session.batches()) {
         if (this.destroyed) return
+        const bytes = batch.reduce((sum, { value }) => sum + (value?.length ?? 0), 0)
+        this.#bufferedBytes = bytes + (this.readableLength === 0 ? 0 : this.#bufferedBytes)
         for (const message of batch) this.push(message)
         this.counts.read += batch.length
         this.#unmarked += batch.length
-        if (this.#unmarked >= limits.maxRecordsPerMark) this.#mark()
-        else this.#markLater()
-        if (this.readableLength >= this.readableHighWaterMark && !this.#isStopped) {
-          await new Promise<void>(resolve => this.#resume = resolve)
-        }
+        // A session may hold on to its messages until they are acknowledged.
+        this.#unmarkedBytes += bytes
+        const { maxRecordsPerMark, maxBridgeBufferBytes } = limits
+        if (this.#unmarked >= maxRecordsPerMark || this.#unmarkedBytes >= maxBridgeBufferBytes) {
+          this.#mark()
+        } else this.#markLater()
+        const resumed = () => new Promise<void>(resolve => this.#resume = resolve)
+        if (this.readableLength >= this.readableHighWaterMark && !this.#isStopped) await resumed()
+        while (this.#isFull && this.readableLength > 0 && !this.#isStopped) await resumed()
       }
       if (!this.#isStopped) throw new Error(`${this.name} has lost its subscription`)
     } finally {
@@ -154,6 +174,7 @@ export abstract class MessageSource extends Readable {
     this.#markTimer?.cancel()
     this.#markTimer = undefined
     this.#unmarked = 0
+    this.#unmarkedBytes = 0
     if (this.destroyed || this.#session === undefined) return
     const [acknowledge, done] = [this.#session.checkpoint(), Promise.withResolvers<void>()]
     this.#lastMark = done

@@ -40,6 +40,11 @@ import { checkEvent, CopyTimes, sendOther, SentEvents, WaitingEvents, type Check
 const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
   'EVENT_TOO_OLD'])
 
+/** Whether the error lies in the event itself, so that no later attempt can write it. */
+export function isNeverWritten (error: Error): boolean {
+  return !(error instanceof MillpondError) || NEVER_WRITTEN.has(error.code)
+}
+
 /** How a plain row becomes an event. */
 export interface SinkColumns extends TimeOptions {
   /** The column of the key, which is a string or a safe integer. It is not stored as a field. */
@@ -169,7 +174,7 @@ function onFailedOf (
   else assertMethods('onFailed', given, ['replace'])
   if (given === 'fail') return undefined
   return (error, event) => {
-    if (error instanceof MillpondError && !NEVER_WRITTEN.has(error.code)) throw error
+    if (!isNeverWritten(error)) throw error
     if (given === 'skip') return undefined
     const reason = messageOf(error).toWellFormed()
     const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }
@@ -179,7 +184,7 @@ function onFailedOf (
 }
 
 /** The event as truncated JSON, or a description if it cannot be serialized. */
-function textOfEvent (event: unknown): string {
+export function textOfEvent (event: unknown): string {
   try {
     return JSON.stringify(event).slice(0, limits.maxEntryBytes / 4).toWellFormed()
   } catch {

@@ -52,11 +52,13 @@ export function kafkaCases (kafka: () => KafkaBroker): void {
       key: 'a',
       value: 'oops'
     }, ...sales(1)])
-    await t.throwsAsync(start(from('bad')).ended, { message: /stopped at offset 6 of bad@/ })
+    // Increments survive a delete of the same millisecond, so these messages count nothing.
+    const config = { ...from('bad'), mapping: { key: '$key', fields: ['n'] } }
+    await t.throwsAsync(start(config).ended, { message: /stopped at offset 6 of bad@/ })
     t.is(await kafka().committed('bad'), 0)
-    start({ ...from('bad'), deadLetters: 'dead' })
+    start({ ...config, deadLetters: 'dead' })
     await becomes(t, () => kafka().committed('bad'), 8)
-    t.deepEqual(await records(), { a: { n: 0, count: 1 } })
+    t.deepEqual(await records(), { a: { n: 0 } })
     t.like(await letters(), [{ key: 'a', message: 'oops', subject: 'bad', offset: 6 }])
   })
 

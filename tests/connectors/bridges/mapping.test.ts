@@ -53,7 +53,7 @@ test('mapped messages give the same records however they are repeated (SPEC P12)
 })
 
 test('deletes and writes of one timestamp keep the order of their partition', async t => {
-  const { write } = await open(t, { key: '$key', fields: ['n'], counters: { count: 1 } })
+  const { write } = await open(t, { key: '$key', fields: ['n'] })
   const log = logOf(
     ['gone', { n: 1 }],
     ['gone', undefined],
@@ -65,8 +65,51 @@ test('deletes and writes of one timestamp keep the order of their partition', as
     ['back', { n: 4 }]
   )
   for (let from = 0; from < log.length; from++) {
-    t.deepEqual(await write(log.slice(from)), { back: { n: 4, count: 2 } }, `from ${from}`)
+    t.deepEqual(await write(log.slice(from)), { back: { n: 4 } }, `from ${from}`)
   }
+})
+
+test('a restart between messages of one timestamp changes nothing (SPEC P12)', async t => {
+  for (const isReversed of [false, true]) {
+    const { write } = await open(t, { key: '$key' })
+    const log = logOf(
+      ...[undefined, { n: 1 }, undefined].map(it => ['gone', it] as [string, object | undefined]),
+      ['back', undefined],
+      ['back', { n: 1 }],
+      ['back', { n: 2 }]
+    )
+    for (const message of isReversed ? log.toReversed() : log) await write([message])
+    t.deepEqual(await write([]), { back: { n: 2 } })
+    t.deepEqual(await write(log), { back: { n: 2 } })
+  }
+})
+
+test('operations with the time of a delete survive it in any order', async t => {
+  const log = logOf(['a', { n: 1, s: ['x', null] }], ['a', undefined])
+  for (const messages of [log, log.toReversed()]) {
+    const mapping = { key: '$key', fields: ['n'], counters: { count: 1 }, sets: { s: 's' } }
+    const { write } = await open(t, mapping)
+    t.deepEqual(await write(messages), { a: { count: 1, s: ['x'] } })
+  }
+})
+
+test('with a sequence, a delete ends all writes of its time', async t => {
+  const { write } = await open(t, { key: '$key', sequence: 'n' })
+  t.deepEqual(await write(logOf(['a', { n: 1 }], ['a', undefined], ['a', { n: 1 }])), {})
+})
+
+test('with a mapped time, a tombstone needs tombstoneAt', async t => {
+  const mapping = { key: '$key', at: 'time', fields: ['n'] }
+  const log = logOf(['a', { n: 1, time: AT - 1 }], ['a', undefined])
+  const { write, reasons } = await open(t, mapping)
+  t.deepEqual(await write(log), { a: { n: 1 } })
+  t.regex(reasons.join(), /has no time.*set tombstoneAt/)
+  t.deepEqual(await (await open(t, { ...mapping, tombstoneAt: 'timestamp' })).write(log), {})
+})
+
+test('a tombstone skips the mappings whose key is in the body', async t => {
+  const { write } = await open(t, [{ key: 'kind', counters: { n: 1 } }, { key: '$key' }])
+  t.deepEqual(await write(logOf(['a', { kind: 'x' }], ['a', undefined])), { x: { n: 1 } })
 })
 
 test('a write one microsecond after a delete stands', async t => {
@@ -129,6 +172,7 @@ test('an unusable message writes nothing, and has its reason', async t => {
     [{ ...good, k: 1.5 }, /k must be a text/],
     [{ ...good, t: undefined }, /has no t/],
     [{ ...good, t: '1/2/2026' }, /t is not an event time.*give atFormat/],
+    [{ ...good, t: Date.now() + 7_200_000 }, /s ahead of the clock/],
     [{ ...good, by: '3' }, /by must be a number/],
     [`{"k":"a","t":${AT},"by":9007199254740993}`, /by must be a number/],
     [{ ...good, s: [{}] }, /s must be a text/],

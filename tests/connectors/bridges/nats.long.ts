@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { jetstreamManager, type JetStreamManager } from '@nats-io/jetstream'
 import { connect, type NatsConnection } from '@nats-io/transport-node'
 import test from 'ava'
+import { JetStreamSource, Mark } from '../../../connectors/index.js'
 import { startNatsServer, type NatsServer } from '../../support/nats-server.js'
 import { becomes, openBridgeNode } from './support.js'
 
@@ -90,6 +92,80 @@ test('an unusable message stops a bridge until it has dead letters (SPEC P12)', 
       offset: 2
     })
   }
+})
+
+test('the letters of future and oversized messages have their place', async t => {
+  const { start, records, letters } = await openBridgeNode(t)
+  await addStream('odd')
+  const time = Date.now()
+  const large = { k: 'b', n: 'x'.repeat(400_000), time }
+  await publish('odd', [{ k: 'a', n: 1, time: time + 7_200_000 }, large, large, {
+    k: 'c',
+    n: 1,
+    time
+  }])
+  const mapping = { key: 'k', at: 'time', fields: ['n'] }
+  start({ ...from('odd'), mapping, deadLetters: 'dead' })
+  await becomes(t, records, { c: { n: 1 } })
+  await becomes(t, () => unacknowledged('odd'), 0)
+  t.like((await letters()).sort((a, b) => Number(a['offset']) - Number(b['offset'])), [
+    { code: 'VERSION_IN_FUTURE', offset: 1 },
+    { code: 'LIMIT_EXCEEDED', key: 'b', offset: 2 },
+    { code: 'LIMIT_EXCEEDED', key: 'b', offset: 3 }
+  ])
+})
+
+test('dead letters have the write concern of the bridge', async t => {
+  const { start, dead } = await openBridgeNode(t)
+  const [replace, concerns] = [dead.replace.bind(dead), [] as unknown[]]
+  dead.replace = (key, fields, options) => {
+    concerns.push(options?.ack)
+    return replace(key, fields) // a single node cannot meet that concern
+  }
+  await addStream('concern')
+  await publish('concern', [{}])
+  start({ ...from('concern'), ack: 'all', deadLetters: 'dead' })
+  await becomes(t, () => concerns, ['all'])
+})
+
+test("a user's consumer keeps the creation time that names the source", async t => {
+  const { start, records, letters } = await openBridgeNode(t)
+  const { created } = await addStream('own')
+  const consumer = { durable_name: 'bridge', ack_policy: 'explicit', description: 'Ours.' } as const
+  await manager.consumers.add('own', consumer)
+  await publish('own', sales(2))
+  const first = start(from('own'))
+  await becomes(t, records, { a: { n: 1, count: 2 } })
+  await first.stop()
+  const { description = '' } = (await manager.consumers.info('own', 'bridge')).config
+  t.is(description, `Ours. Millpond bridge of the stream created ${created}`)
+  // Now the stream reports another time than the consumer has, as it can after a restart.
+  await manager.consumers.update('own', 'bridge', {
+    description: description.replace(created, 'T')
+  })
+  await publish('own', [{}])
+  start({ ...from('own'), deadLetters: 'dead' })
+  await becomes(t, async () => (await letters()).map(it => it['source']), ['own@T'])
+})
+
+test('a source that is not read holds a bounded number of bytes, and goes on', async t => {
+  const count = 200
+  await addStream('large')
+  const payload = new Uint8Array(1_000_000)
+  for (let i = 0; i < count; i++) await manager.jetstream().publish('large.x', payload)
+  const source = new JetStreamSource({ nats, stream: 'large', consumer: 'bridge' })
+  t.teardown(() => void source.destroy())
+  source.read(0)
+  await becomes(t, () => source.counts.read >= 16, true)
+  await sleep(1500)
+  t.true(source.counts.read <= 34, `${source.counts.read} were read`)
+  const { delivered } = await manager.consumers.info('large', 'bridge')
+  t.true(delivered.stream_seq <= 120, `${delivered.stream_seq} were delivered`)
+  for await (const item of source) {
+    if (item instanceof Mark) await item.commit()
+    if (source.counts.read >= count) source.stop()
+  }
+  await becomes(t, () => unacknowledged('large'), 0)
 })
 
 test('a missing stream, and a consumer that could skip messages, are refused', async t => {

@@ -45,5 +45,5 @@ export async function openBridgeNode (t: ExecutionContext) {
   }
   const [main, dead] = [node.cache('main'), node.cache('dead')]
   const letters = async () => Object.values(await recordsOf(dead))
-  return { main, start, letters, records: () => recordsOf(main) }
+  return { main, dead, start, letters, records: () => recordsOf(main) }
 }
