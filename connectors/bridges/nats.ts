@@ -4,7 +4,8 @@
  * the writes, and so that it can use another server or login than the cluster.
  */
 import { Readable } from 'node:stream'
-import type { Consumer, ConsumerInfo, JetStreamManager, JsMsg } from '@nats-io/jetstream'
+import type { Consumer, ConsumerInfo, JetStreamManager, JsMsg,
+  StreamInfo } from '@nats-io/jetstream'
 import { settledWithin } from '../../engine/async/timers.js'
 import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { ConfigError, ConnectionError, MillpondError } from '../../engine/errors.js'
@@ -82,11 +83,28 @@ async function* batchesOf<T> (items: Readable): AsyncGenerator<T[]> {
 }
 
 /**
- * Begins the description of a consumer that a bridge has created. The rest is the creation time of
- * the stream, which tells a recreated stream from its predecessor. It is kept there because some
- * servers report another time after a stream was edited and the server restarted.
+ * How many messages to ask for, so that they fit into `limits.maxBridgeQueueBytes` at their largest
+ * size. The client's own `max_bytes` can stall at a message that exceeds the rest of a request.
+ */
+function pullSizeOf ({ connection }: PlainConnection, { config }: StreamInfo): number {
+  const largest = Math.min(
+    connection.info?.max_payload ?? limits.maxBridgeMessageBytes,
+    config.max_msg_size > 0 ? config.max_msg_size : Infinity
+  )
+  const fitting = Math.floor(limits.maxBridgeQueueBytes / largest)
+  return Math.max(1, Math.min(fitting, limits.maxBridgeBatch))
+}
+
+/**
+ * In the description of a consumer, this precedes the creation time of the stream, which tells a
+ * recreated stream from its predecessor. It is kept there because some servers report another time
+ * after a stream was edited and the server restarted.
  */
 const DESCRIPTION = 'Millpond bridge of the stream created '
+
+function streamCreatedOf ({ config }: ConsumerInfo): string | undefined {
+  return config.description?.split(DESCRIPTION)[1]?.split(/\s/)[0]
+}
 
 /** Reads a JetStream stream through a durable pull consumer. */
 export class JetStreamSource extends MessageSource {
@@ -103,25 +121,25 @@ export class JetStreamSource extends MessageSource {
     const what = `the JetStream stream ${stream}`
     return withConnection(nats, what, async plain => {
       const manager = await managerOf(plain, domain)
-      const { created } = await manager.streams.info(stream)
-      const { config } = await this.#consumerOf(manager, created)
-      const { description = '' } = config
-      const isOwn = description.startsWith(DESCRIPTION)
-      const source = `${stream.slice(0, 50)}@${
-        isOwn ? description.slice(DESCRIPTION.length) : created
-      }`
+      const streamInfo = await manager.streams.info(stream)
+      const info = await this.#consumerOf(manager, streamInfo.created)
+      const created = streamCreatedOf(info)
+      const source = `${stream.slice(0, 50)}@${created}`
       // Another bridge may have put a consumer of the same name on a recreated stream.
       const isSameStream = async (): Promise<boolean> =>
-        isOwn
-          ? (await manager.consumers.info(stream, consumer)).config.description === description
-          : (await manager.streams.info(stream)).created === created
+        streamCreatedOf(await manager.consumers.info(stream, consumer)) === created
       const pulling = await manager.jetstream().consumers.get(stream, consumer)
-      const ackWaitMs = (config.backoff?.[0] ?? config.ack_wait ?? 0) / 1e6
-      return new JetStreamSession(plain, pulling, { what, source, ackWaitMs, isSameStream })
+      const ackWaitMs = (info.config.backoff?.[0] ?? info.config.ack_wait ?? 0) / 1e6
+      const pullSize = pullSizeOf(plain, streamInfo)
+      const facts = { what, source, ackWaitMs, pullSize, isSameStream }
+      return new JetStreamSession(plain, pulling, facts)
     })
   }
 
-  /** @throws ConfigError if an existing consumer could skip messages */
+  /**
+   * @returns the consumer, whose description has the creation time of the stream
+   * @throws ConfigError if an existing consumer could skip messages
+   */
   async #consumerOf (manager: JetStreamManager, created: string): Promise<ConsumerInfo> {
     const { stream, consumer, subject, ackWaitMs = intervals.bridgeRedeliveryMs } = this.#options
     const info = await manager.consumers.info(stream, consumer).catch((error: unknown) => {
@@ -143,12 +161,13 @@ export class JetStreamSource extends MessageSource {
       [config.headers_only === true, 'delivers only headers'],
       [subject !== undefined && config.filter_subject !== subject, `does not filter by ${subject}`]
     ] as const).find(([isSo]) => isSo)
-    if (problem === undefined) return info
-    throw new ConfigError(
-      `the consumer ${consumer} of the stream ${stream} ${
-        problem[1]
-      }. Change it, or give a new name`
-    )
+    if (problem !== undefined) {
+      const name = `the consumer ${consumer} of the stream ${stream}`
+      throw new ConfigError(`${name} ${problem[1]}. Change it, or give a new name`)
+    }
+    if (streamCreatedOf(info) !== undefined) return info
+    const description = `${config.description ?? ''} ${DESCRIPTION}${created}`.trimStart()
+    return await manager.consumers.update(stream, consumer, { description })
   }
 }
 
@@ -160,6 +179,7 @@ interface StreamFacts {
   /** The source of the positions. */
   readonly source: string
   readonly ackWaitMs: number
+  readonly pullSize: number
   readonly isSameStream: () => Promise<boolean>
 }
 
@@ -190,7 +210,7 @@ class JetStreamSession implements Session {
   }
 
   async *#fetch (): AsyncGenerator<JsMsg> {
-    const options = { max_messages: limits.maxBridgeBatch, expires: FETCH_WAIT_MS }
+    const options = { max_messages: this.facts.pullSize, expires: FETCH_WAIT_MS }
     for await (const message of await this.consumer.fetch(options)) {
       this.#held.add(message)
       yield message
