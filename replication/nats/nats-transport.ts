@@ -431,7 +431,7 @@ class NatsTransport implements Transport, NatsAccess {
   #requests = 0
   /** The requests that wait for a reply, by reply subject. */
   readonly #asked = new Map<string, PendingRequest>()
-  #replies: OpenSubscription | undefined
+  #listensForReplies = false
   #up = true
   #dropped = 0
   #leaving: Promise<void> | undefined
@@ -556,9 +556,11 @@ class NatsTransport implements Transport, NatsAccess {
    */
   #listenForReplies (): string {
     const prefix = `${this.inbox}-api`
-    this.#replies ??= this.#open(`${prefix}.*`, undefined, message => {
+    if (this.#listensForReplies) return prefix
+    this.#open(`${prefix}.*`, undefined, message => {
       this.#asked.get(message.subject)?.resolve(message)
     }, true)
+    this.#listensForReplies = true
     return prefix
   }
 

@@ -24,15 +24,18 @@ import { startMillpond, startNode } from '../support/millpond-process.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
 import { describeSeed, pickSeed, seededRandom } from '../support/ports.js'
 import { installPythonClient } from '../support/python.js'
+import { IS_THOROUGH } from '../support/thorough.js'
 import { cellsOf, readEventsFile, shuffle } from './events-file.js'
 
 const SOURCES = ['kafka', 'jetstream'] as const
 const VICTIMS = ['the kafka bridge', 'node a', 'member one', 'Kafka', 'node b',
   'the jetstream bridge', 'nats-server', 'member two', 'node c']
-const GENERATED_ROWS = 4000
+/** The whole real file takes longer than CI has. */
+const FEW_ROWS = 4000
 const STEP_MS = 600_000
 
 const { header, rows, isReal } = readEventsFile()
+const isWholeFile = isReal && IS_THOROUGH
 const seed = pickSeed()
 
 function logOf (lines: readonly string[]) {
@@ -68,7 +71,7 @@ function logOf (lines: readonly string[]) {
   return { log: [...texts, ...texts.filter((_, i) => i % 10 === 0)], expected }
 }
 
-const { log, expected } = logOf(isReal ? rows : rows.slice(0, GENERATED_ROWS))
+const { log, expected } = logOf(isWholeFile ? rows : rows.slice(0, FEW_ROWS))
 const logs = { kafka: shuffle(log, seed), jetstream: shuffle(log, seed + 1) }
 
 const scope = new RunScope(line => process.stderr.write(`${line}\n`), new AbortController().signal)
@@ -141,7 +144,7 @@ test.before(async t => {
 
   const settings = {
     kafka: { brokers: kafka.brokers, topics: ['sales'], group: 'sales', sessionTimeoutMs: 6000 },
-    jetstream: { stream: 'sales', consumer: 'sales', ackWaitMs: isReal ? 20_000 : 5000 }
+    jetstream: { stream: 'sales', consumer: 'sales', ackWaitMs: isWholeFile ? 20_000 : 5000 }
   }
   const bridges = SOURCES.map(source => {
     const event = { at: 'time', id: 'row' }
@@ -213,7 +216,7 @@ for (const [part, name] of VICTIMS.entries()) {
   })
 }
 
-const input = isReal ? 'the real file' : 'made-up rows'
+const input = `${isWholeFile ? 'all' : FEW_ROWS} ${isReal ? 'real' : 'made-up'} rows`
 test.serial(`each sale of ${input} has counted once`, async t => {
   t.timeout(2 * STEP_MS)
   t.log(describeSeed(seed), `${log.length} messages from each source`)
