@@ -36,9 +36,9 @@ export function documentsTable ({ targets, figures }: DocumentsReport): string {
 }
 
 /** Inserts a character at a random place, or deletes one in one of four edits. */
-function type (doc: Y.Doc, n: number): void {
+function type (doc: Y.Doc, n: number, within = Infinity): void {
   const text = doc.getText('text')
-  const at = mix(n) % (text.length + 1)
+  const at = mix(n) % (Math.min(text.length, within) + 1)
   if (n % 4 === 3 && at < text.length) text.delete(at, 1)
   else text.insert(at, 'x')
 }
@@ -81,7 +81,8 @@ async function sizes (edits: number, figures: Record<string, number>): Promise<T
     await Promise.all(caches.map(async cache => {
       while (done < edits) {
         const n = ++done
-        await cache.edit('typed', FIELD, doc => type(doc, n))
+        // Yjs walks from the start to the place, which would take most of the run in a long text.
+        await cache.edit('typed', FIELD, doc => type(doc, n, 1000))
         if (n % (edits / 20) === 0) worst = Math.max(worst, await storedShare(cache, 'typed'))
       }
     }))
