@@ -224,7 +224,7 @@ test.serial('a CommonJS program requires each entry point, and gets the same as 
   )
   t.is(
     mustRun(t, process.execPath, ['program.cjs'], directory),
-    `${'true\n'.repeat(6)}{ price: 12 }\n`
+    `${'true\n'.repeat(7)}{ price: 12 }\n`
   )
 })
 
