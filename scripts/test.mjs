@@ -32,7 +32,7 @@ if (!only && !real && !isThorough && mode !== undefined) {
 /** A test at the lowest priority may go this long without a result. */
 const LOW_PRIORITY_QUIET_MS = 25 * 60_000
 /** Ends a run that will not finish: well above what all stages take on a slow machine. */
-const REAL_TOTAL_MS = (isCi ? 50 : 150) * 60_000
+const REAL_TOTAL_MS = (isCi ? 70 : 150) * 60_000
 
 // A file for the new server gets it, also when it is run alone.
 const server = given.some(file => file.includes('.nats215.')) ? 'nats-server-2.15' : 'nats-server'

@@ -16,7 +16,7 @@ import { join } from 'node:path'
  * takes.
  */
 const QUIET_MS = 5 * 60_000
-/** The whole run of `npm test`, which takes 3 minutes on 2 cores. */
+/** The whole run of `npm test`, which takes 5 minutes on 2 cores. */
 const TOTAL_MS = 25 * 60_000
 const REPORT_MS = 3000
 const MAX_HANDLES = 20

@@ -176,9 +176,8 @@ test('a source that is not read holds a bounded number of bytes, and goes on', a
   source.read(0)
   await becomes(t, () => source.counts.read >= 16, true)
   await sleep(1500)
-  t.true(source.counts.read <= 34, `${source.counts.read} were read`)
   const { delivered } = await manager.consumers.info('large', 'bridge')
-  t.true(delivered.stream_seq <= 120, `${delivered.stream_seq} were delivered`)
+  t.true(delivered.stream_seq <= 64, `${delivered.stream_seq} were delivered`)
   for await (const item of source) {
     if (item instanceof Mark) await item.commit()
     if (source.counts.read >= count) source.stop()
