@@ -57,7 +57,8 @@ test('two bridges share a stream, and a replay of it changes nothing (SPEC P12)'
   t.deepEqual(await records(), { a: { n: 4999, count: 5000 } })
 })
 
-test('a stalled pipeline holds few messages, and none is delivered again', async t => {
+// Serial, because the other tests can block this process for longer than the server waits.
+test.serial('a stalled pipeline holds few messages, and none is delivered again', async t => {
   await addStream('slow')
   await publish('slow', sales(5000))
   const source = new JetStreamSource({ nats, stream: 'slow', consumer: 'bridge', ackWaitMs: 4000 })
