@@ -12,7 +12,7 @@ const NAME = '.compiled'
 const LEFT_OUT = ['.git', 'node_modules', 'dist', 'coverage', 'data']
 
 /**
- * Makes it anew: a file that was deleted must not survive there.
+ * Rebuilds it: a file that was deleted must not survive there.
  * @param {string} use who works in it: another one may make its own meanwhile
  * @returns {string} its folder
  */

@@ -51,7 +51,7 @@ function put (record: number, turn: number, ack: 'all' | 'buffered' = 'all'): Pr
   return node.cache(SPLIT_CACHE).put(`offer-${record}`, fields, { ack, timeoutMs: 60_000 })
 }
 
-/** A write counts from when it was due: a node that stands still makes none meanwhile. */
+/** A write counts from when it was due: a stalled node makes none meanwhile. */
 async function write (records: number, perSecond: number): Promise<Written> {
   const timesMs: number[] = []
   const [fromMs, before] = [now(), performance.eventLoopUtilization()]

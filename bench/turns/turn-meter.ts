@@ -75,7 +75,7 @@ export function overlapMs (a: Gap, b: Gap): number {
   return Math.max(0, Math.min(a.toMs, b.toMs) - Math.max(a.fromMs, b.fromMs))
 }
 
-/** On other systems it stands still, so that the time of other processes counts as a turn's own. */
+/** On other systems it is constant, so that the time of other processes counts as a turn's own. */
 function threadClock (): () => ThreadTimes {
   if (!existsSync(SCHEDULER_FILE)) return () => ({ queuedMs: 0, asleepMs: 0 })
   const file = openSync(SCHEDULER_FILE, 'r')

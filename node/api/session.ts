@@ -125,7 +125,7 @@ export class Session {
 
   /** Whether a poll asks for what this session delivers next. */
   continues (reply: number, options: SessionOptions, assignment?: FixedAssignment): boolean {
-    // `from` applies only at the start, and a client may compute it anew for each poll.
+    // `from` applies only at the start, and a client may recompute it for each poll.
     const textOf = (it: SessionOptions): string => JSON.stringify({ ...it, from: undefined })
     if (this.isLapsed || textOf(options) !== textOf(this.setup.options)) return false
     return reply < this.#replies ||
