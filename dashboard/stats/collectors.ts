@@ -159,10 +159,11 @@ export class SharedPoll<T> {
   #result: Omit<Polled<T>, 'ageMs'> & { readonly atMs: number } | undefined
   #dueMs = -Infinity
   #readMs = -Infinity
+  #lastTookMs = 0
   #isRunning = false
   #isOutdated = false
 
-  /** @param pauseMs computes the pause after a poll from its duration */
+  /** @param pauseMs computes the pause after a poll from the time that a poll takes */
   constructor (
     private readonly clock: Clock,
     private readonly request: () => Promise<T>,
@@ -200,7 +201,10 @@ export class SharedPoll<T> {
     const atMs = this.clock.monotonicMs()
     // A failure has usually just waited for a timeout, which costs no work, so its pause is capped.
     const maxPauseMs = result.failure === undefined ? Infinity : intervals.monitorMs
-    this.#dueMs = atMs + Math.min(this.pauseMs(atMs - begunMs), maxPauseMs)
+    // One slow poll may only have met a stall, and that is when a viewer needs the next one most.
+    const tookMs = Math.min(atMs - begunMs, this.#lastTookMs)
+    this.#lastTookMs = atMs - begunMs
+    this.#dueMs = atMs + Math.min(this.pauseMs(tookMs), maxPauseMs)
     this.#result = { ...result, atMs }
     this.#isRunning = false
   }

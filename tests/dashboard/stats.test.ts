@@ -18,7 +18,7 @@ test('viewers share a poll, which pauses, and leaves no value if it fails (SPEC 
   const clock = newClock()
   const asked: Array<{ resolve(value: string): void, reject(error: Error): void }> = []
   const ask = () => new Promise<string>((resolve, reject) => asked.push({ resolve, reject }))
-  const poll = new SharedPoll(clock, ask, tookMs => 4 * tookMs)
+  const poll = new SharedPoll(clock, ask, tookMs => Math.max(4000, 4 * tookMs))
   t.is(asked.length, 0)
   t.deepEqual([poll.read(), poll.read(), asked.length], [{}, {}, 1])
   clock.nowMs = 1000
@@ -34,6 +34,25 @@ test('viewers share a poll, which pauses, and leaves no value if it fails (SPEC 
   t.deepEqual(poll.read(), { failure: 'TIMEOUT', ageMs: 0 })
   clock.nowMs += 3_600_000
   t.deepEqual([poll.read(), asked.length], [{}, 3], 'the answer of an hour ago is not shown')
+})
+
+test('one slow poll does not freeze the page, and polls that stay slow rest (SPEC W4)', async t => {
+  const clock = newClock()
+  const durationsMs = [9000, 100, 9000, 9000, 100]
+  const startsMs: number[] = []
+  const ask = async () => {
+    const tookMs = durationsMs[startsMs.length] ?? 0
+    startsMs.push(clock.nowMs)
+    clock.nowMs += tookMs
+  }
+  const poll = new SharedPoll(clock, ask, tookMs => Math.max(2000, 9 * tookMs))
+  while (startsMs.length < durationsMs.length) {
+    poll.read()
+    await turn()
+    clock.nowMs += 100
+  }
+  const pausesMs = startsMs.slice(1).map((ms, at) => ms - startsMs[at]! - durationsMs[at]!)
+  t.deepEqual(pausesMs, [2000, 2000, 2000, 81_000])
 })
 
 test('the history has mean rates and quantiles of each step, and a bound (SPEC W5)', t => {
