@@ -22,7 +22,8 @@ import { commitsOf } from '../../pubsub/consumer/commits.js'
 import { moveGroupBack } from '../../pubsub/consumer/member.js'
 import { checkGroup, type FixedAssignment } from '../../pubsub/consumer/options.js'
 import { ConsumerReport } from '../../pubsub/consumer/scope.js'
-import { checkTexts, cursorsSince, joinTexts, type ShardCursor } from '../../pubsub/cursors.js'
+import { checkTexts, cursorsSince, joinTexts, textOfCursors,
+  type ShardCursor } from '../../pubsub/cursors.js'
 import { defaultWriteTimeoutMs } from '../../replication/deltas/write-concern.js'
 import { tokenOfGroup } from '../../replication/transport/subjects.js'
 import type { Cache } from '../cache/cache.js'
@@ -389,7 +390,12 @@ function assignmentOf (
     throw new BadRequestError(`placementGroups must be numbers from 0 to ${count - 1}`)
   }
   const groups = new Map(given.map(group => [String(group), group]))
-  const texts = checkTexts(Object.values(cursors ?? {}), 'cursors', 'cursors')
+  const texts = checkTexts(
+    Object.values(cursors ?? {})
+      .map(it => it === 'earliest' ? textOfCursors(parts.readers.router, []) : it),
+    'cursors',
+    'cursors'
+  )
   const byGroup = Object.keys(cursors ?? {}).map((name, i): [number, string] => {
     const group = groups.get(name)
     if (group !== undefined) return [group, texts[i] as string]

@@ -187,7 +187,9 @@ export function operationsOf (limits: Limits) {
         caughtUp: numbers,
         isCaughtUp: v.boolean(),
         leastShard: v.number(),
-        cursors: optional(cursors)
+        cursors: optional(cursors),
+        part: optional(v.number()),
+        hasMoreParts: optional(v.boolean())
       })
     ),
     commit: operation('Commit all batches up to a token, or the given cursors', {

@@ -62,6 +62,8 @@ interface Unsent {
   readonly changes: Change[]
   readonly caughtUp: number[]
   readonly cursors: Array<[group: number, text: string]>
+  /** The replies that have had a part of it. */
+  parts: number
 }
 
 export class Session {
@@ -163,13 +165,14 @@ export class Session {
       resets: [...batch.resets],
       changes: [...batch.changes],
       caughtUp: [...batch.caughtUp],
-      cursors: [...cursorsOfBatch.get(batch)?.byGroup ?? []]
+      cursors: [...cursorsOfBatch.get(batch)?.byGroup ?? []],
+      parts: 0
     }
     this.#reading = undefined
   }
 
   emptyReply (): ApiReply {
-    return this.#replyOf([], [], [], [])
+    return this.#replyOf([], [], [], [], 0)
   }
 
   #nextReply (unsent: Unsent): ApiReply {
@@ -209,7 +212,7 @@ export class Session {
       }
       this.#open = [...this.#open, opened].slice(-MAX_OPEN_BATCHES)
     }
-    return this.#lastReply = this.#replyOf(resets, changes, caughtUp, cursors)
+    return this.#lastReply = this.#replyOf(resets, changes, caughtUp, cursors, unsent.parts++)
   }
 
   #noteWork (since: number, changes: readonly Change[]): void {
@@ -222,13 +225,21 @@ export class Session {
     this.#work = { since: this.#work?.since ?? since, groups }
   }
 
-  #replyOf (resets: string[], changes: string[], caughtUp: string[], cursors: string[]): ApiReply {
+  #replyOf (
+    resets: string[],
+    changes: string[],
+    caughtUp: string[],
+    cursors: string[],
+    part: number
+  ): ApiReply {
     const { tokenOf, assignment } = this.setup
+    const ofAssignment = `,"cursors":{${cursors.join()}},"part":${part},` +
+      `"hasMoreParts":${this.#unsent !== undefined}`
     return okReply(
       `{"token":"${tokenOf(this.#replies, this.#work)}","changes":[${changes.join()}],` +
         `"resets":[${resets.join()}],"caughtUp":[${caughtUp.join()}],` +
         `"isCaughtUp":${this.#isCaughtUp},"leastShard":${this.#leastShard}` +
-        `${assignment === undefined ? '' : `,"cursors":{${cursors.join()}}`}}`
+        `${assignment === undefined ? '' : ofAssignment}}`
     )
   }
 

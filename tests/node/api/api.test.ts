@@ -343,6 +343,23 @@ test('api: explicit cursors resume on any node, and move the group only by a com
   t.deepEqual((await read(a, [0, 1, 2, 3], low.cursors)).keys, [changed], 'an older checkpoint')
   await cluster.time.advance(1000)
   t.is(await lagOf(), 1)
+  const start = { 4: 'earliest', 5: 'earliest', 6: 'earliest', 7: 'earliest' }
+  t.deepEqual((await read(a, [4, 5, 6, 7], start)).keys.sort(), high.keys.sort())
+})
+
+test('api: explicit replies number the parts of a batch, whose cursors come last', async t => {
+  const { a } = await served(t)
+  // Control characters take six bytes each as JSON.
+  await a('write', putsOf(['{k}1', '{k}2'], { text: '\u0001'.repeat(2000) }))
+  await a('write', putsOf(['{k}3', '{k}4'], { text: '\u0001'.repeat(2000) }))
+  const reader = new RemoteMember(a, { placementGroups: [0, 1, 2, 3, 4, 5, 6, 7] })
+  let first = await reader.poll()
+  while (first.changes.length === 0) first = await reader.poll()
+  const second = await reader.poll()
+  t.like(first, { part: 0, hasMoreParts: true })
+  t.like(second, { part: 1, hasMoreParts: false })
+  t.deepEqual([first, second].map(it => Object.keys(it.cursors ?? {}).length > 0), [false, true])
+  t.is(reader.copy.size, 4)
 })
 
 test('api: requests and sessions are bounded', async t => {
