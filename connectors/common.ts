@@ -4,13 +4,14 @@
  */
 import type { EventEmitter } from 'node:events'
 import { Transform } from 'node:stream'
+import { backoffMs, retry } from '../engine/async/backoff.js'
 import { onAbort, pauseUnlessAborted } from '../engine/async/call.js'
 import { asError, causesOf, errorCodeOf, messageWithCauses,
   retryableOf } from '../engine/base/thrown.js'
-import { assertKnown, describe, isPlainObject, readOptions } from '../engine/checks/arguments.js'
-import { ConfigError } from '../engine/errors.js'
+import { describe, isPlainObject } from '../engine/checks/arguments.js'
+import { assertInteger } from '../engine/checks/options.js'
 import type { Timers } from '../engine/ports.js'
-import { handlerBackoffMs, intervals } from '../engine/timing.js'
+import { intervals } from '../engine/timing.js'
 import { consumerPartsOf, type ConsumerParts } from '../node/cache/internals.js'
 import { warn, warn as warnProcess } from '../node/events.js'
 import { textOfCounts } from '../node/observe/metrics.js'
@@ -19,40 +20,11 @@ import { Mark } from './mark.js'
 /** The longest delay that a Node.js timer accepts. */
 const GREATEST = 2 ** 31 - 1
 
-/** @returns a copy without the undefined options. @throws TypeError for an unknown option */
-export function knownOptions<T extends object> (
-  options: T,
-  names: ReadonlyArray<keyof T & string>,
-  where: string
-): T {
-  const known = new Set<string>(names)
-  assertKnown(options, known, where)
-  return readOptions(options, known)
-}
-
 /** Undefined values are allowed. @throws ConfigError */
 export function assertCounts (counts: Readonly<Record<string, unknown>>, least = 1): void {
   for (const [name, count] of Object.entries(counts)) {
-    if (count === undefined) continue
-    if (Number.isInteger(count) && Number(count) >= least && Number(count) <= GREATEST) continue
-    throw new ConfigError(
-      `${name} must be an integer from ${least} to ${GREATEST}, got ${describe(count)}`
-    )
+    if (count !== undefined) assertInteger(name, count, least, GREATEST)
   }
-}
-
-/** Undefined values are allowed. @throws TypeError */
-export function assertFunctions (functions: Readonly<Record<string, unknown>>): void {
-  for (const [name, given] of Object.entries(functions)) {
-    if (given === undefined || typeof given === 'function') continue
-    throw new TypeError(`${name} must be a function, got ${describe(given)}`)
-  }
-}
-
-/** @throws ConfigError */
-export function assertOneOf (name: string, given: unknown, words: readonly string[]): void {
-  if (words.includes(given as string)) return
-  throw new ConfigError(`${name} must be ${words.join(', or ')}, got ${describe(given)}`)
 }
 
 /** @throws TypeError if it is not a cache */
@@ -212,7 +184,7 @@ export class Retries {
   async backOff (thrown: unknown, attempt: number, context: RetryContext): Promise<void> {
     const { timers, closing } = context
     if (closing?.aborted === true) return this.stop()
-    const delayMs = handlerBackoffMs(intervals.connectorBackoffMs, attempt)
+    const delayMs = backoffMs(attempt, intervals.connectorBackoffMs, intervals.maxHandlerBackoffMs)
     const event: RetryEvent = { error: asError(thrown), attempt, delayMs }
     this.count++
     if (!this.stream.emit('retry', event) && !this.#hasWarned) {
@@ -228,20 +200,18 @@ export class Retries {
   }
 
   /** @throws the last error of the work, once it is no longer retried */
-  async run<T> (
+  run<T> (
     work: () => T,
     context: RetryContext,
     mayRepeat = isTemporary
   ): Promise<Awaited<T>> {
-    for (let attempt = 1;; attempt++) {
-      try {
-        return await work()
-      } catch (error) {
-        if (!this.allowsMoreThan(attempt) || !mayRepeat(error)) throw error
+    return retry(work, {
+      mayRetry: (error, attempt) => this.allowsMoreThan(attempt) && mayRepeat(error),
+      pause: async (attempt, error) => {
         await this.backOff(error, attempt, context)
         if (!this.allowsMoreThan(attempt)) throw error
       }
-    }
+    })
   }
 }
 

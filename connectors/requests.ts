@@ -9,24 +9,26 @@
  * calling its function.
  */
 import { randomUUID } from 'node:crypto'
+import { backoffMs } from '../engine/async/backoff.js'
 import { checkCall, pauseUnlessAborted, unlessAborted,
   type CallOptions } from '../engine/async/call.js'
 import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
 import { messageOf } from '../engine/base/thrown.js'
 import { checkFields, checkKey, type Fields, type Value } from '../engine/base/values.js'
 import type { Change } from '../engine/changes.js'
-import { assertMethods, describe, isPlainObject } from '../engine/checks/arguments.js'
+import { describe, isPlainObject } from '../engine/checks/arguments.js'
+import { assertFunction, knownOptions } from '../engine/checks/options.js'
 import { BusyError, ClosedError, ConfigError, MillpondError,
   TimeoutError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
 import type { Clock, Ports, Timers } from '../engine/ports.js'
-import { handlerBackoffMs, intervals } from '../engine/timing.js'
+import { intervals } from '../engine/timing.js'
 import type { Cache } from '../node/cache/cache.js'
 import { isRetryable } from '../pubsub/client/request-client.js'
 import type { HandleOptions, Handling } from '../pubsub/consumer/handle.js'
 import type { WatchedBatch } from '../pubsub/consumer/watch.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
-import { assertCounts, knownOptions, partsOfCache, type StreamCallback } from './common.js'
+import { assertCounts, partsOfCache, type StreamCallback } from './common.js'
 import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from './streams/async-map.js'
 
 export interface RequestCaches {
@@ -199,7 +201,7 @@ export class Requester {
   async #send (key: string, record: Fields, leftMs: number, over: AbortSignal): Promise<void> {
     for (let times = 1; leftMs > 0 && !over.aborted; times++) {
       if (times > 1) this.counts.repeated++
-      const pauseMs = handlerBackoffMs(intervals.requestAgainMs, times)
+      const pauseMs = backoffMs(times, intervals.requestAgainMs, intervals.maxHandlerBackoffMs)
       const paused = pauseUnlessAborted(this.#timers, pauseMs, over)
       try {
         await this.#requests.put(
@@ -279,7 +281,7 @@ export class Responder {
       'Responder'
     )
     assertCounts({ rememberMs })
-    assertMethods('the last argument of a Responder', respond, [])
+    assertFunction('the last argument of a Responder', respond)
     this.#requests = requests
     this.#responses = responses
     this.#clock = ports.clock

@@ -10,7 +10,8 @@
  * viewer may read records. Only a POST with the admin token changes anything.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { assertKnown, describe } from '../engine/checks/arguments.js'
+import { assertKnown } from '../engine/checks/arguments.js'
+import { assertFunctions } from '../engine/checks/options.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import type { MillpondEvent } from '../node/events.js'
@@ -54,9 +55,7 @@ export function createDashboard (given: Metrics, options: DashboardOptions = {})
   const metrics = checkMetrics(given)
   assertKnown(options, OPTIONS, 'createDashboard')
   const { onAction = () => {} } = options
-  if (typeof onAction !== 'function') {
-    throw new TypeError(`onAction must be a function, got ${describe(onAction)}`)
-  }
+  assertFunctions({ onAction })
   const access = checkAccess(options)
   const { clock } = systemPorts
   const log = new EventLog(clock, limits)

@@ -5,6 +5,7 @@
 import { settledWithin } from '../engine/async/timers.js'
 import { describe, assertKnown } from '../engine/checks/arguments.js'
 import { runAllStepsInOrder } from '../engine/async/concurrency.js'
+import { assertBooleans, assertFunctions, assertInteger } from '../engine/checks/options.js'
 import { UnavailableError } from '../engine/errors.js'
 import { allOf, assertSignal, checkCall, checkCallOptions,
   type CallOptions } from '../engine/async/call.js'
@@ -151,9 +152,8 @@ export class Caches {
     assertCacheName(cache)
     assertKnown(options, new Set(['force', 'onProgress', 'signal']), 'purge')
     const { force = false, onProgress = () => {}, signal } = options
-    if (typeof force !== 'boolean' || typeof onProgress !== 'function') {
-      throw new TypeError('purge takes a boolean as force, and a function as onProgress')
-    }
+    assertBooleans({ force })
+    assertFunctions({ onProgress })
     if (signal !== undefined) assertSignal(signal)
     const [{ requests }, { ports }] = [this, this.#context]
     const nodes = () => this.#running(cache).map(({ id }) => id)
@@ -332,6 +332,5 @@ function checkStatusOptions (options: StatusOptions): void {
   assertKnown(options, STATUS_OPTIONS, 'statusOf')
   checkCall(options)
   const { maxCountAgeMs = 0 } = options
-  if (Number.isSafeInteger(maxCountAgeMs) && maxCountAgeMs >= 0) return
-  throw new TypeError(`maxCountAgeMs must be a whole number from 0, got ${describe(maxCountAgeMs)}`)
+  assertInteger('maxCountAgeMs', maxCountAgeMs, 0, Infinity, TypeError)
 }

@@ -6,7 +6,8 @@
 import { assertSignal } from '../engine/async/call.js'
 import type { Metering } from '../engine/base/meters.js'
 import { messageOf } from '../engine/base/thrown.js'
-import { assertKnown, assertMethods, describe } from '../engine/checks/arguments.js'
+import { assertKnown, assertMethods } from '../engine/checks/arguments.js'
+import { assertBooleans, assertFunctions } from '../engine/checks/options.js'
 import { ConfigError, PermissionError } from '../engine/errors.js'
 import { assertLimits, limits as usualLimits, type Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
@@ -106,10 +107,7 @@ const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'l
  */
 const CALLS = [
   ['network', ['connect']],
-  ['ports', ['clock.wallMs', 'clock.monotonicMs', 'timers.after', 'random.uint32']],
-  ['openStore', []],
-  ['onEvent', []],
-  ['onInside', []]
+  ['ports', ['clock.wallMs', 'clock.monotonicMs', 'timers.after', 'random.uint32']]
 ] as const satisfies ReadonlyArray<readonly [part: keyof Wiring, calls: readonly string[]]>
 
 /**
@@ -122,11 +120,10 @@ export function environmentOf (wiring: Wiring, call: 'openNode' | 'connect'): En
     if (wiring[part] !== undefined) assertMethods(part, wiring[part], calls)
   }
   const { limits = usualLimits, ports, onEvent, tracing = false, signal } = wiring
+  assertFunctions({ openStore: wiring.openStore, onEvent, onInside: wiring.onInside })
   if (signal !== undefined) assertSignal(signal)
   assertLimits(limits)
-  if (typeof tracing !== 'boolean') {
-    throw new TypeError(`tracing must be true or false, got ${describe(tracing)}`)
-  }
+  assertBooleans({ tracing })
   const environment = {
     limits,
     isTraced: tracing,

@@ -2,7 +2,9 @@
  * The means by which consumers pace themselves: an interruptible wait, a rate limit for each
  * consumer, and a limit on concurrent requests for each process.
  */
-import { abortedBy, onAbort } from '../engine/async/call.js'
+import { abortedBy } from '../engine/async/call.js'
+import { Semaphore } from '../engine/async/concurrency.js'
+import { TokenBucket } from '../engine/async/token-bucket.js'
 import type { Limits } from '../engine/limits.js'
 import type { Clock, Timers } from '../engine/ports.js'
 import { timeSlicerOf, type SlicerPorts } from '../engine/time-slices.js'
@@ -65,48 +67,39 @@ export class Wake {
 }
 
 /*
- * A token bucket that limits the records a consumer reads per second. It releases tokens in
- * portions of about a twentieth of a second, so that a high rate does not cause one request per
- * record. Up to 20 records per second, a portion is one record.
+ * Limits the records that a consumer reads per second. It allows them in portions of about a
+ * twentieth of a second, so that a high rate does not cause one request per record. Up to 20
+ * records per second, a portion is one record.
  */
+
+function burstOf (perSecond: number): number {
+  return Math.max(1, perSecond * intervals.rateBurstMs / 1000)
+}
 
 export class RateLimit {
   readonly #clock: Clock
-  #perSecond: number
-  #tokens: number
-  #filledMs: number
+  /** Undefined if there is no limit. */
+  readonly #bucket: TokenBucket | undefined
 
   /** @param perSecond records per second; Infinity for no limit */
   constructor (clock: Clock, perSecond: number) {
     this.#clock = clock
-    this.#perSecond = perSecond
-    this.#tokens = this.#capacity
-    this.#filledMs = clock.monotonicMs()
+    const nowMs = clock.monotonicMs()
+    if (perSecond < Infinity) this.#bucket = new TokenBucket(perSecond, burstOf(perSecond), nowMs)
   }
 
   /** The old and the new rate must both be finite, or both be Infinity. */
   changeTo (perSecond: number): void {
-    this.#perSecond = perSecond
-  }
-
-  get #capacity (): number {
-    return Math.max(1, this.#perSecond * intervals.rateBurstMs / 1000)
+    if (this.#bucket === undefined) return
+    this.#bucket.perSecond = perSecond
+    this.#bucket.capacity = burstOf(perSecond)
   }
 
   /** The number of records that may be read now: 0 while less than half a burst is saved up. */
   get allowed (): number {
-    if (this.#perSecond === Infinity) return Infinity
-    const now = this.#clock.monotonicMs()
-    this.#tokens = Math.min(
-      this.#capacity,
-      this.#tokens + (now - this.#filledMs) / 1000 * this.#perSecond
-    )
-    this.#filledMs = now
-    return this.#tokens >= this.#portion ? Math.floor(this.#tokens) : 0
-  }
-
-  get #portion (): number {
-    return Math.max(1, this.#capacity / 2)
+    if (this.#bucket === undefined) return Infinity
+    const tokens = this.#bucket.refill(this.#clock.monotonicMs())
+    return tokens >= portionOf(this.#bucket) ? Math.floor(tokens) : 0
   }
 
   /**
@@ -114,18 +107,22 @@ export class RateLimit {
    * could round a fraction down to zero again and again.
    */
   get waitMs (): number {
-    return this.allowed > 0
-      ? 0
-      : Math.max(1, Math.ceil((this.#portion - this.#tokens) / this.#perSecond * 1000))
+    const bucket = this.#bucket
+    if (bucket === undefined || this.allowed > 0) return 0
+    return Math.max(1, Math.ceil(bucket.msUntil(portionOf(bucket))))
   }
 
   take (records: number): void {
-    this.#tokens -= records
+    this.#bucket?.take(records)
   }
 }
 
+function portionOf ({ capacity }: TokenBucket): number {
+  return Math.max(1, capacity / 2)
+}
+
 /*
- * A semaphore that spreads out the requests of many consumers of one process and cache (SPEC C20).
+ * Spreads out the requests of many consumers of one process and cache (SPEC C20).
  * Without it, one hint or a restored connection would make all of them send at once.
  *
  * - Consumers get their slots in order of arrival.
@@ -149,8 +146,7 @@ export class RequestSlots {
   /**
    * Each consumer has at most two waiters, plus one for each replica that it compares digests with.
    */
-  readonly #waiting = new Set<() => void>()
-  #taken = 0
+  readonly #semaphore = new Semaphore(() => this.#slots)
 
   constructor (options: RequestSlotsOptions) {
     this.#options = options
@@ -183,11 +179,10 @@ export class RequestSlots {
   async #inSlot<T> (ending: AbortSignal, ask: () => Promise<T>): Promise<T> {
     const { ports, requests: { awaited } } = this.#options
     if (ending.aborted) throw abortedBy(ending, 'no')
-    if (this.#waiting.size === 0 && this.#taken < this.#slots) this.#taken++
-    else await this.#wait(ending)
+    if (!this.#semaphore.tryAcquire()) await this.#semaphore.acquire(ending)
     let isHeld = true
     const free = (): void => {
-      if (isHeld) this.#release()
+      if (isHeld) this.#semaphore.release()
       isHeld = false
     }
     const checkLease = (): void => {
@@ -200,30 +195,6 @@ export class RequestSlots {
     } finally {
       lease.cancel()
       free()
-    }
-  }
-
-  #wait (ending: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const give = (): void => {
-        stop()
-        resolve()
-      }
-      const stop = onAbort(ending, () => {
-        this.#waiting.delete(give)
-        reject(abortedBy(ending, 'no'))
-      })
-      this.#waiting.add(give)
-    })
-  }
-
-  #release (): void {
-    this.#taken--
-    for (const give of this.#waiting) {
-      if (this.#taken >= this.#slots) return
-      this.#taken++
-      this.#waiting.delete(give)
-      give()
     }
   }
 }

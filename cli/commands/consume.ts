@@ -8,6 +8,7 @@ import { fstatSync, fsync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { OutputError } from '../../connectors/files/io.js'
+import { retry } from '../../engine/async/backoff.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
@@ -356,14 +357,13 @@ export async function commitWithin (
   signal: AbortSignal
 ): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs
-  for (;;) {
-    try {
-      return await attemptCommit(batch)
-    } catch (error) {
-      const isLate = performance.now() >= deadlineMs
-      if (!(error instanceof MillpondError) || !error.retryable || isLate) throw error
-      if (signal.aborted) return // the batch will be delivered again
-      await sleep(intervals.commitRetryMs)
-    }
-  }
+  const isTemporary = (error: unknown): boolean =>
+    error instanceof MillpondError && error.retryable && performance.now() < deadlineMs
+  await retry(() => attemptCommit(batch), {
+    mayRetry: error => isTemporary(error) && !signal.aborted,
+    pause: () => sleep(intervals.commitRetryMs)
+  }).catch((error: unknown) => {
+    // If only the signal has ended the retries, the batch will simply be delivered again.
+    if (!isTemporary(error)) throw error
+  })
 }

@@ -12,6 +12,7 @@ import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { beginReply } from '../../dashboard/http.js'
+import { dropOldest, setNewest } from '../../engine/base/collections.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { BadRequestError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -94,15 +95,9 @@ export class WatchEvents {
   }
 
   #keep (name: string, history: History): void {
-    this.#histories.delete(name)
-    this.#histories.set(name, history)
     dropOldest(history, this.limits.maxResumableEvents)
-    dropOldest(this.#histories, this.limits.maxResumableWatches)
+    setNewest(this.#histories, name, history, this.limits.maxResumableWatches)
   }
-}
-
-function dropOldest (map: Map<string, unknown>, most: number): void {
-  if (map.size > most) map.delete(map.keys().next().value as string)
 }
 
 /** @throws TypeError, BadRequestError */

@@ -8,13 +8,14 @@
 import { Readable, Writable } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
 import { describe, isPlainObject } from '../../engine/checks/arguments.js'
+import { assertFunctions } from '../../engine/checks/options.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { SourcePosition } from '../../node/cache/write-arguments.js'
 import { systemPorts } from '../../node/system.js'
-import { assertFunctions, callBackAfter, isTemporary, Retries, warnOnStream,
+import { callBackAfter, isTemporary, Retries, warnOnStream,
   type StreamCallback } from '../common.js'
 import { jsonFields } from '../files/values.js'
 import { Mark } from '../mark.js'

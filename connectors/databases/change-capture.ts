@@ -6,11 +6,12 @@
 import { asError } from '../../engine/base/thrown.js'
 import { approximateBytes, checkName, type Fields, type Value } from '../../engine/base/values.js'
 import { describe, isBytes, isPlainObject } from '../../engine/checks/arguments.js'
+import { assertBooleans, assertFunctions, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError, ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
 import { requireSync } from '../../node/guards/checks.js'
-import { assertFunctions, callBackAfter, knownOptions, Stage, warnOnStream } from '../common.js'
+import { callBackAfter, Stage, warnOnStream } from '../common.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import { decodeRow, LogPositions, messageOfItem, NEEDS_FULL, ROUNDED, type ChangeEvent,
   type DecodedRow, type Message, type Sequences } from './debezium.js'
@@ -400,9 +401,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     )
     const { tables, ignore, keepsNulls = false, plainDecimals = false, ...functions } =
       this.#options
-    if (typeof keepsNulls !== 'boolean' || typeof plainDecimals !== 'boolean') {
-      throw new TypeError('keepsNulls and plainDecimals must be true or false')
-    }
+    assertBooleans({ keepsNulls, plainDecimals })
     assertFunctions(functions)
     this.#ignore = checkNames('ignore', ignore)
     this.#tables = new Map([...checkTables(tables)].map(([name, table]) => [name, {

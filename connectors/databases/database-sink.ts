@@ -13,12 +13,13 @@ import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
 import { Semaphore } from '../../engine/async/concurrency.js'
 import { assertMethods, describe } from '../../engine/checks/arguments.js'
+import { assertFunction, assertString, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { resetNoticeOf } from '../../pubsub/consumer/resets.js'
 import { ancestorsBy } from '../../pubsub/cursors.js'
-import { assertCounts, callBackAfter, isTemporary, knownOptions, Retries,
+import { assertCounts, callBackAfter, isTemporary, Retries,
   type StreamCallback } from '../common.js'
 import { Mark, Transactions, transactionsOf } from '../mark.js'
 import type { CursorDatabase, CursorOwner, StoredCursors } from './cursor-database.js'
@@ -141,10 +142,8 @@ export class DatabaseSink<T, Tx> extends Writable {
       ['name', 'write', 'attempts', 'transactionMs'],
       'DatabaseSink'
     )
-    if (typeof name !== 'string') {
-      throw new TypeError(`name must be a string, got ${describe(name)}`)
-    }
-    assertMethods('write', write, [])
+    assertString('name', name)
+    assertFunction('write', write)
     assertCounts({ transactionMs })
     this.#retries = new Retries(this, `the DatabaseSink ${describe(name)}`, attempts)
     Object.defineProperty(this.counts, 'retries', { get: () => this.#retries.count })

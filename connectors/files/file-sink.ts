@@ -12,12 +12,13 @@ import { Semaphore } from '../../engine/async/concurrency.js'
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { describe, isPlainObject } from '../../engine/checks/arguments.js'
+import { assertBooleans, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { systemPorts } from '../../node/system.js'
-import { callBackAfter, knownOptions, type StreamCallback } from '../common.js'
+import { callBackAfter, type StreamCallback } from '../common.js'
 import { Mark } from '../mark.js'
 import { OutputError } from './io.js'
 import type { ColumnType, RowFormat } from './row-types.js'
@@ -139,9 +140,7 @@ export class FileSink extends Writable {
       'FileSink'
     )
     assertTypes(types)
-    if (typeof escapeFormulas !== 'boolean') {
-      throw new TypeError(`escapeFormulas must be true or false, got ${describe(escapeFormulas)}`)
-    }
+    assertBooleans({ escapeFormulas })
     this.#types = new Map(Object.entries(types ?? {}))
     this.#escapeFormulas = escapeFormulas
     const areNames = Array.isArray(columns) && columns.length > 0 &&

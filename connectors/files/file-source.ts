@@ -1,8 +1,8 @@
 /** A Readable of the rows of a CSV or NDJSON file, as `millpond ingest` reads them. */
 import { Readable } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
-import { assertFunctions, knownOptions, callBackAfter, type StreamCallback,
-  warnOnStream } from '../common.js'
+import { assertFunctions, knownOptions } from '../../engine/checks/options.js'
+import { callBackAfter, type StreamCallback, warnOnStream } from '../common.js'
 import { InputError, inputName } from './io.js'
 import { eventReader, CSV_OPTIONS, readRows } from './rows.js'
 import type { BadRow, FileRow, ReadOptions } from './row-types.js'

@@ -11,12 +11,13 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { describe, isPlainObject, shortened } from '../../engine/checks/arguments.js'
+import { assertOneOf, assertString } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import { systemPorts } from '../../node/system.js'
-import { assertCounts, assertOneOf } from '../common.js'
+import { assertCounts } from '../common.js'
 import { InputError, inputName, readBytes, readLines, type Line } from './io.js'
 import { COLUMN_TYPES, EMPTY_CELLS, FORMATS, TOO_LONG, type BadRow, type ColumnType, type FileRow,
   type ReadOptions, type RowFormat } from './row-types.js'
@@ -560,9 +561,7 @@ export function readRows (source: RowSource): AsyncIterable<FileRow> {
 
 /** The format that is given, or else that of the file's name. @throws TypeError, ConfigError */
 export function formatOf (file: string, format?: RowFormat): RowFormat {
-  if (typeof file !== 'string') {
-    throw new TypeError(`a path must be a string, got ${describe(file)}`)
-  }
+  assertString('a path', file)
   if (format !== undefined) assertOneOf('format', format, FORMATS)
   const [, ending] = /\.(csv|tsv|ndjson|jsonl)(?:\.gz)?$/i.exec(file) ?? []
   if (format ?? ending) return format ?? (/sv/i.test(ending ?? '') ? 'csv' : 'ndjson')

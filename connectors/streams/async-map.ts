@@ -4,18 +4,20 @@
  *   item --> near cache, or a shared getMany --miss--> load --> map --> its output queue
  *        --> or a query
  */
+import { backoffMs, retry, type RetryPolicy } from '../../engine/async/backoff.js'
 import { assertTimeout, onAbort, pauseUnlessAborted,
   unlessAborted } from '../../engine/async/call.js'
 import { asError } from '../../engine/base/thrown.js'
 import { checkFields, checkKey, frozenCopy, type Fields } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/arguments.js'
+import { assertFunctions, assertOneOf, knownOptions } from '../../engine/checks/options.js'
 import { ClosedError, MillpondError, TimeoutError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Ports, Timers } from '../../engine/ports.js'
 import type { Where } from '../../engine/query/query.js'
 import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
-import { handlerBackoffMs, intervals } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { putPartsOf, type PutParts } from '../../node/cache/internals.js'
 import type { CacheRecord, Schema } from '../../node/cache/schema.js'
@@ -23,8 +25,7 @@ import { requireSync } from '../../node/guards/checks.js'
 import { readHistory } from '../../pubsub/client/key-reads.js'
 import type { NearCache, NearOptions } from '../../pubsub/consumer/watch.js'
 import type { ReadContext } from '../../pubsub/context.js'
-import { assertCounts, assertFunctions, assertOneOf, callBackAfter, knownOptions, partsOfCache,
-  Stage, type StreamCallback } from '../common.js'
+import { assertCounts, callBackAfter, partsOfCache, Stage, type StreamCallback } from '../common.js'
 
 /*
  * A ConcurrentMap processes many items at once, and emits their results in the configured order
@@ -415,32 +416,26 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     if (where !== undefined) {
       const { map } = this.#options as ByQueryOptions<In, Out>
       const conditions = requireSync('where', where(item))
-      return await map(item, await this.#withRetries(() => this.#query(conditions)))
+      return await map(item, await retry(() => this.#query(conditions), this.#retryPolicy))
     }
     const { key: keyOf, map } = this.#options as ByKeyOptions<In, Out>
     const key = requireSync('key', keyOf(item))
     if (key === undefined) return await map(item, null)
     checkKey(key, limits)
-    const record = await this.#withRetries(() => this.#find(key))
+    const record = await retry(() => this.#find(key), this.#retryPolicy)
     if (record === undefined && miss === 'error') throw new NotFoundError(this.#cache.name, key)
     return await map(item, record ?? null)
   }
 
-  async #withRetries<T> (attempt: () => Promise<T>): Promise<T> {
-    const { attempts, backoffMs } = this.#options
-    for (let failures = 1;; failures++) {
-      try {
-        return await attempt()
-      } catch (error) {
-        const isFinal = error instanceof MillpondError && !error.retryable
-        if (isFinal || failures >= attempts || this.destroyed) throw error
-        this.#counts.retries++
-        await pauseUnlessAborted(
-          this.#ports.timers,
-          handlerBackoffMs(backoffMs, failures),
-          this.#ending.signal
-        )
-      }
+  readonly #retryPolicy: RetryPolicy = {
+    mayRetry: (error, attempt) => {
+      const isFinal = error instanceof MillpondError && !error.retryable
+      return !isFinal && attempt < this.#options.attempts && !this.destroyed
+    },
+    pause: attempt => {
+      this.#counts.retries++
+      const pauseMs = backoffMs(attempt, this.#options.backoffMs, intervals.maxHandlerBackoffMs)
+      return pauseUnlessAborted(this.#ports.timers, pauseMs, this.#ending.signal)
     }
   }
 

@@ -8,6 +8,7 @@ import { checkKey, type Fields, type Value } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { assertKnown, describe, isPlainObject } from '../../engine/checks/arguments.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
+import { assertInteger } from '../../engine/checks/options.js'
 import { ClosedError, MillpondError, ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
@@ -168,9 +169,7 @@ function checkOther (given: NonPutEvent): CheckedEvent {
     return { ...base, row: NO_ROW, version: undefined, other: { event, slot: event } }
   }
   const { fields, sequence, at } = given as SequencedEvent
-  if (!isCount(sequence)) {
-    throw new TypeError(`sequence must be an integer from 0 up, got ${describe(sequence)}`)
-  }
+  assertInteger('sequence', sequence, 0, Infinity, TypeError)
   if (!isPlainObject(fields)) {
     throw new TypeError(`fields must be an object, got ${describe(fields)}`)
   }

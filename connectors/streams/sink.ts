@@ -18,6 +18,8 @@ import { finished } from 'node:stream/promises'
 import { asError, errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { checkName, type Fields } from '../../engine/base/values.js'
 import { assertMethods, describe, isPlainObject } from '../../engine/checks/arguments.js'
+import { assertInteger, assertOneOf, assertString,
+  knownOptions } from '../../engine/checks/options.js'
 import { ClosedError, ConfigError, MillpondError, ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
@@ -29,7 +31,7 @@ import type { Schema } from '../../node/cache/schema.js'
 import { checkPosition, IS_RETRIED, type IsRetried, type PutOptions,
   type RetriedOptions } from '../../node/cache/write-arguments.js'
 import type { DeadLetters } from '../../pubsub/consumer/handle.js'
-import { assertOneOf, knownOptions, partsOfCache, Retries, type StreamCallback } from '../common.js'
+import { partsOfCache, Retries, type StreamCallback } from '../common.js'
 import { timeReader, type TimeOptions } from '../files/time-formats.js'
 import { Mark } from '../mark.js'
 import { checkEvent, CopyTimes, sendOther, SentEvents, WaitingEvents, type CheckedEvent,
@@ -159,10 +161,7 @@ function checkColumns (given: SinkColumns): SinkColumns {
 }
 
 function assertStrings (options: object, where: string): void {
-  for (const [name, given] of Object.entries(options)) {
-    if (typeof given === 'string') continue
-    throw new TypeError(`${where}.${name} must be a string, got ${describe(given)}`)
-  }
+  for (const [name, given] of Object.entries(options)) assertString(`${where}.${name}`, given)
 }
 
 /** Only an event that can never be written is skipped. @throws TypeError, ConfigError */
@@ -252,10 +251,8 @@ function checkSinkOptions (options: SinkOptions) {
       `maxWaiting applies only to overload: 'coalesce', but overload is '${overload}'`
     )
   }
-  for (const [name, count] of Object.entries({ maxInFlight, maxWaiting })) {
-    if (Number.isSafeInteger(count) && count >= 1) continue
-    throw new ConfigError(`${name} must be an integer from 1 up, got ${describe(count)}`)
-  }
+  assertInteger('maxInFlight', maxInFlight, 1)
+  assertInteger('maxWaiting', maxWaiting, 1)
   const [onFailed, eventOf] = [onFailedOf(choice), columns && eventsByColumns(columns)]
   const maxBytesInFlight = given.maxInFlight === undefined ? limits.maxEventBytesInFlight : Infinity
   return { overload, maxInFlight, maxBytesInFlight, maxWaiting, attempts, onFailed, eventOf, ofPut }

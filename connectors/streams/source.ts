@@ -16,6 +16,7 @@ import { settledWithin } from '../../engine/async/timers.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { asError } from '../../engine/base/thrown.js'
 import type { Change } from '../../engine/changes.js'
+import { knownOptions } from '../../engine/checks/options.js'
 import { ClosedError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
@@ -32,8 +33,7 @@ import { CONSUME_OPTIONS, type CheckedOptions, type ConsumedBatch,
 import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/resets.js'
 import { joinChanges } from '../../pubsub/consumer/suppression.js'
 import type { From } from '../../pubsub/cursors.js'
-import { assertCounts, knownOptions, partsOfCache, Retries,
-  type StreamCallback } from '../common.js'
+import { assertCounts, partsOfCache, Retries, type StreamCallback } from '../common.js'
 import { Mark, transactionsOf, type MarkFacts, type Transactions } from '../mark.js'
 
 /*

@@ -2,7 +2,8 @@
  * Transforms that map, sample, throttle or batch items (SPEC P6). Marks keep their position in the
  * stream.
  */
-import { assertMethods, describe } from '../../engine/checks/arguments.js'
+import { describe } from '../../engine/checks/arguments.js'
+import { assertFunction, assertFunctions, knownOptions } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
@@ -12,8 +13,7 @@ import { requireSync } from '../../node/guards/checks.js'
 import { systemPorts } from '../../node/system.js'
 import { RateLimit } from '../../pubsub/pacing.js'
 import { isInSample } from '../../pubsub/protocol/filter.js'
-import { assertCounts, assertFunctions, knownOptions, Stage,
-  type StreamCallback } from '../common.js'
+import { assertCounts, Stage, type StreamCallback } from '../common.js'
 
 /** Applies a synchronous function to each item. Returning undefined drops the item. */
 export class MapItems<In, Out> extends Stage<In, Out> {
@@ -24,7 +24,7 @@ export class MapItems<In, Out> extends Stage<In, Out> {
   /** @throws TypeError */
   constructor (private readonly fn: (item: In) => Out | undefined) {
     super()
-    assertMethods('the argument of MapItems', fn, [])
+    assertFunction('the argument of MapItems', fn)
   }
 
   protected takeItem (item: In): void {

@@ -1,5 +1,6 @@
 /** Keeps a Y.Map equal to some records of a cache, so that Yjs bindings can show them. */
 import { isDeepStrictEqual } from 'node:util'
+import { retry } from '../../engine/async/backoff.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { retryableOf } from '../../engine/base/thrown.js'
 import { pauseUnlessAborted } from '../../engine/async/call.js'
@@ -92,15 +93,11 @@ export class Mirror extends Binding {
     keys: readonly string[],
     names: readonly string[] | undefined
   ): Promise<Array<readonly [string, Fields | undefined]>> {
-    for (;;) {
-      try {
-        const records = await cache.getAfter(cursor, keys, { signal: this.stopped })
-        return records.map((fields, i) => [keys[i] as string, fields && only(fields, names)])
-      } catch (error) {
-        if (this.stopped.aborted || retryableOf(error) !== true) throw error
-        await pauseUnlessAborted(ports.timers, intervals.connectorBackoffMs, this.stopped)
-      }
-    }
+    const records = await retry(() => cache.getAfter(cursor, keys, { signal: this.stopped }), {
+      mayRetry: error => !this.stopped.aborted && retryableOf(error) === true,
+      pause: () => pauseUnlessAborted(ports.timers, intervals.connectorBackoffMs, this.stopped)
+    })
+    return records.map((fields, i) => [keys[i] as string, fields && only(fields, names)])
   }
 
   #show (key: string, fields: Fields | undefined): void {

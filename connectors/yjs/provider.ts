@@ -8,12 +8,13 @@
  * It also reads when it has been idle for a while. The watch and the read may ask different
  * replicas, and a write that was under way at the start may escape both.
  */
+import { backoffMs } from '../../engine/async/backoff.js'
 import { retryableOf } from '../../engine/base/thrown.js'
 import { pauseUnlessAborted } from '../../engine/async/call.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
 import { ClosedError } from '../../engine/errors.js'
-import { handlerBackoffMs, intervals } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import { yjs, type Yjs } from '../../engine/yjs/load.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { NameOf, Schema } from '../../node/cache/schema.js'
@@ -40,8 +41,8 @@ const KNOWN: ReadonlySet<string> = new Set<keyof ProviderOptions>(['generation']
 const MAX_UNSENT_BYTES = 64 * 1024
 /** The idle time before a read doubles from the first to the second of these. */
 const IDLE_MS = [250, 16_000] as const
-/** The pause between attempts doubles so many times. */
-const MAX_DOUBLINGS = 5
+/** The longest pause between attempts. It is short, because a person waits for the edits. */
+const MAX_BACKOFF_MS = 3200
 
 export class MillpondProvider<S extends Schema = Schema> extends Binding {
   readonly #cache: ConsumerParts
@@ -139,8 +140,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
         if (error instanceof ClosedError) return // the watch ends too
         if (retryableOf(error) !== true) throw error
         this.setSynced(false)
-        const doublings = Math.min(failures++, MAX_DOUBLINGS)
-        const forMs = handlerBackoffMs(intervals.connectorBackoffMs, 1 + doublings)
+        const forMs = backoffMs(++failures, intervals.connectorBackoffMs, MAX_BACKOFF_MS)
         await pauseUnlessAborted(this.#cache.ports.timers, forMs, this.stopped)
         continue
       }

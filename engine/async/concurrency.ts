@@ -1,25 +1,60 @@
 /** Helpers that control how many asynchronous tasks run at once, and in which order. */
+import { abortedBy, onAbort } from './call.js'
 
 /** Limits how many tasks run at once. Waiting tasks start in arrival order. */
 export class Semaphore {
-  /** The caller must bound the length of this queue. */
-  readonly #waiting: Array<() => void> = []
-  #free: number
+  /** The caller must bound the number of waiters. */
+  readonly #waiting = new Set<() => void>()
+  readonly #slots: () => number
+  #taken = 0
 
-  constructor (most: number) {
-    this.#free = most
+  /** @param slots a function if their number changes. A change takes effect at the next release */
+  constructor (slots: number | (() => number)) {
+    this.#slots = typeof slots === 'number' ? () => slots : slots
   }
 
   /** @throws whatever `work` throws */
   async run<T> (work: () => Promise<T>): Promise<T> {
-    if (this.#free > 0) this.#free--
-    else await new Promise<void>(resolve => this.#waiting.push(resolve))
+    if (!this.tryAcquire()) await this.acquire()
     try {
       return await work()
     } finally {
-      const next = this.#waiting.shift()
-      if (next === undefined) this.#free++
-      else next()
+      this.release()
+    }
+  }
+
+  /** Takes a slot if that needs no wait. */
+  tryAcquire (): boolean {
+    if (this.#waiting.size > 0 || this.#taken >= this.#slots()) return false
+    this.#taken++
+    return true
+  }
+
+  /** Waits for a slot. @throws AbortedError, and then holds no slot */
+  acquire (signal?: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (signal?.aborted === true) return reject(abortedBy(signal, 'no'))
+      if (this.tryAcquire()) return resolve()
+      const grant = (): void => {
+        stopListening?.()
+        resolve()
+      }
+      const stopListening = signal && onAbort(signal, () => {
+        this.#waiting.delete(grant)
+        reject(abortedBy(signal, 'no'))
+      })
+      this.#waiting.add(grant)
+    })
+  }
+
+  /** Call it once for each slot that was taken. */
+  release (): void {
+    this.#taken--
+    for (const grant of this.#waiting) {
+      if (this.#taken >= this.#slots()) return
+      this.#taken++
+      this.#waiting.delete(grant)
+      grant()
     }
   }
 }

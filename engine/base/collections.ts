@@ -86,6 +86,22 @@ export class Handles<T> {
   }
 }
 
+/*
+ * A Map or Set iterates in the order of insertion, so these two functions make a bounded one of it.
+ */
+
+/** Sets an entry as the newest one, and evicts the oldest if there are more than `maxSize`. */
+export function setNewest<K, V> (map: Map<K, V>, key: K, value: V, maxSize: number): void {
+  map.delete(key)
+  map.set(key, value)
+  dropOldest(map, maxSize)
+}
+
+/** Evicts the entries that were inserted first, until at most `maxSize` are left. */
+export function dropOldest<K> (entries: Map<K, unknown> | Set<K>, maxSize: number): void {
+  while (entries.size > maxSize) entries.delete(entries.keys().next().value as K)
+}
+
 /** An LRU cache with a limit on total weight. The newest item is kept whatever its weight. */
 export class LruCache<K, V> {
   /** The least recently used first. */

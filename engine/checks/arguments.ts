@@ -185,14 +185,10 @@ function editDistance (a: string, b: string): number {
  */
 
 /**
- * @param calls the dotted paths of the required methods; empty if `given` must be a function itself
+ * @param calls the dotted paths of the required methods
  * @throws TypeError naming the part and the missing method
  */
 export function assertMethods (part: string, given: unknown, calls: readonly string[]): void {
-  if (calls.length === 0) {
-    if (typeof given === 'function') return
-    throw new TypeError(`${part} must be a function, got ${describe(given)}`)
-  }
   const [missing] = missingMethods(given, calls)
   if (missing === undefined) return
   throw new TypeError(

@@ -16,6 +16,7 @@ import type { Meter } from '../../engine/base/meters.js'
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import { checkId, checkKey, checkName, type Fields } from '../../engine/base/values.js'
 import { assertKnown, describe, readOptions } from '../../engine/checks/arguments.js'
+import { assertBooleans, assertFunctions, assertInteger } from '../../engine/checks/options.js'
 import { ClosedError, ConfigError, KindError, LimitError } from '../../engine/errors.js'
 import { kindOfOperation, type Operation } from '../../engine/fields/registry.js'
 import type { Element } from '../../engine/fields/set.js'
@@ -1013,9 +1014,7 @@ export class Cache<out S extends Schema = Schema> {
     assertKnown(options, RESET, 'resetGroup')
     checkCall(options)
     const { preview = false } = options
-    if (typeof preview !== 'boolean') {
-      throw new TypeError(`preview must be true or false, got ${describe(preview)}`)
-    }
+    assertBooleans({ preview })
     const checked = checkFrom(to, this.#versionAt, 'to')
     return this.#turns.atEnd(
       resetGroup(this.#readers, group, checked, options)
@@ -1061,9 +1060,7 @@ export class Cache<out S extends Schema = Schema> {
       throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
     }
     for (const group of groups ?? []) checkGroup(group, this.#limits)
-    if (!Number.isSafeInteger(everyMs) || everyMs < 1) {
-      throw new ConfigError(`everyMs must be an integer from 1 up, got ${describe(everyMs)}`)
-    }
+    assertInteger('everyMs', everyMs, 1)
     const checked = { ...options, everyMs, ...groups && { groups: [...new Set<string>(groups)] } }
     const ends = [this.#closing.signal, ...signal ? [signal] : []]
     return interruptible(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
@@ -1146,10 +1143,7 @@ export class Cache<out S extends Schema = Schema> {
     }
     assertIfForgotten(ifForgotten)
     if (stores !== undefined) this.#dispatcher.check({ ack: { durable: stores } })
-    for (const [name, listener] of Object.entries({ onStored, onLeftOut })) {
-      if (listener === undefined || typeof listener === 'function') continue
-      throw new TypeError(`${name} must be a function, got ${describe(listener)}`)
-    }
+    assertFunctions({ onStored, onLeftOut })
     const importing = new Import(readers, {
       drawIncarnation: () => drawIncarnation(readers.ports),
       dateOf: atMs => this.#dispatcher.versionAt(atMs)

@@ -8,7 +8,7 @@ import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js
 import { checkKey, checkName, checkText, type Value } from '../../engine/base/values.js'
 import { assertKnown, describe, isClassless, isPlainObject,
   readOptions } from '../../engine/checks/arguments.js'
-import { isCount } from '../../engine/checks/decoded-values.js'
+import { assertInteger, assertString } from '../../engine/checks/options.js'
 import { KindError, LimitError, ValueError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
@@ -258,21 +258,12 @@ export function checkPosition (given: unknown, { maxIdBytes }: Limits): Required
   }
   assertKnown(given, POSITION_KEYS, 'position')
   const { source, partition = 0, offset } = given
-  if (typeof source !== 'string') {
-    throw new TypeError(`position.source must be a string, got ${describe(source)}`)
-  }
+  assertString('position.source', source)
   if (source === '') throw new ValueError('position.source must not be empty')
   checkText(source, 'position.source', maxIdBytes)
-  return {
-    source,
-    partition: checkPositionCount(partition, 'partition'),
-    offset: checkPositionCount(offset, 'offset')
-  }
-}
-
-function checkPositionCount (given: unknown, name: string): number {
-  if (isCount(given)) return given
-  throw new TypeError(`position.${name} must be a safe integer from 0 up, got ${describe(given)}`)
+  assertInteger('position.partition', partition, 0, Infinity, TypeError)
+  assertInteger('position.offset', offset, 0, Infinity, TypeError)
+  return { source, partition, offset }
 }
 
 export function partitionNumberOf ({ source, partition }: Required<SourcePosition>): number {

@@ -10,6 +10,7 @@
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import { assertKnown, assertMethods, describe } from '../../engine/checks/arguments.js'
+import { assertInteger } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Metrics } from './metrics.js'
@@ -119,9 +120,7 @@ export async function serveMetrics (
   assertKnown(options, OPTIONS, 'serveMetrics')
   const { port, host = '127.0.0.1', dashboard } = options
   if (dashboard !== undefined) assertMethods('dashboard', dashboard, ['handle'])
-  if (!Number.isInteger(port) || port < 0 || port > 65_535) {
-    throw new ConfigError(`port must be a whole number from 0 to 65535, got ${describe(port)}`)
-  }
+  assertInteger('port', port, 0, 65_535)
   // Node.js would treat an empty host as all interfaces.
   if (typeof host !== 'string' || host === '') {
     throw new ConfigError(`host must be an address such as 0.0.0.0, got ${describe(host)}`)

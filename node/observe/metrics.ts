@@ -18,6 +18,7 @@ import { createRequire } from 'node:module'
 import type * as Prom from 'prom-client'
 import type { Metering } from '../../engine/base/meters.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
+import { assertBooleans, assertInteger } from '../../engine/checks/options.js'
 import { limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
@@ -389,12 +390,8 @@ export class ProcessMetrics implements Metrics {
   constructor (options: MetricsOptions) {
     assertKnown(options, OPTIONS, 'createMetrics')
     const { processMetrics = true, lagEveryMs = intervals.monitorMs } = options
-    if (typeof processMetrics !== 'boolean') {
-      throw new TypeError(`processMetrics must be true or false, got ${describe(processMetrics)}`)
-    }
-    if (!Number.isSafeInteger(lagEveryMs) || lagEveryMs < 0) {
-      throw new TypeError(`lagEveryMs must be a whole number from 0, got ${describe(lagEveryMs)}`)
-    }
+    assertBooleans({ processMetrics })
+    assertInteger('lagEveryMs', lagEveryMs, 0, Infinity, TypeError)
     this.lagEveryMs = lagEveryMs
     this.#set = createMetricSet(processMetrics)
     this.contentType = this.#set.contentType

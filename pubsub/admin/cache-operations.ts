@@ -6,9 +6,10 @@ import { abortedBy, asPartialFailure, unlessAborted, type Call } from '../../eng
 import { pause } from '../../engine/async/timers.js'
 import { MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Ports, Timers } from '../../engine/ports.js'
-import { intervals, readRetryMs } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import type { ErasureStatus } from '../../replication/maintenance/tombstone-gc.js'
-import { isRetryable, WITH_FALLBACK, type RequestClient } from '../client/request-client.js'
+import { isRetryable, readRetryMs, WITH_FALLBACK,
+  type RequestClient } from '../client/request-client.js'
 import type { RequestBody } from '../protocol/requests.js'
 
 const MERGE_STARTED = 'the merge has started'

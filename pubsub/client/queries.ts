@@ -12,7 +12,7 @@ import { interruptible, onAbort, untilAborted, type Call,
   type CallOptions } from '../../engine/async/call.js'
 import { forEachConcurrently } from '../../engine/async/concurrency.js'
 import { chunksOf, groupedBy } from '../../engine/base/collections.js'
-import { describe } from '../../engine/checks/arguments.js'
+import { assertInteger } from '../../engine/checks/options.js'
 import { EnvelopeError, LimitError, UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { parseWhere, type Where } from '../../engine/query/query.js'
@@ -383,9 +383,7 @@ function checkProgress (
 
 /** @throws TypeError */
 export function checkLimit (limit: number): void {
-  if (!Number.isSafeInteger(limit) || limit < 1) {
-    throw new TypeError(`limit must be a whole number from 1 up, got ${describe(limit)}`)
-  }
+  assertInteger('limit', limit, 1, Infinity, TypeError)
 }
 
 /** @throws TypeError, LimitError */

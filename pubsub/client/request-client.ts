@@ -2,6 +2,7 @@
  * Sends requests to nodes (pubsub/protocol/requests.ts) and validates their replies. If one replica
  * cannot answer, the client asks the next, and retries all of them until the deadline.
  */
+import { backoffMs } from '../../engine/async/backoff.js'
 import { abortedBy, asPartialFailure, beginCall, unlessAborted, type Call,
   type CallOptions } from '../../engine/async/call.js'
 import { pause, settledWithin } from '../../engine/async/timers.js'
@@ -13,7 +14,7 @@ import { AbortedError, ClosedError, EnvelopeError, MillpondError,
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Ports } from '../../engine/ports.js'
 import { timeSlicerOf, type TimeSlicer } from '../../engine/time-slices.js'
-import { answerReserveMs, attemptMs, readRetryMs } from '../../engine/timing.js'
+import { answerReserveMs, attemptMs, intervals } from '../../engine/timing.js'
 import type { TopologyShape } from '../../engine/topology/topology.js'
 import { noReplica, type Router } from '../../replication/membership/router.js'
 import { AnswerSizes } from '../../replication/peers/peer-client.js'
@@ -105,6 +106,11 @@ export function assertNodeName (node: unknown): asserts node is string {
  */
 export function isRetryable (error: unknown): error is MillpondError {
   return error instanceof MillpondError && error.retryable && !(error instanceof AbortedError)
+}
+
+/** The backoff before replicas that could not answer are asked again. Rounds count from 1. */
+export function readRetryMs (round: number): number {
+  return backoffMs(round, intervals.minReadRetryMs, intervals.maxReadRetryMs)
 }
 
 export interface RequestClientOptions {

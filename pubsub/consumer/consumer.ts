@@ -12,6 +12,7 @@
  * This file has the lifecycle of a consumer, its pace and its batches. The shards are read in
  * shard-reader.ts.
  */
+import { retry } from '../../engine/async/backoff.js'
 import { checkCallOptions, interruptible, onAbort,
   type CallOptions } from '../../engine/async/call.js'
 import { runAllSteps } from '../../engine/async/concurrency.js'
@@ -65,16 +66,11 @@ async function commitBatch (
   checkCallOptions(options, 'commit')
   const isOverdue = options !== ONE_ATTEMPT && ports.clock.monotonicMs() >= dueMs
   const retries = options !== ONE_ATTEMPT && options.timeoutMs === undefined
-  for (;;) {
-    try {
-      const lost = await attempt(options)
-      if (isOverdue && lost.length > 0) throw new ShardLostError(consumerGroup, lost)
-      return
-    } catch (error) {
-      if (!retries || ending.aborted || !isRetryable(error)) throw error
-      await pause(ports.timers, intervals.commitRetryMs)
-    }
-  }
+  const lost = await retry(() => attempt(options), {
+    mayRetry: error => retries && !ending.aborted && isRetryable(error),
+    pause: () => pause(ports.timers, intervals.commitRetryMs)
+  })
+  if (isOverdue && lost.length > 0) throw new ShardLostError(consumerGroup, lost)
 }
 
 /**

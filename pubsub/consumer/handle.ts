@@ -6,17 +6,19 @@
  *   batches --> KeyedWork --> the handler --fails too often--> a dead letter, or a stop
  *                   '--> OpenBatches --> commits
  */
+import { backoffMs } from '../../engine/async/backoff.js'
 import { onAbort } from '../../engine/async/call.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageWithCauses, retryableOf } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { describe, isToken } from '../../engine/checks/arguments.js'
-import { ConfigError, MillpondError } from '../../engine/errors.js'
+import { assertFunction, assertFunctions, assertInteger } from '../../engine/checks/options.js'
+import { MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
-import { handlerBackoffMs, intervals } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import { isRetryable } from '../client/request-client.js'
 import type { ConsumerContext } from '../context.js'
 import type { ReplayedLetter } from '../protocol/membership.js'
@@ -599,7 +601,9 @@ export class HandlerLoop implements Handling {
       if (outcome === 'dead-letter') this.#suppression?.forgetKey(change.key)
       const of = { cache: router.cache, consumerGroup: group }
       onEvent({ type: 'handler-threw', ...of, key: change.key, attempt, outcome, error })
-      if (outcome === 'retry') return handlerBackoffMs(parts.backoffMs, attempt)
+      if (outcome === 'retry') {
+        return backoffMs(attempt, parts.backoffMs, intervals.maxHandlerBackoffMs)
+      }
       return outcome === 'dead-letter' ? 'done' : 'put-off'
     }
   }
@@ -739,18 +743,13 @@ export function checkHandling (
   const {
     concurrency = 1,
     attempts,
-    backoffMs = 100,
+    backoffMs: firstMs = 100,
     deadLetters,
     onReset,
     ...rest
   } = options
-  for (const [name, given] of Object.entries({
-    'the handler': handler,
-    ...onReset !== undefined && { onReset }
-  })) {
-    if (typeof given === 'function') continue
-    throw new TypeError(`${name} must be a function, got ${describe(given)}`)
-  }
+  assertFunction('the handler', handler)
+  assertFunctions({ onReset })
   if (
     deadLetters !== undefined &&
       typeof (deadLetters as DeadLetters | null)?.replace !== 'function' ||
@@ -758,12 +757,8 @@ export function checkHandling (
   ) {
     throw new TypeError(`deadLetters must be a cache, got ${describe(deadLetters)}`)
   }
-  const ranges = [['concurrency', concurrency, maxHandlerCalls], ['attempts', attempts,
-    maxHandlerCalls], ['backoffMs', backoffMs, intervals.maxHandlerBackoffMs]] as const
-  for (const [name, given, most] of ranges) {
-    if (given === undefined) continue
-    if (Number.isInteger(given) && given >= 1 && given <= most) continue
-    throw new ConfigError(`${name} must be an integer from 1 to ${most}, got ${describe(given)}`)
-  }
-  return [{ concurrency, attempts, backoffMs, deadLetters, onReset }, rest]
+  assertInteger('concurrency', concurrency, 1, maxHandlerCalls)
+  if (attempts !== undefined) assertInteger('attempts', attempts, 1, maxHandlerCalls)
+  assertInteger('backoffMs', firstMs, 1, intervals.maxHandlerBackoffMs)
+  return [{ concurrency, attempts, backoffMs: firstMs, deadLetters, onReset }, rest]
 }

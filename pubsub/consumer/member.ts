@@ -16,6 +16,7 @@ import { pause, settledWithin } from '../../engine/async/timers.js'
 import { groupedBy } from '../../engine/base/collections.js'
 import { checkText } from '../../engine/base/values.js'
 import { assertKnown, describe, isPlainObject } from '../../engine/checks/arguments.js'
+import { assertInteger } from '../../engine/checks/options.js'
 import { beforeBoth, decodeCursor, encodeCursor, inGeneration,
   isStart } from '../../engine/cursor.js'
 import { ConfigError, NameTakenError, UnavailableError } from '../../engine/errors.js'
@@ -754,11 +755,7 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember {
   for (
     const [option, ms, least] of [['awayMs', awayMs, 0], ['handOverMs', handOverMs, 1]] as const
   ) {
-    if (Number.isInteger(ms) && ms >= least && ms <= intervals.maxMemberAwayMs) continue
-    throw new ConfigError(
-      `member.${option} must be an integer from ${least} to ${intervals.maxMemberAwayMs}, got ` +
-        describe(ms)
-    )
+    assertInteger(`member.${option}`, ms, least, intervals.maxMemberAwayMs)
   }
   if (name === undefined && awayMs > 0) {
     throw new ConfigError(

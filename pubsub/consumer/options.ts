@@ -1,5 +1,6 @@
 /** The public types of consuming: the options of a consumer, their checks, and its batches. */
 import type { Change } from '../../engine/changes.js'
+import { assertBooleans, assertFunctions, assertInteger } from '../../engine/checks/options.js'
 import { ConfigError } from '../../engine/errors.js'
 import { assertSignal, type CallOptions } from '../../engine/async/call.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
@@ -268,14 +269,8 @@ export function checkOptions (
     if (rate >= least) continue
     throw new ConfigError(`${name} must be a number of at least ${least}, got ${rate}`)
   }
-  if (batchBytes !== Infinity && !(Number.isSafeInteger(batchBytes) && batchBytes >= 1)) {
-    throw new ConfigError(`batchBytes must be an integer from 1 up, got ${describe(batchBytes)}`)
-  }
-  if (!Number.isInteger(batchSize) || batchSize < 1 || batchSize > limits.maxPollLimit) {
-    throw new ConfigError(
-      `batchSize must be an integer from 1 to ${limits.maxPollLimit}, got ${describe(batchSize)}`
-    )
-  }
+  if (batchBytes !== Infinity) assertInteger('batchBytes', batchBytes, 1)
+  assertInteger('batchSize', batchSize, 1, limits.maxPollLimit)
   assertNumber('stopWhenIdleMs', stopWhenIdleMs)
   if (!(stopWhenIdleMs >= 0)) {
     throw new ConfigError(
@@ -289,13 +284,8 @@ export function checkOptions (
         `got ${minIntervalMs}`
     )
   }
-  for (const [name, given] of Object.entries({ tellsCaughtUp, prefetch })) {
-    if (typeof given === 'boolean') continue
-    throw new TypeError(`${name} must be true or false, got ${describe(given)}`)
-  }
-  if (!['undefined', 'function'].includes(typeof options.knownKeys)) {
-    throw new TypeError(`knownKeys must be a function, got ${describe(options.knownKeys)}`)
-  }
+  assertBooleans({ tellsCaughtUp, prefetch })
+  assertFunctions({ knownKeys: options.knownKeys })
   if (signal !== undefined) assertSignal(signal)
   const member = checkMember(options.member, limits)
   const from = checkFrom(options.from === undefined ? 'earliest' : options.from, versionAt)

@@ -8,6 +8,7 @@
  * read itself, which avoids an option that a program could forget to set, or set without acting on
  * it.
  */
+import { retry } from '../../engine/async/backoff.js'
 import { onAbort, pauseUnlessAborted, type Call } from '../../engine/async/call.js'
 import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/arguments.js'
@@ -353,13 +354,10 @@ async function absentOf (
   keys: readonly string[],
   signal: AbortSignal
 ): Promise<string[]> {
-  for (let attempt = 1;; attempt++) {
-    try {
-      const found = await getAfter(context, [cursor], keys, { signal })
-      return keys.filter((_, i) => found[i] === undefined)
-    } catch (error) {
-      if (attempt >= context.limits.maxGoneKeyAttempts || !isRetryable(error)) throw error
-      await pauseUnlessAborted(context.ports.timers, context.slots.retryMs, signal)
-    }
-  }
+  const { limits, ports, slots } = context
+  const found = await retry(() => getAfter(context, [cursor], keys, { signal }), {
+    mayRetry: (error, attempt) => attempt < limits.maxGoneKeyAttempts && isRetryable(error),
+    pause: () => pauseUnlessAborted(ports.timers, slots.retryMs, signal)
+  })
+  return keys.filter((_, i) => found[i] === undefined)
 }

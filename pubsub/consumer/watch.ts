@@ -3,9 +3,11 @@
  * C31). It commits nothing, so it leaves no state on a node, and no tombstone waits for it.
  */
 import { checkCallOptions, interruptible, NONE, type CallOptions } from '../../engine/async/call.js'
+import { setNewest } from '../../engine/base/collections.js'
 import { checkKey, type Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
+import { assertInteger, assertString } from '../../engine/checks/options.js'
 import { ClosedError, ConfigError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { elapsedWithSuspendMs } from '../../engine/ports.js'
@@ -50,9 +52,7 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   if (key !== undefined && prefix !== undefined) {
     throw new ConfigError('watch got both a key and a prefix. Pass only one of them')
   }
-  if (prefix !== undefined && typeof prefix !== 'string') {
-    throw new TypeError(`prefix must be a string, got ${describe(prefix)}`)
-  }
+  if (prefix !== undefined) assertString('prefix', prefix)
   const start = key === undefined ? prefix : checkKey(key, limits)
   const filter = start === undefined ? {} : { filter: { prefix: start } }
   const checked = checkOptions({ ...rest, ...filter, from, group: 'any' }, limits, at)
@@ -160,10 +160,8 @@ export class NearCache<R = Fields> {
     assertKnown(given, NEAR_OPTIONS, 'near')
     const { prefix = '', maxRecords = context.limits.maxKeysPerRead } = given
     const { maxAgeMs = intervals.nearAgeMs } = given
-    for (const [name, most] of Object.entries({ maxRecords, maxAgeMs })) {
-      if (Number.isSafeInteger(most) && most >= 1) continue
-      throw new ConfigError(`${name} must be an integer from 1 up, got ${describe(most)}`)
-    }
+    assertInteger('maxRecords', maxRecords, 1)
+    assertInteger('maxAgeMs', maxAgeMs, 1)
     const watch = checkWatch({ prefix }, context.limits, at)
     const keysOnly = { ...watch, filter: { prefix, fields: [] }, tellsCaughtUp: true }
     this.#context = context
@@ -216,11 +214,7 @@ export class NearCache<R = Fields> {
   }
 
   #keep (key: string, record: CachedRecord): CachedRecord {
-    this.#cached.delete(key)
-    this.#cached.set(key, record)
-    if (this.#cached.size > this.#options.maxRecords) {
-      this.#cached.delete(this.#cached.keys().next().value as string)
-    }
+    setNewest(this.#cached, key, record, this.#options.maxRecords)
     return record
   }
 

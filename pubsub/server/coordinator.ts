@@ -15,6 +15,7 @@
  * partition, all terms on the side with the new coordinator are therefore greater than all terms on
  * the other side, however often members join and leave on each.
  */
+import { dropOldest } from '../../engine/base/collections.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { checkText } from '../../engine/base/values.js'
 import { LimitError } from '../../engine/errors.js'
@@ -386,8 +387,7 @@ export class Coordinator {
   }
 
   #end (incarnation: string): void {
-    const [oldest = ''] = this.#ended.add(incarnation)
-    if (this.#ended.size > this.limits.maxGroupMembers) this.#ended.delete(oldest)
+    dropOldest(this.#ended.add(incarnation), this.limits.maxGroupMembers)
   }
 
   #free (incarnation: string): void {

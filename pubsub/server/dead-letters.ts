@@ -6,6 +6,7 @@
  * each other (node/lifecycle/local-node.ts). Every node stores them, so that the letters can be
  * found while no consumer runs.
  */
+import { setNewest } from '../../engine/base/collections.js'
 import { EMPTY_VECTOR } from '../../engine/base/state-vector.js'
 import { changeOf, type ChangedRecord } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
@@ -162,14 +163,11 @@ export class ReplayQueue {
   }
 
   #noteMember (consumerGroup: string, deadLetters: string, untilMs: number): void {
-    const [running, name] = [this.#runningUntil, `${deadLetters} ${consumerGroup}`]
-    if (!running.delete(name)) {
+    const name = `${deadLetters} ${consumerGroup}`
+    if (!this.#runningUntil.has(name)) {
       this.caches.add({ consumerGroup, deadLetters, namedMs: this.clock.wallMs() })
     }
-    running.set(name, untilMs)
-    if (running.size > this.limits.maxConsumerGroups) {
-      running.delete(running.keys().next().value as string)
-    }
+    setNewest(this.#runningUntil, name, untilMs, this.limits.maxConsumerGroups)
   }
 
   skip ({ consumerGroup, key }: KeyOfGroup, reason: SkipReason): void {

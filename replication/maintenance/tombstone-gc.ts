@@ -16,7 +16,7 @@
  * decides for itself, and replicas that purge later still agree on every record meanwhile. The same
  * round retires incarnations that own no live entry.
  */
-import { chunksOf } from '../../engine/base/collections.js'
+import { chunksOf, dropOldest } from '../../engine/base/collections.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { covers, EMPTY_VECTOR, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
@@ -308,9 +308,7 @@ export class Erasure {
       stage: 'compacting',
       waits: { groups: new Set(), otherShards: 0 }
     }))
-    if (this.#purges.size > limits.maxPurges) {
-      this.#purges.delete(this.#purges.keys().next().value as number)
-    }
+    dropOldest(this.#purges, limits.maxPurges)
     return purge
   }
 

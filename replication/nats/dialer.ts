@@ -9,6 +9,7 @@ import type { Socket } from 'node:net'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
 import { messageOf } from '../../engine/base/thrown.js'
 import { assertBounds, assertMethods, describe, shortened } from '../../engine/checks/arguments.js'
+import { assertString } from '../../engine/checks/options.js'
 import { ConfigError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Random, Timer, Timers } from '../../engine/ports.js'
@@ -438,9 +439,7 @@ export function checkNatsOptions (
 ): { readonly servers: readonly string[], readonly inboxPrefix: string } {
   assertMethods('connectNats', options, ['timers.after', 'random.uint32'])
   assertBounds(options.limits, REQUIRED_LIMITS)
-  if (typeof options.name !== 'string') {
-    throw new TypeError(`name of connectNats must be a string, got ${describe(options.name)}`)
-  }
+  assertString('name of connectNats', options.name)
   const inboxPrefix = options.inboxPrefix ?? `_INBOX_${tokenOf(options.name)}`
   try {
     assertSubject(inboxPrefix, options.limits)

@@ -16,6 +16,7 @@
  * - An idle account accumulates no credit.
  * - At most limits.maxRepairWaiters requests wait, and a timer runs only while some do.
  */
+import { TokenBucket } from '../../engine/async/token-bucket.js'
 import { BusyError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timer } from '../../engine/ports.js'
@@ -67,8 +68,8 @@ export function repairRateLimiterOf (
 export class RepairRateLimiter {
   readonly #context: RatesContext
   readonly #settings: RepairRateSettings
-  /** For each account in debt, when the debt will be paid off. */
-  readonly #paidAtMs = new Map<string, number>()
+  /** The accounts that are in debt. */
+  readonly #buckets = new Map<string, TokenBucket>()
   /** By peer, in the order in which the peers are served. */
   readonly #waiting = new Map<string, RateWaiter[]>()
   #waiters = 0
@@ -120,7 +121,9 @@ export class RepairRateLimiter {
   look (): void {
     const { clock, timers } = this.#context.ports
     const nowMs = clock.monotonicMs()
-    for (const [name, atMs] of this.#paidAtMs) if (atMs <= nowMs) this.#paidAtMs.delete(name)
+    for (const [name, { paidAtMs }] of this.#buckets) {
+      if (paidAtMs <= nowMs) this.#buckets.delete(name)
+    }
     let nextMs = nowMs + intervals.rateLookMs
     // Iterate over a copy, because a peer that is served moves to the end of the map.
     for (const [id, all] of Array.from(this.#waiting)) {
@@ -157,14 +160,15 @@ export class RepairRateLimiter {
 
   #charge (peer: RatedPeer, bytes: number, nowMs: number): void {
     for (const [name, rate] of this.#accountsOf(peer)) {
-      const fromMs = Math.max(nowMs, this.#paidAtMs.get(name) ?? nowMs)
-      this.#paidAtMs.set(name, fromMs + bytes * 1000 / rate)
+      const bucket = this.#buckets.getOrInsertComputed(name, () => new TokenBucket(rate, 0, nowMs))
+      bucket.refill(nowMs)
+      bucket.take(bytes)
     }
   }
 
   #freeAtMs (peer: RatedPeer): number {
     return Math.max(
-      ...this.#accountsOf(peer).map(([name]) => this.#paidAtMs.get(name) ?? -Infinity)
+      ...this.#accountsOf(peer).map(([name]) => this.#buckets.get(name)?.paidAtMs ?? -Infinity)
     )
   }
 

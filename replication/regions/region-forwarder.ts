@@ -11,6 +11,7 @@
  * to reply takes no leases (SPEC R55). A transfer in blocks may take hours, and renews a separate
  * lease that blocks only other transfers of the shard.
  */
+import { KeyedBackoff } from '../../engine/async/backoff.js'
 import { groupedBy } from '../../engine/base/collections.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { decodeStateVector, encodeStateVector, meet,
@@ -112,45 +113,6 @@ class BlockFetch {
   }
 }
 
-/* Exponential backoff by id: each pause after a failure is twice the last, up to a bound. */
-
-class KeyedBackoff {
-  readonly #context: Pick<CacheContext, 'ports' | 'timing'>
-  readonly #maxHeartbeats: number
-  readonly #pauses = new Map<number, { readonly heartbeats: number, readonly untilMs: number }>()
-
-  constructor (context: Pick<CacheContext, 'ports' | 'timing'>, maxHeartbeats: number) {
-    this.#context = context
-    this.#maxHeartbeats = maxHeartbeats
-  }
-
-  hasFailed (id: number): boolean {
-    return this.#pauses.has(id)
-  }
-
-  isInBackoff (id: number): boolean {
-    const current = this.#pauses.get(id)
-    return current !== undefined && current.untilMs > this.#context.ports.clock.monotonicMs()
-  }
-
-  failed (id: number): void {
-    const { ports, timing } = this.#context
-    const heartbeats = Math.min(this.#maxHeartbeats, 2 * (this.#pauses.get(id)?.heartbeats ?? 0.25))
-    this.#pauses.set(id, {
-      heartbeats,
-      untilMs: ports.clock.monotonicMs() + heartbeats * regionHeartbeatMs(timing)
-    })
-  }
-
-  succeeded (id: number): void {
-    this.#pauses.delete(id)
-  }
-
-  keepOnly (stays: (id: number) => boolean): void {
-    for (const id of this.#pauses.keys()) if (!stays(id)) this.#pauses.delete(id)
-  }
-}
-
 /*
  * One request for diffs to a node of another region, and the handling of each shard in its reply
  * (SPEC R51, R55):
@@ -165,6 +127,12 @@ class KeyedBackoff {
 
 /** The longest backoff for a shard. It is long, because a rejection is likely to recur. */
 const SHARD_BACKOFF_HEARTBEATS = 32
+
+/** A backoff that begins at half a region heartbeat. */
+function backoffUpTo (heartbeats: number, { ports, timing }: CacheContext): KeyedBackoff<number> {
+  const heartbeatMs = regionHeartbeatMs(timing)
+  return new KeyedBackoff(ports.clock, heartbeatMs / 2, heartbeats * heartbeatMs)
+}
 
 interface WantedShard {
   readonly shard: number
@@ -192,7 +160,7 @@ interface FetchListener {
 type SizedRequest = Extract<RegionRequest, { op: 'diffs' | 'blocks' | 'tombstones' }>
 
 class RegionDiffs {
-  readonly backoff: KeyedBackoff
+  readonly backoff: KeyedBackoff<number>
   /** Shards whose last diff did not fit into an answer. */
   readonly large = new Set<number>()
   /** Transfers whose last request got no reply. They are resumed before another one begins. */
@@ -210,7 +178,7 @@ class RegionDiffs {
     this.#parts = parts
     this.#listener = listener
     this.#sizes = new AnswerSizes(context.ports.clock, context.limits)
-    this.backoff = new KeyedBackoff(context, SHARD_BACKOFF_HEARTBEATS)
+    this.backoff = backoffUpTo(SHARD_BACKOFF_HEARTBEATS, context)
   }
 
   /**
@@ -399,7 +367,7 @@ export class RegionForwarder {
   readonly #context: CacheContext
   readonly #parts: ForwarderParts
   readonly #diffs: RegionDiffs
-  readonly #nodeBackoff: KeyedBackoff
+  readonly #nodeBackoff: KeyedBackoff<number>
   readonly #asking: PendingShardCounts = new Map()
   readonly #askingForLarge: PendingShardCounts = new Map()
   /** Incarnations whose last reply reported changes that this node has not fetched yet. */
@@ -410,7 +378,7 @@ export class RegionForwarder {
   constructor (context: CacheContext, parts: ForwarderParts) {
     this.#context = context
     this.#parts = parts
-    this.#nodeBackoff = new KeyedBackoff(context, NODE_BACKOFF_HEARTBEATS)
+    this.#nodeBackoff = backoffUpTo(NODE_BACKOFF_HEARTBEATS, context)
     this.#diffs = new RegionDiffs(context, parts, {
       onAsking: wanted => {
         this.#lease(wanted, 'blocks')

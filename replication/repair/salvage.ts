@@ -9,6 +9,7 @@
  * - Two replicas never salvage a shard at the same time. Each would make the other lose what it has
  *   given up itself.
  */
+import { Semaphore } from '../../engine/async/concurrency.js'
 import { pause } from '../../engine/async/timers.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -63,7 +64,7 @@ export interface SalvageParts {
 export class Salvage {
   readonly #context: CacheContext
   readonly #parts: SalvageParts
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #mutex = new Semaphore(1)
   #shard: number | undefined
   #closed = false
 
@@ -76,9 +77,7 @@ export class Salvage {
    * Resolves once everything is stored. Calls run one at a time. @throws StoreError, ClosedError
    */
   run (store: Store): Promise<SalvagedShard[]> {
-    const run = this.#last.then(() => this.#run(store))
-    this.#last = run.catch(() => {})
-    return run
+    return this.#mutex.run(() => this.#run(store))
   }
 
   async #run (store: Store): Promise<SalvagedShard[]> {

@@ -14,6 +14,7 @@
  */
 import { assertBounds, assertKnown, assertMethods, describe,
   shortened } from '../../engine/checks/arguments.js'
+import { assertInteger } from '../../engine/checks/options.js'
 import { ClosedError, ConfigConflictError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Random, Timers } from '../../engine/ports.js'
@@ -669,8 +670,6 @@ function checkOptions (options: InProcessNetworkOptions): void {
   const { limits, maxMessageBytes = 1, maxQueuedBytes = 1 } = options
   assertBounds(limits, ['maxPartBytes', 'maxUnflushedBytes', 'maxSubjectBytes',
     'maxRememberedSubjects'])
-  for (const [name, bytes] of Object.entries({ maxMessageBytes, maxQueuedBytes })) {
-    if (Number.isSafeInteger(bytes) && bytes >= 1) continue
-    throw new TypeError(`${name} must be a whole number of bytes from 1 up, got ${describe(bytes)}`)
-  }
+  assertInteger('maxMessageBytes', maxMessageBytes, 1, Infinity, TypeError)
+  assertInteger('maxQueuedBytes', maxQueuedBytes, 1, Infinity, TypeError)
 }

@@ -7,6 +7,7 @@
  * idempotent. The one exception is a batch of writes, which may hold increments. The WriteServer
  * deduplicates those.
  */
+import { backoffMs } from '../../engine/async/backoff.js'
 import { asPartialFailure } from '../../engine/async/call.js'
 import { runAllSteps } from '../../engine/async/concurrency.js'
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/base/cbor.js'
@@ -19,7 +20,7 @@ import { BusyError, ClosedError, ConnectionError, EnvelopeError, MillpondError, 
   type Changed } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock, Ports, Timer, Timers } from '../../engine/ports.js'
-import { intervals, reminderMs } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import type { OnEvent } from '../events.js'
 import { Assembler, decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { mayAnswerOn } from './subjects.js'
@@ -185,7 +186,8 @@ class PendingRequests {
   }
 
   #scheduleReminder (token: string, pending: PendingRequest, number: number): void {
-    pending.reminderTimer = this.#timers.after(reminderMs(number), () => {
+    const delayMs = backoffMs(number, intervals.minReminderMs, intervals.maxReminderMs)
+    pending.reminderTimer = this.#timers.after(delayMs, () => {
       if (this.#sendAgain(token, pending, false)) this.#scheduleReminder(token, pending, number + 1)
     })
   }

@@ -15,12 +15,13 @@
  * its memory. The write is then sent to the next replica, unless its effect depends on which
  * replica applies it.
  */
+import { backoffMs } from '../../engine/async/backoff.js'
 import { asPartialFailure, abortedBy, onAbort } from '../../engine/async/call.js'
 import { EnvelopeError, MillpondError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { bytesOfFieldChange } from '../../engine/record/entry.js'
-import { intervals, writeRetryMs } from '../../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 import { asRetry, dependsOnReplica, type Write } from '../../engine/write/write.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import { MAY_SUCCEED_ELSEWHERE, type WriteOutcome } from './write-protocol.js'
@@ -318,7 +319,7 @@ export class OutgoingWrite {
       this.expire()
       return null
     }
-    return writeRetryMs(this.#attempts)
+    return backoffMs(this.#attempts, intervals.minWriteRetryMs, intervals.maxWriteRetryMs)
   }
 
   /** Fails the write with a timeout, unless its deadline is extended. */

@@ -11,6 +11,7 @@
  * before. The exception is values from a time when this clock alone was far ahead.
  */
 import { detachedText } from '../../engine/base/bytes.js'
+import { setNewest } from '../../engine/base/collections.js'
 import { fingerprintOf } from '../../engine/base/hash.js'
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/errors.js'
@@ -152,11 +153,7 @@ class RecentWrites {
     if (writes.at(-1)?.version === write.version) return
     if (writes.at(-1)?.called === write.called) writes.pop()
     if (writes.push(write) > maxRaisesPerKey) writes.shift()
-    this.#raises.delete(key)
-    this.#raises.set(detachedText(key), writes)
-    if (this.#raises.size <= maxRaisedKeys) return
-    const [oldest] = this.#raises.keys()
-    this.#raises.delete(oldest as string)
+    setNewest(this.#raises, detachedText(key), writes, maxRaisedKeys)
   }
 }
 

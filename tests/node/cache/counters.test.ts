@@ -338,7 +338,7 @@ test('a wrong position is refused at once', async t => {
   t.throws(() => cache.increment('k', 'n', 1, { position, id: 'x' }), { message: /not both/ })
   for (const offset of ['7', -1, 0.5, undefined] as unknown as number[]) {
     t.throws(() => cache.increment('k', 'n', 1, { position: { ...position, offset } }), {
-      message: /position.offset must be a safe integer from 0 up/
+      message: /position.offset must be an integer from 0 up/
     })
   }
   t.throws(() => cache.put('k', { a: 1 }, { at: 5, position: { ...position, offset: 2 ** 48 } }), {

@@ -286,7 +286,7 @@ test('a query that cannot be asked is refused before any node is asked', async t
   for (const limit of [0, -1, 1.5, NaN, '5']) {
     await t.throwsAsync(all({ price: 1 }, { limit: limit as number }), {
       instanceOf: TypeError,
-      message: /limit must be a whole number/
+      message: /limit must be an integer/
     })
   }
   await t.throwsAsync(readQueryPage(reader, { price: 1 }, { limit: limits.maxQueryPage + 1 }), {
