@@ -235,7 +235,7 @@ export class CommittedCursors {
   }
 
   /**
-   * Cursors of an unread placement group must not be read or changed. See ShardAccess.withCursors.
+   * Cursors of an unread placement group must not be read or changed. See ShardSet.withCursors.
    */
   isRead (group: number): boolean {
     return !this.unread.has(group)

@@ -45,6 +45,8 @@ const FLUSHES_PER_LOW_PRIORITY_BLOCK = 32
 
 export interface CompactionSchedulerOptions {
   readonly table: ShardTable
+  /** Whether some shards are cold, or are about to be. */
+  readonly spills: () => boolean
   readonly persister: Persister
   readonly limits: Limits
   /** Requests a flush within the flush interval. */
@@ -279,7 +281,7 @@ export class CompactionScheduler {
     const compaction = this.#wanted.get(shard) ??
       this.#begin(
         found,
-        table.spills ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
+        this.#options.spills() ? coldBlockBytes(persister.bytesOf(shard), limits) : undefined
       )
     this.#wanted.set(shard, compaction)
     const { index, block, snapshot } = compaction.step()

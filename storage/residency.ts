@@ -17,13 +17,11 @@ import type { StateVector } from '../engine/base/state-vector.js'
 import type { ScannedRecords } from '../engine/cold/partial-shard.js'
 import { MillpondError, UnavailableError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
-import type { MergeResult, UpdateOrRuns } from '../engine/merge.js'
+import type { MergeResult } from '../engine/merge.js'
 import type { Shard } from '../engine/shard.js'
 import type { Steps } from '../engine/time-slices.js'
 import type { HorizonBounds } from '../engine/tombstones/horizon.js'
 import type { CollectOptions, Retention } from '../engine/tombstones/purge-rules.js'
-import type { CompactionOptions } from '../engine/write/operation-compaction.js'
-import type { Write } from '../engine/write/write.js'
 
 export type Residency =
   | { readonly state: 'resident', readonly shard: Shard }
@@ -69,6 +67,9 @@ export function keysPerColdRead ({ maxBlockLooksPerPage }: Limits): number {
 }
 
 export const WHOLE_SHARD: RecordsNeeded = { kind: 'whole' }
+
+/** The outcome for an update that cannot be merged now. A repair fetches it later. */
+export const GAP: MergeResult = { outcome: 'gap' }
 
 /** The arguments are those of a Selection. Both are undefined if the whole shard is in memory. */
 export type ShardCallback<T> = (until?: StateVector, next?: string | null) => T
@@ -149,12 +150,6 @@ export function* countsOf (residency: Present): Steps<ShardCounts> {
   }
 }
 
-/*
- * ShardAccess is how callers reach records that may be only on disk (SPEC S5). They use these
- * methods with every kind of store. The defaults here never wait, because no shard is ever spilled.
- * SpillingShardSet overrides each of them.
- */
-
 /**
  * A split or a merge is `asked` while it can still be refused. After that, materializing its child
  * shards is `due`, and then `begun`.
@@ -202,143 +197,4 @@ export interface ColdGcRequest {
     readonly inUse: ReadonlySet<number>
   }
   readonly isWanted: () => boolean
-}
-
-export abstract class ShardAccess {
-  abstract merge (shard: number, update: UpdateOrRuns): MergeResult
-
-  /** Whether reading the shard's records needs a cold read. */
-  mustWait (_shard: number): boolean {
-    return false
-  }
-
-  /**
-   * @throws UnavailableError if these shards and their child shards do not fit in memory together
-   */
-  assertCapacityForChildren (
-    _parents: readonly number[],
-    _stage: MaterializationStage = 'due'
-  ): void {}
-
-  /** Replaces the estimated size of a resident shard by a measured one. */
-  *measuring (_shard: number): Steps {}
-
-  /** The memory that these shards and their children need together; 0 if memory is not measured. */
-  bytesWithChildren (_parents: readonly number[]): number {
-    return 0
-  }
-
-  /** Whether cold reads are queued for the shard. */
-  isAwaited (_shard: number): boolean {
-    return false
-  }
-
-  /**
-   * Whether a shard is cold, and too large to be loaded whole for one operation (SPEC S24).
-   * @param _isForPeer whether the operation is a diff. A peer does not wait for a long hydration
-   */
-  isOversize (_shard: number, _isForPeer?: boolean): boolean {
-    return false
-  }
-
-  /** The stored size of a spilled shard, in bytes. */
-  storedBytes (_shard: number): number {
-    return 0
-  }
-
-  /**
-   * Whether maintenance has to skip a shard. While the store fails, a temporary shard could not be
-   * spilled again.
-   */
-  isDeferred (_shard: number): boolean {
-    return false
-  }
-
-  /** Whether the write can be applied without a cold read. */
-  takesAtOnce (_shard: number, _write: Write): boolean {
-    return true
-  }
-
-  /** Whether the update can be merged without a cold read. */
-  mergesAtOnce (_shard: number, _update: Uint8Array): boolean {
-    return true
-  }
-
-  /**
-   * Calls `work` once the needed records are in memory, after the changes already queued for the
-   * shard. Until it returns, `work` may use these records as if the shard were resident, but no
-   * others.
-   * @throws what `work` throws; BusyError or UnreadShardError if it was not called
-   */
-  withShard<T> (
-    _shard: number,
-    _need: RecordsNeeded,
-    work: ShardCallback<T>,
-    _terms?: ColdReadOptions<T>
-  ): T | Promise<T> {
-    return work()
-  }
-
-  /**
-   * Runs the series on each shard in order, or concurrently if it has `shareOf`. It ends early
-   * after waiting for intervals.coldReplyMs.
-   */
-  withEachShard<T> ({ shards, work, end }: ColdReadSeries<T>): T | Promise<T> {
-    let visited = 0
-    while (visited < shards.length && work(visited++));
-    return end(visited)
-  }
-
-  /**
-   * Merges a live delta, within a cold read if it needs one. If that fails, the outcome is `gap`.
-   */
-  mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
-    return this.merge(shard, delta)
-  }
-
-  /**
-   * Keeps the whole shard in memory during long-running work, without making it hot.
-   * @throws what `work` throws; StoreError if it was not called
-   */
-  during<T> (_shard: number, work: () => Promise<T>): Promise<T> {
-    return work()
-  }
-
-  /**
-   * Purges tombstones and retires incarnations of an oversize shard, working from its blocks.
-   * @returns false if that needs the whole shard in memory
-   * @throws StoreError
-   */
-  async collectCold (_shard: number, _order: ColdGcRequest): Promise<boolean> {
-    return false
-  }
-
-  /**
-   * Compacts the operations of an oversize shard, working from its blocks.
-   * @returns false if that needs the whole shard in memory
-   * @throws StoreError
-   */
-  async compactColdOperations (
-    _shard: number,
-    _options: CompactionOptions,
-    _isWanted: () => boolean
-  ): Promise<boolean> {
-    return false
-  }
-
-  /**
-   * Calls `work` once the committed cursors of these placement groups were read from the store.
-   * @throws what `work` throws; StoreError
-   */
-  withCursors<T> (_groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {
-    return work()
-  }
-
-  /** Set while memory is short, and resolves once enough shards were spilled. It never rejects. */
-  get pressure (): Promise<void> | undefined {
-    return undefined
-  }
-
-  /** @throws BusyError while memory is exhausted and the store accepts no commits */
-  assertCapacity (): void {}
 }

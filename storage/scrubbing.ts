@@ -30,7 +30,6 @@ import { EMPTY_ARCHIVE } from '../engine/tombstones/archive.js'
 import { NO_HORIZON } from '../engine/tombstones/horizon.js'
 import { onlyIfResident } from './residency.js'
 import type { ShardSet } from './shard-set.js'
-import { SpillingShardSet } from './spilling-shard-set.js'
 import type { ColdShards } from './spilling/cold-shards.js'
 import { mergeStored } from './spilling/hydration.js'
 import { eachOfDeltaLog, type OpenedShard } from './spilling/readers.js'
@@ -155,12 +154,10 @@ interface RepairListener {
 
 export class ShardContents {
   readonly #shards: ShardSet
-  readonly #spilling: SpillingShardSet | undefined
   readonly #pace: ScrubThrottle
 
   constructor (shards: ShardSet, pace: ScrubThrottle) {
     this.#shards = shards
-    this.#spilling = shards instanceof SpillingShardSet ? shards : undefined
     this.#pace = pace
   }
 
@@ -181,7 +178,7 @@ export class ShardContents {
     terms: ChecksumParams,
     onCounted?: (entry: Entry, bucket: number) => void
   ): Promise<Sums | null> {
-    const [shards, pace, cold] = [this.#shards, this.#pace, this.#spilling?.cold]
+    const [shards, pace, cold] = [this.#shards, this.#pace, this.#shards.cold]
     const tally = new ShardChecksums(terms, pace.limits, onCounted)
     const pass = this.#passOf(shard, terms, tally)
     const found = onlyIfResident(shards.at(shard))
@@ -211,7 +208,7 @@ export class ShardContents {
    */
   async checkStore (shard: number): Promise<StoreFinding> {
     const { compactions, context: { persister } } = this.#shards
-    const [cold, found] = [this.#spilling?.cold, onlyIfResident(this.#shards.at(shard))]
+    const [cold, found] = [this.#shards.cold, onlyIfResident(this.#shards.at(shard))]
     if (cold === undefined || found === undefined || persister.isFailing) return 'none'
     const isBehind = compactions.isPending(shard)
     const terms = { cut: new Map(found.known), buckets: this.bucketsOf(shard), leftOut: NONE }
@@ -246,7 +243,7 @@ export class ShardContents {
     const shards = this.#shards
     if (shards.isOversize(shard)) {
       // Nothing is redelivered: each replica would have to load the whole shard for the copies.
-      const isRepaired = await this.#spilling?.repairCold(shard, repairing)
+      const isRepaired = await shards.coldMaintenance?.repair(shard, repairing)
       if (isRepaired === true) await this.#whenStored(shard, () => onStored(false))
       if (isRepaired !== undefined) return
     }

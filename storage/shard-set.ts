@@ -1,284 +1,110 @@
 /**
- * The shards of one cache on this node, and all operations that change them. Lookups are in
- * shard-table.ts.
+ * The shards of one cache on this node. The layers above read and change records only through it.
+ * It creates and connects these parts:
  *
- *   write, merge -> Shard -> delta -> Persister (write-behind) -> Store
- *                              |
- *                              +-> onDelta (local writes only): to be published
+ *   ShardTable        knows where each shard is, and returns its records
+ *   ChangeRecorder    stores and reports each change
+ *   ColdShards        moves shards between memory and disk
+ *   ColdAccess        makes a caller wait until its records are in memory
+ *   ColdChanges       applies writes and deltas to cold shards
+ *   ColdMaintenance   expires, purges and repairs cold shards
  *
- * A merged update is stored as it arrived, and a local write as the delta that its flush produced.
- * A shard whose delta log has outgrown its snapshot is compacted.
+ * The last four exist only with a store that can be read while the node runs. A caller cannot tell
+ * the difference, because there is one path to a record:
+ *
+ *   withShard --waits if it must--> record, write, merge --> ShardTable --> Shard
+ *
+ * That Shard is the resident shard, or a partial shard with the records that a cold read loaded.
  */
-import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
 import type { GroupSketch } from '../engine/base/rateless-sketch.js'
 import type { StateVector } from '../engine/base/state-vector.js'
+import type { Fields } from '../engine/base/values.js'
 import type { ShardSalvage } from '../engine/blocks/salvage.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { compactWriters } from '../engine/blocks/writer-compaction.js'
-import { StoreError } from '../engine/errors.js'
+import { plainParts } from '../engine/cold/shard-metadata.js'
+import { StoreError, type NewerForm } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
-import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
-import { SecondaryIndexes, type QueryPage,
-  type QueryPageOptions } from '../engine/query/secondary-index.js'
-import { currentRow, isSetIn, rowWith } from '../engine/record/reading.js'
-import { NO_ROW, type Row } from '../engine/row/row.js'
+import type { Entry } from '../engine/record/entry.js'
+import { currentRow, partOfRecord, type LargeRead,
+  type RecordPart } from '../engine/record/reading.js'
+import { wideRecordOf } from '../engine/record/wide-record.js'
+import { NO_ROW, rowOf, type Row } from '../engine/row/row.js'
 import type { MergeResult, Shard, UpdateOrRuns } from '../engine/shard.js'
 import { finish, type Steps } from '../engine/time-slices.js'
 import { isEmpty, type TombstoneArchive } from '../engine/tombstones/archive.js'
-import { NO_HORIZON, type Horizon } from '../engine/tombstones/horizon.js'
+import { NO_HORIZON, type Horizon, type HorizonBounds } from '../engine/tombstones/horizon.js'
 import type { CollectOptions, Retention } from '../engine/tombstones/purge-rules.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { CompactionOptions } from '../engine/write/operation-compaction.js'
 import type { Write } from '../engine/write/write.js'
+import { ChangeRecorder, FlushQueue } from './change-recorder.js'
 import { CommittedCursors } from './committed-cursors.js'
-import { archiveMaintenance, CompactionScheduler, purgingTombstones, retireIncarnations,
-  type CompactionSchedulerOptions } from './compaction.js'
+import { archiveMaintenance, CompactionScheduler, purgingTombstones,
+  retireIncarnations } from './compaction.js'
 import { GroupDigests } from './group-digests.js'
 import { loadShards } from './loading.js'
 import { Journals, LongMerges } from './long-merges.js'
-import { onlyIfResident, type ColdShard } from './residency.js'
+import { GAP, onlyIfResident, type ColdGcRequest, type ColdReadOptions, type ColdReadSeries,
+  type ColdShard, type MaterializationStage, type RecordsNeeded, type Residency, type ShardCallback,
+  type ShardCounts } from './residency.js'
+import { ShardIndexes } from './shard-indexes.js'
 import { makeShard, type ShardSetContext, type ShardSetListener,
   type SharedShardOptions } from './shard-set-context.js'
-import { ShardTable } from './shard-table.js'
+import { ShardTable, type ColdShardMetadata, type ShardLineage,
+  type UnreadableShard } from './shard-table.js'
+import { ColdAccess } from './spilling/cold-access.js'
+import { ColdChanges } from './spilling/cold-changes.js'
+import { ColdMaintenance } from './spilling/cold-maintenance.js'
+import { withEachShard } from './spilling/cold-series.js'
+import { ColdShards } from './spilling/cold-shards.js'
+import { emptyShard, type SpillingOptions } from './spilling/context.js'
 import { Materializer } from './split-materializer.js'
 import type { Store } from './store.js'
 import { TombstonePageReader } from './tombstone-pages.js'
 
-/*
- * Passes the write times of merged entries to the node's clock, which records how far ahead they
- * are. A write time too far in the future is reported once per limits.maxFutureMs of drift, not
- * with every merge.
- */
-
-class ClockObserver {
-  readonly #context: ShardSetContext
-  #reported = 0
-
-  constructor (context: ShardSetContext) {
-    this.#context = context
-  }
-
-  /** @param stamp the greatest write time among the entries that were merged into the shard */
-  merged (shard: number, stamp: number): void {
-    const { clock, limits, onEvent } = this.#context
-    if (clock.observe(stamp)) return
-    if (stamp < this.#reported + limits.maxFutureMs * VERSION_UNITS_PER_MS) return
-    this.#reported = stamp
-    onEvent({ type: 'clock-ahead', shard, stamp })
-  }
-}
-
-/*
- * The secondary indexes of a cache's shards. They are created with their shard, so they are
- * complete whenever the shard is.
- */
-
-const NOTHING: QueryPage = { records: [], next: null, looked: 0, bytes: 0 }
-
-class ShardIndexes {
-  readonly #declared: IndexDeclaration
-  readonly #fields: readonly string[]
-  readonly #table: ShardTable
-  readonly #limits: Limits
-  readonly #indexes = new Map<number, SecondaryIndexes>()
-
-  /** @param declared the fields that can be queried. If there are none, indexes cost nothing */
-  constructor (declared: IndexDeclaration, table: ShardTable, limits: Limits) {
-    this.#declared = declared
-    this.#fields = Object.keys(declared)
-    this.#table = table
-    this.#limits = limits
-  }
-
-  /**
-   * Creates the indexes of a new shard.
-   * @param found returns the shard, also while it is being hydrated
-   * @returns a function to call with the key of each record that may have changed
-   */
-  begin (shard: number, found: () => Shard): ((key: string) => void) | undefined {
-    const fields = this.#fields
-    if (fields.length === 0) return undefined
-    const read = (key: string, isNow: boolean): Row => {
-      const resident = found()
-      const head = resident.index.get(key)
-      if (head === undefined) return NO_ROW
-      // Read only the indexed fields: another field may be a set of 100,000 elements.
-      if (!isNow) return rowWith(head, fields)
-      return currentRow(head, head.isPlain ? 0 : resident.now)
-    }
-    const indexes = new SecondaryIndexes({
-      declaration: this.#declared,
-      limits: this.#limits,
-      read: key => read(key, true),
-      readExpired: key => read(key, false),
-      isSet: (key, field) => isSetIn(found().index.get(key), field),
-      keyOrder: () => found().keyOrder()
-    })
-    this.#indexes.set(shard, indexes)
-    return key => indexes.touch(key)
-  }
-
-  /**
-   * Returns a page of the shard's records that meet all conditions, in key order. A cold shard is
-   * hydrated, which builds its indexes.
-   * @throws NotIndexedError, QueryError, ColdShardError
-   */
-  query (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
-    const residency = this.#table.at(shard)
-    switch (residency.state) {
-      case 'resident':
-        return this.#ask(shard, conditions, options)
-      case 'cold':
-        this.#table.hydrate(residency.facts)
-        return this.#ask(shard, conditions, options)
-      case 'absent':
-        // An empty shard refuses the same conditions as any other.
-        indexed(conditions, this.#declared)
-        return NOTHING
-    }
-  }
-
-  #ask (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
-    const indexes = this.#indexes.get(shard)
-    if (indexes !== undefined) return indexes.query(conditions, options)
-    indexed(conditions, this.#declared) // throws, because no field is declared
-    return NOTHING
-  }
-
-  of (shard: number): SecondaryIndexes | undefined {
-    return this.#indexes.get(shard)
-  }
-
-  drop (shard: number): void {
-    this.#indexes.delete(shard)
-  }
-}
-
-/*
- * The work of the next flush: first the shards whose buffered writes wait for the log, then a part
- * of the pending compactions.
- *
- * A shard becomes cold only with an empty write buffer, so shards that are not in memory are
- * skipped.
- */
-
-export interface FlushQueueOptions extends Pick<CompactionSchedulerOptions, 'table' | 'onPending'> {
-  readonly compactions: CompactionScheduler
-}
-
-class FlushQueue {
-  readonly #options: FlushQueueOptions
-  readonly #pending = new Set<number>()
-
-  constructor (options: FlushQueueOptions) {
-    this.#options = options
-  }
-
-  /** Notes that a shard has buffered writes. */
-  flushSoon (shard: number): void {
-    if (this.#pending.size === 0) this.#options.onPending()
-    this.#pending.add(shard)
-  }
-
-  /** Logs the buffered writes of one shard. */
-  log (shard: number): void {
-    if (!this.#pending.has(shard)) return
-    onlyIfResident(this.#options.table.at(shard))?.flush()
-    this.#pending.delete(shard)
-  }
-
-  /** Whether the shard has buffered something that no flush has logged yet. */
-  waits (shard: number): boolean {
-    return this.#pending.has(shard)
-  }
-
-  /**
-   * Logs the buffered writes, oldest first, and then continues the compactions. These get a share
-   * even if the time is up, because under load there is always more to log.
-   * @param isOver checked after each shard. If it is true, the rest is left to the next call.
-   *   Default: never true
-   * @returns whether everything was logged, and no block is due
-   */
-  flush (isOver: () => boolean = () => false): boolean {
-    const { compactions, onPending } = this.#options
-    const waiting = [...this.#pending]
-    let left = waiting.length
-    for (const shard of waiting) {
-      this.log(shard)
-      if (--left > 0 && isOver()) break
-    }
-    if (!compactions.work(isOver) || left > 0) return false
-    if (this.#pending.size > 0 || !compactions.isIdle) onPending()
-    return true
-  }
-
-  forget (shard: number): void {
-    this.#pending.delete(shard)
-    this.#options.compactions.forget(shard)
-  }
-}
-
-interface Dropping {
-  drop(shard: number): void
-}
-
-export interface DroppingParts {
+export class ShardSet {
+  readonly context: ShardSetContext
   readonly topology: Topology
-  readonly cursors: Dropping
-  readonly context: { readonly persister: Dropping }
-  readonly materializer: { forget(parent: number): void }
-}
-
-/**
- * Drops the shards of a placement group that was handed over, and their parents (SPEC R7).
- * @param forget removes a shard from memory
- */
-function dropShards (
-  { topology, cursors, materializer, context: { persister } }: DroppingParts,
-  group: number,
-  forget: (shard: number) => void
-): void {
-  for (const shard of [...topology.parentsOf(group), ...topology.shardsOf(group)]) {
-    cursors.drop(shard)
-    materializer.forget(shard)
-    // This is needed even if nothing is in memory: the disk may have cursors of an empty shard, or
-    // rows that could not be read.
-    persister.drop(shard)
-    forget(shard)
-  }
-}
-
-export class ShardSet extends ShardTable {
+  readonly table: ShardTable
+  readonly rows: ColdShardMetadata
+  readonly lineage: ShardLineage
   readonly materializer: Materializer
   readonly cursors: CommittedCursors
   readonly indexes: ShardIndexes
+  readonly digests: GroupDigests
   readonly journals: Journals
   readonly longMerges: LongMerges
-  readonly context: ShardSetContext
   readonly compactions: CompactionScheduler
   /** Undefined if the store cannot be read synchronously. */
   readonly pageReader: TombstonePageReader | undefined
-  protected readonly listener: ShardSetListener
-  readonly digests: GroupDigests
-  protected readonly queue: FlushQueue
-  protected readonly shared: SharedShardOptions
-  readonly #clock: ClockObserver
-  /**
-   * Shards whose buffered writes were already reported with onChange, so their next delta is not.
-   */
-  readonly #reportedEarly = new Set<number>()
+  /** This and the other cold parts are undefined if all shards stay in memory. */
+  readonly cold: ColdShards | undefined
+  readonly coldAccess: ColdAccess | undefined
+  readonly coldMaintenance: ColdMaintenance | undefined
+  readonly #coldChanges: ColdChanges | undefined
+  readonly #queue: FlushQueue
+  readonly #recorder: ChangeRecorder
+  readonly #shared: SharedShardOptions
 
-  constructor (context: ShardSetContext, listener: ShardSetListener) {
-    super(context.incarnation, context.limits, context.topology)
+  /** @param spilling given if the store can be read while the node runs, so shards can be cold */
+  constructor (context: ShardSetContext, listener: ShardSetListener, spilling?: SpillingOptions) {
     const { topology, limits, persister, onEvent } = context
     this.context = context
-    this.listener = listener
-    this.#clock = new ClockObserver(context)
-    this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
-    this.digests = new GroupDigests({
+    this.topology = topology
+    const begin = (shard: number, incarnation: number): Shard => this.#begin(shard, incarnation)
+    const table = this.table = new ShardTable(context.incarnation, limits, topology, {
+      begin,
+      recordsOfCold: shard => this.#recordsOfCold(shard),
+      onResident: found => this.cold?.onResident(found)
+    })
+    this.rows = table.rows
+    this.lineage = table.lineage
+    this.indexes = new ShardIndexes(context.indexes ?? {}, table, limits)
+    const digests = this.digests = new GroupDigests({
       limits,
       topology,
-      ofShard: shard => this.loggedDigest(shard),
+      ofShard: shard => table.loggedDigest(shard),
       ofCursors: shards => this.cursors.digest(shards)
     })
     this.cursors = new CommittedCursors({
@@ -289,7 +115,7 @@ export class ShardSet extends ShardTable {
       isClosed: () => persister.isClosed,
       horizonOf: shard => this.horizon(shard),
       onMoved: (shard, consumerGroup, cursor) => {
-        this.digests.cursorMoved(shard)
+        digests.cursorMoved(shard)
         persister.cursor(shard, consumerGroup, cursor)
       }
     })
@@ -298,45 +124,112 @@ export class ShardSet extends ShardTable {
       limits,
       shard => onEvent({ type: 'tombstones-damaged', shard })
     )
-    this.shared = {
+    this.#shared = {
       limits,
       pageReader: this.pageReader,
       onEvent,
       now: () => context.clock.now(),
       tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
-      onDelta: (shard, delta) => this.ownDelta(shard, delta),
-      onExpiring: shard => this.expiring.add(shard),
-      onBlocked: shard => this.mayBeBlocked.add(shard)
+      onDelta: (shard, delta) => this.#recorder.ownDelta(shard, delta),
+      onExpiring: shard => table.expiring.add(shard),
+      onBlocked: shard => table.mayBeBlocked.add(shard)
     }
     const { onPending } = listener
-    this.compactions = new CompactionScheduler({
-      table: this,
+    const compactions = this.compactions = new CompactionScheduler({
+      table,
+      spills: () => this.cold?.isSpilling ?? false,
       persister,
       limits,
       onPending,
       pageReader: this.pageReader,
       onFailed: error => persister.isClosed || onEvent({ type: 'cold-work-failed', error })
     })
-    this.journals = new Journals(this, persister, this.compactions)
-    this.queue = new FlushQueue({ table: this, compactions: this.compactions, onPending })
-    const forget = (parent: number): void => this.#forgetAll(parent, this.incarnationOf(parent))
+    this.journals = new Journals(table, persister, compactions)
+    const queue = this.#queue = new FlushQueue({ table, compactions, onPending })
     this.materializer = new Materializer(this, {
-      begin: (shard, incarnation) => this.begin(shard, incarnation),
-      forget
+      begin,
+      forget: parent => this.#forget(parent, table.incarnationOf(parent))
     })
-    this.longMerges = new LongMerges({
-      table: this,
-      compactions: this.compactions,
-      store: (shard, update) => this.store(shard, update),
-      onMerged: (shard, maxStamp) => this.merged(shard, maxStamp),
-      onDelta: (shard, delta) => this.ownDelta(shard, delta)
+    const longMerges = this.longMerges = new LongMerges({
+      table,
+      compactions,
+      store: (shard, update) => this.#recorder.store(shard, update),
+      onMerged: (shard, maxStamp) => this.#recorder.merged(shard, maxStamp),
+      onDelta: (shard, delta) => this.#recorder.ownDelta(shard, delta)
+    })
+    const cold = this.cold = spilling && this.#makeColdShards(spilling, listener)
+    const recorder = this.#recorder = new ChangeRecorder({
+      context,
+      listener,
+      digests,
+      compactions,
+      queue,
+      longMerges,
+      cold
+    })
+    if (cold === undefined) return
+    const access = this.coldAccess = new ColdAccess(cold, this.materializer)
+    this.#coldChanges = new ColdChanges({
+      access,
+      recorder,
+      merge: (shard, delta) => this.merge(shard, delta)
+    })
+    this.coldMaintenance = new ColdMaintenance(cold, {
+      begin: (shard, onEvent) => this.#beginUnindexed(shard, onEvent),
+      expire: shard => this.#expire(shard),
+      onCompacted: shard => digests.changed(shard)
     })
   }
 
-  override hydrate (facts: ColdShard): Shard {
-    for (const [source] of this.lineage.sourcesOf(facts.shard)) this.materializer.now(source)
-    finish(this.longMerges.settle(facts.shard))
-    return onlyIfResident(this.at(facts.shard)) ?? super.hydrate(facts)
+  #makeColdShards (spilling: SpillingOptions, listener: ShardSetListener): ColdShards {
+    const { context, table, compactions } = this
+    const withShard = this.withShard.bind(this)
+    return new ColdShards(
+      { ...context, ...spilling, table, compactions, withShard },
+      {
+        begin: (shard, incarnation) =>
+          emptyShard(context, onEvent => this.#begin(shard, incarnation, onEvent)),
+        beginPartialShard: shard =>
+          emptyShard(context, onEvent => this.#beginUnindexed(shard, onEvent)),
+        discard: shard => this.indexes.drop(shard),
+        log: shard => this.#queue.log(shard),
+        unread: this.cursors.unread,
+        restore: (shard, consumerGroup, cursor) =>
+          this.#restoreCursor(shard, consumerGroup, cursor),
+        compactColdShard: shard => this.collectCold(shard),
+        onLoss: shard => {
+          this.#recorder.merged(shard, 0)
+          listener.onLoss?.(shard)
+        }
+      }
+    )
+  }
+
+  #begin (shard: number, incarnation: number, onEvent = this.#shared.onEvent): Shard {
+    const onRecord = this.indexes.begin(shard, () => begun)
+    const begun: Shard = makeShard(this.#shared, shard, incarnation, { onEvent, onRecord })
+    return begun
+  }
+
+  #beginUnindexed (shard: number, onEvent: SharedShardOptions['onEvent']): Shard {
+    return makeShard(this.#shared, shard, this.table.incarnationOf(shard), { onEvent })
+  }
+
+  /**
+   * The records of a cold shard are at hand during its cold read, and also if the shard is only
+   * cold because a split or a long merge has steps left. Those steps run at once.
+   */
+  #recordsOfCold (shard: number): Shard | undefined {
+    const partial = this.cold?.partialShardOf(shard)
+    if (partial !== undefined) return partial
+    for (const [source] of this.lineage.sourcesOf(shard)) this.materializer.now(source)
+    finish(this.longMerges.settle(shard))
+    return onlyIfResident(this.table.at(shard))
+  }
+
+  #restoreCursor (shard: number, consumerGroup: string, cursor: Uint8Array): void {
+    this.cursors.restore(shard, consumerGroup, cursor)
+    this.digests.cursorMoved(shard)
   }
 
   /**
@@ -348,38 +241,250 @@ export class ShardSet extends ShardTable {
   *loading (store: Pick<Store, 'shards'>): Generator<number | null, void, undefined> {
     const loaded: number[] = []
     const shards = loadShards(store, this.context, {
-      open: shard => this.openStored(shard),
+      open: shard => this.table.openStored(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
       restoreJournal: (shard, delta) => this.journals.restore(shard, delta),
-      restoreCursor: (shard, consumerGroup, cursor) => {
-        this.cursors.restore(shard, consumerGroup, cursor)
-        this.digests.cursorMoved(shard)
-      }
+      restoreCursor: (shard, consumerGroup, cursor) =>
+        this.#restoreCursor(shard, consumerGroup, cursor)
     })
     for (const shard of shards) {
       if (shard !== null) {
         loaded.push(shard)
         this.digests.changed(shard)
-        this.loggedDigest(shard) // cache it, or the first heartbeat would compute all at once
+        this.table.loggedDigest(shard) // cache it, or the first heartbeat would compute all at once
       }
       yield shard
     }
     yield* this.digests.computingRoots(loaded)
     for (const shard of loaded) {
       this.compactions.grown(shard, 0) // the last process may have ended before compacting it
-      if (this.at(shard).state !== 'absent') this.listener.onChange(shard)
+      if (this.at(shard).state !== 'absent') this.#recorder.notify(shard)
     }
   }
 
-  protected override begin (
-    shard: number,
-    incarnation: number,
-    onEvent = this.shared.onEvent
-  ): Shard {
-    const onRecord = this.indexes.begin(shard, () => begun)
-    const begun: Shard = makeShard(this.shared, shard, incarnation, { onEvent, onRecord })
-    return begun
+  /* Where a shard is, and what it has seen. ShardTable describes these. None of them waits. */
+
+  at (shard: number): Residency {
+    return this.table.at(shard)
   }
+
+  isSpilled (shard: number): boolean {
+    return this.table.isSpilled(shard)
+  }
+
+  isSplit (shard: number): boolean {
+    return this.table.isSplit(shard)
+  }
+
+  isInSplit (shard: number): boolean {
+    return this.table.isInSplit(shard)
+  }
+
+  homeOf (key: string): number {
+    return this.table.homeOf(key)
+  }
+
+  incarnationOf (shard: number): number {
+    return this.table.incarnationOf(shard)
+  }
+
+  residents (): Generator<Shard, void, undefined> {
+    return this.table.residents()
+  }
+
+  hasSeen (shard: number, vector: StateVector): boolean {
+    return this.table.hasSeen(shard, vector)
+  }
+
+  digest (shard: number): string {
+    return this.table.digest(shard)
+  }
+
+  blockedBy (shard: number): NewerForm | null {
+    return this.table.blockedBy(shard)
+  }
+
+  unreadable (limits: Limits): Steps<UnreadableShard[]> {
+    return this.table.unreadable(limits)
+  }
+
+  counts (
+    limits: Limits,
+    onRecords?: (group: number, records: number) => void
+  ): Steps<ShardCounts> {
+    return this.table.counts(limits, onRecords)
+  }
+
+  /** The entries of a shard that this node has seen, retired incarnations included. */
+  known (shard: number): StateVector {
+    return this.table.summary(shard).known
+  }
+
+  /** Like `known`, without the retired incarnations. */
+  stateVector (shard: number): StateVector {
+    return this.table.summary(shard).stateVector
+  }
+
+  /** The shard's GC horizon. Every tombstone that this node has purged from it lies below. */
+  horizon (shard: number): HorizonBounds {
+    return this.table.summary(shard).horizon
+  }
+
+  /** The stored size of a shard, in bytes. */
+  storedBytes (shard: number): number {
+    return this.cold === undefined ? 0 : this.context.persister.bytesOf(shard)
+  }
+
+  /**
+   * Whether a shard is cold, and too large to be loaded whole for one operation (SPEC S24).
+   * @param isForPeer whether the operation is a diff. A peer does not wait for a long hydration
+   */
+  isOversize (shard: number, isForPeer?: boolean): boolean {
+    return this.cold?.isOversize(shard, isForPeer) ?? false
+  }
+
+  /* Waiting for records (SPEC S5). Without `spilling`, no caller ever waits. */
+
+  /** Whether reading the shard's records needs a cold read. */
+  mustWait (shard: number): boolean {
+    return this.coldAccess?.mustWait(shard) ?? false
+  }
+
+  /** Whether the write can be applied without a cold read. */
+  takesAtOnce (shard: number, write: Write): boolean {
+    return this.#coldChanges?.takesAtOnce(shard, write) ?? true
+  }
+
+  /** Whether the update can be merged without a cold read. */
+  mergesAtOnce (shard: number, update: Uint8Array): boolean {
+    return this.#coldChanges?.mergesAtOnce(shard, update) ?? true
+  }
+
+  /**
+   * Calls `work` once the needed records are in memory, after the changes already queued for the
+   * shard. Until it returns, `work` may use these records as if the shard were resident, but no
+   * others.
+   * @throws what `work` throws; BusyError or UnreadShardError if it was not called
+   */
+  withShard<T> (
+    shard: number,
+    need: RecordsNeeded,
+    work: ShardCallback<T>,
+    terms?: ColdReadOptions<T>
+  ): T | Promise<T> {
+    return this.coldAccess === undefined
+      ? work()
+      : this.coldAccess.withShard(shard, need, work, terms)
+  }
+
+  /**
+   * Runs the series on each shard in order, or concurrently if it has `shareOf`. It ends early
+   * after waiting for intervals.coldReplyMs.
+   */
+  withEachShard<T> (series: ColdReadSeries<T>): T | Promise<T> {
+    if (this.coldAccess !== undefined) return withEachShard(this.coldAccess, series)
+    let visited = 0
+    while (visited < series.shards.length && series.work(visited++));
+    return series.end(visited)
+  }
+
+  /**
+   * Keeps the whole shard in memory during long-running work, without making it hot.
+   * @throws what `work` throws; StoreError if it was not called
+   */
+  during<T> (shard: number, work: () => Promise<T>): Promise<T> {
+    return this.coldAccess?.during(shard, work) ?? work()
+  }
+
+  /**
+   * Calls `work` once the committed cursors of these placement groups were read from the store.
+   * @throws what `work` throws; StoreError
+   */
+  withCursors<T> (groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {
+    return this.cold === undefined || groups.every(group => this.cursors.isRead(group))
+      ? work()
+      : this.cold.cursors.read(groups).then(work)
+  }
+
+  /** Set while memory is short, and resolves once enough shards were spilled. It never rejects. */
+  get pressure (): Promise<void> | undefined {
+    return this.cold?.spills.pressure
+  }
+
+  /** @throws BusyError while memory is exhausted and the store accepts no commits */
+  assertCapacity (): void {
+    this.cold?.assertCapacity()
+  }
+
+  /** See ParentMemory.assertCapacityForChildren. */
+  assertCapacityForChildren (parents: readonly number[], stage?: MaterializationStage): void {
+    this.coldAccess?.assertCapacityForChildren(parents, stage)
+  }
+
+  /** The memory that these shards and their children need together; 0 if memory is not measured. */
+  bytesWithChildren (parents: readonly number[]): number {
+    return this.coldAccess?.bytesWithChildren(parents) ?? 0
+  }
+
+  /* Reading records. For a cold shard, these throw ColdShardError unless `withShard` runs them. */
+
+  open (shard: number): Shard {
+    return this.table.open(shard)
+  }
+
+  withRecords (shard: number): Shard | undefined {
+    return this.table.withRecords(shard)
+  }
+
+  hydrate (facts: ColdShard): Shard {
+    return this.table.hydrate(facts)
+  }
+
+  whileResident<T> (found: Shard, steps: Steps<T | undefined>): Steps<T | undefined> {
+    return this.table.whileResident(found, steps)
+  }
+
+  /** A record's current fields, frozen; undefined when there is none. @throws ColdShardError */
+  record (shard: number, key: string, ofLarge?: LargeRead): Fields | undefined {
+    this.cold?.use(shard)
+    return this.table.withRecords(shard)?.get(key, ofLarge)
+  }
+
+  /** The first entry of a record. @throws ColdShardError */
+  headOf (shard: number, key: string): Entry | undefined {
+    this.cold?.use(shard)
+    return this.table.withRecords(shard)?.index.get(key)
+  }
+
+  /**
+   * The encoded values of the record that begins with this entry; NO_ROW if there is none.
+   * @param part the only part of a wide record that the result has to include
+   */
+  rowAt (shard: number, head: Entry | undefined, part?: RecordPart): Row {
+    if (head === undefined) return NO_ROW
+    if (head.isPlain) return head.row // the usual case needs no clock
+    const now = this.table.withRecords(shard)?.now ?? 0
+    const fields = part && wideRecordOf(head) && partOfRecord(head, now, part)
+    return fields === undefined ? currentRow(head, now) : rowOf(fields)
+  }
+
+  /**
+   * The greatest version in a record, dropped tombstones included; undefined when there is no such
+   * record. @throws ColdShardError
+   */
+  versionOf (shard: number, key: string): number | undefined {
+    const found = this.table.withRecords(shard)
+    const head = found?.index.get(key)
+    return head === undefined ? undefined : found?.versionOf(head)
+  }
+
+  /** The version of a newer entry that would override a part of the write; 0 if there is none. */
+  standingAbove (shard: number, write: Write): number {
+    if (this.#coldChanges?.isBlind(shard, write) === true) return 0
+    return this.table.withRecords(shard)?.standingAbove(write) ?? 0
+  }
+
+  /* Changing records. */
 
   /**
    * Buffers a write.
@@ -387,13 +492,17 @@ export class ShardSet extends ShardTable {
    * @throws KindError, LimitError, like Shard.write. Nothing has changed then
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
+    const { cold } = this
+    cold?.assertCapacity()
     this.context.clock.observe(write.stamp)
-    const found = this.open(shard)
-    const isChanged = found.write(write, keepLoser)
-    this.queue.flushSoon(shard)
-    if (!isChanged) return
-    this.listener.onChange(shard) // a poll does not wait for the flush
-    if (found.pendingEntries > 0) this.#reportedEarly.add(shard)
+    if (this.#coldChanges?.writeBlind(shard, write) !== true) {
+      const found = this.table.open(shard)
+      const isChanged = found.write(write, keepLoser)
+      this.#queue.flushSoon(shard)
+      if (isChanged) this.#recorder.written(shard, found.pendingEntries > 0)
+      cold?.partialShardOf(shard)?.flush()
+    }
+    cold?.use(shard)
   }
 
   /**
@@ -402,46 +511,56 @@ export class ShardSet extends ShardTable {
    * @returns whether all were logged
    */
   flush (isOver?: () => boolean): boolean {
-    return this.queue.flush(isOver)
+    return this.#queue.flush(isOver)
   }
 
   /** Runs the writes of a batch. Those to a cold shard are logged together when it returns. */
   together<T> (writeAll: () => T): T {
-    return writeAll()
+    return this.#coldChanges === undefined ? writeAll() : this.#coldChanges.together(writeAll)
   }
 
   /** Whether all buffered writes of a shard are logged. */
   isLogged (shard: number): boolean {
-    return !this.queue.waits(shard)
+    return !this.#queue.waits(shard)
   }
 
-  protected ownDelta (shard: number, delta: Uint8Array): void {
-    if (this.longMerges.keeps(shard, delta)) return
-    this.store(shard, delta)
-    if (this.#reportedEarly.delete(shard)) this.digests.changed(shard)
-    else this.#changed(shard)
-    this.listener.onDelta(shard, delta)
-  }
-
-  override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
-    return this.isSplit(shard)
-      ? this.materializer.mergeLate(shard, delta)
-      : this.mergeLive(shard, delta)
+  /**
+   * Merges a live delta, within a cold read if it needs one. If that fails, the outcome is `gap`.
+   */
+  mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
+    const { cold, coldAccess: access } = this
+    if (cold?.spills.isStuck === true) return GAP
+    if (this.table.isSplit(shard)) return this.materializer.mergeLate(shard, delta)
+    cold?.use(shard)
+    const waits = access !== undefined && (access.mustWait(shard) || access.isMaterializing(shard))
+    return waits && this.#coldChanges !== undefined
+      ? this.#coldChanges.mergeSoon(shard, delta)
+      : this.#mergeLive(shard, delta)
   }
 
   /** If the parents of the shard cannot be read now, a repair brings the delta later. */
-  protected mergeLive (shard: number, delta: Uint8Array): MergeResult {
+  #mergeLive (shard: number, delta: Uint8Array): MergeResult {
     try {
       return this.merge(shard, delta)
     } catch (error) {
-      if (error instanceof StoreError && this.isInSplit(shard)) return { outcome: 'gap' }
+      if (error instanceof StoreError && this.isInSplit(shard)) return GAP
       throw error
     }
   }
 
   /** Merges a peer's update and stores it. During a long merge, the outcome is always `gap`. */
-  override merge (shard: number, update: UpdateOrRuns): MergeResult {
-    if (this.longMerges.has(shard)) return { outcome: 'gap' }
+  merge (shard: number, given: UpdateOrRuns): MergeResult {
+    if (this.#coldChanges === undefined) return this.#mergeAndStore(shard, given)
+    const parts = Array.isArray(given) ? undefined : plainParts(given, this.context.limits)
+    if (parts?.dependency.size && !this.table.hasSeen(shard, parts.dependency)) return GAP
+    const update = parts?.update ?? given
+    const result = this.#coldChanges.mergeBlind(shard, update) ?? this.#mergeAndStore(shard, update)
+    this.cold?.partialShardOf(shard)?.flush()
+    return result
+  }
+
+  #mergeAndStore (shard: number, update: UpdateOrRuns): MergeResult {
+    if (this.longMerges.has(shard)) return GAP
     // Blocks are stored as one delta or as a snapshot, because a crash could keep only some of
     // several deltas. Only a snapshot frees a journal, and the disk may have no space for a third
     // copy of the shard.
@@ -452,25 +571,25 @@ export class ShardSet extends ShardTable {
       : asOneUpdate(update, this.context.limits)
     const result = this.#merge(shard, update, false)
     // Writes that the merge causes are stored with it, because a restart would not repeat them.
-    this.queue.log(shard)
+    this.#queue.log(shard)
     if (result.outcome !== 'merged') return result
     if (delta === null) this.compactions.now(this.open(shard))
-    else this.store(shard, delta)
+    else this.#recorder.store(shard, delta)
     // a salvage would read the untrimmed delta
     if (result.isTrimmed === true) this.compactions.soon(shard)
     return result
   }
 
   #merge (shard: number, update: UpdateOrRuns, isFromStore: boolean): MergeResult {
-    const found = isFromStore ? this.openStored(shard) : this.open(shard)
+    const found = isFromStore ? this.table.openStored(shard) : this.open(shard)
     const { horizon } = found
     const result = found.merge(update, isFromStore)
     if (found.horizon !== horizon) this.compactions.restart(shard) // a writer summary was closed
-    if (found.pendingEntries > 0) this.queue.flushSoon(shard)
+    if (found.pendingEntries > 0) this.#queue.flushSoon(shard)
     if (result.outcome === 'merged') {
-      this.#clock.merged(shard, result.maxStamp)
+      this.#recorder.observeWriteTime(shard, result.maxStamp)
       this.digests.changed(shard)
-      if (!isFromStore) this.listener.onChange(shard)
+      if (!isFromStore) this.#recorder.notify(shard)
       else if (result.isTrimmed === true) this.context.persister.tails.needsCompaction(shard)
     }
     return result
@@ -484,15 +603,9 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const result = found.reset(snapshot, horizon)
     if (result.outcome !== 'merged') return result
-    this.merged(shard, result.maxStamp)
+    this.#recorder.merged(shard, result.maxStamp)
     this.compactions.now(found)
     return result
-  }
-
-  protected merged (shard: number, maxStamp: number): void {
-    this.#clock.merged(shard, maxStamp)
-    this.#changed(shard)
-    this.queue.flushSoon(shard)
   }
 
   /**
@@ -508,29 +621,35 @@ export class ShardSet extends ShardTable {
     // The time of the latest tombstone was lost with the snapshot.
     const newest = isEmpty(remains.archive) ? 0 : this.context.clock.now()
     found.restoreHorizon({ ...NO_HORIZON, below, archive: remains.archive, newest })
-    this.#changed(shard)
+    this.#recorder.changed(shard)
     this.compactions.now(found)
     return result
   }
 
-  protected store (shard: number, update: Uint8Array): void {
-    this.context.persister.delta(shard, update)
-    this.compactions.grown(shard, update.length)
-  }
+  /* Maintenance. */
 
-  #changed (shard: number): void {
-    this.digests.changed(shard)
-    this.listener.onChange(shard)
+  /**
+   * Whether maintenance has to skip a shard: during its split, and also while it is spilled and the
+   * store fails, because it could not be spilled again.
+   */
+  isDeferred (shard: number): boolean {
+    return this.cold?.isDeferred(shard) ?? this.table.isInSplit(shard)
   }
 
   /**
    * Unsets the expired fields of one shard, so that consumers see the change.
-   * @param _isInCharge checked again if the expiry runs later, in the background
-   * @returns how many entries expired
+   * @param isInCharge checked again if the expiry runs later, in the background
+   * @returns how many entries expired. It is 0 for a spilled shard, which gets a background task
    */
-  expire (shard: number, _isInCharge?: (shard: number) => boolean): number {
-    const expired = this.withExpired(shard, this.context.clock)?.expire() ?? 0
-    if (expired > 0) this.queue.flushSoon(shard)
+  expire (shard: number, isInCharge?: (shard: number) => boolean): number {
+    if (!this.table.isSpilled(shard)) return this.#expire(shard)
+    this.coldMaintenance?.expireSoon(shard, isInCharge)
+    return 0
+  }
+
+  #expire (shard: number): number {
+    const expired = this.table.withExpired(shard, this.context.clock)?.expire() ?? 0
+    if (expired > 0) this.#queue.flushSoon(shard)
     return expired
   }
 
@@ -543,10 +662,30 @@ export class ShardSet extends ShardTable {
   collecting (shard: number, options: CollectOptions): Steps<number> {
     const { persister } = this.context
     return purgingTombstones(
-      { table: this, compactions: this.compactions, persister },
+      { table: this.table, compactions: this.compactions, persister },
       shard,
       options
     )
+  }
+
+  /**
+   * Compacts an oversize shard from its blocks. With `order`, this also purges tombstones and
+   * retires incarnations.
+   * @returns false if that needs the whole shard in memory
+   * @throws StoreError
+   */
+  collectCold (shard: number, order?: ColdGcRequest): Promise<boolean> {
+    return this.coldMaintenance?.compact(shard, order) ?? Promise.resolve(false)
+  }
+
+  /** Compacts the operations of an oversize shard from its blocks, like `collectCold`. */
+  compactColdOperations (
+    shard: number,
+    options: CompactionOptions,
+    isWanted: () => boolean
+  ): Promise<boolean> {
+    return this.coldMaintenance?.compactOperations(shard, options, isWanted) ??
+      Promise.resolve(false)
   }
 
   /** See Shard.compacting. It stops early if the shard leaves memory. @throws ColdShardError */
@@ -573,7 +712,7 @@ export class ShardSet extends ShardTable {
   maintainingArchive (shard: number, retention: Retention, isIdle: boolean): Steps {
     const { persister } = this.context
     return archiveMaintenance(
-      { table: this, compactions: this.compactions, persister },
+      { table: this.table, compactions: this.compactions, persister },
       shard,
       retention,
       isIdle
@@ -582,7 +721,7 @@ export class ShardSet extends ShardTable {
 
   /** See `retireIncarnations`. */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
-    if (retireIncarnations(this, this.compactions, shard, stable, inUse)) {
+    if (retireIncarnations(this.table, this.compactions, shard, stable, inUse)) {
       this.digests.changed(shard)
     }
   }
@@ -597,18 +736,20 @@ export class ShardSet extends ShardTable {
 
   /** Whether a compaction is queued or running. */
   get isCompacting (): boolean {
-    return !this.compactions.isIdle
+    return !this.compactions.isIdle || this.cold?.tasks.isIdle === false
   }
+
+  /* Placement groups. */
 
   /** One digest over all shards of a group. Buffered writes are logged first. */
   root (group: number): string {
-    for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
+    for (const shard of this.lineage.placesIn(group)) this.#queue.log(shard)
     return this.digests.root(group)
   }
 
   /** The sketch of a group. Buffered writes are logged first. */
   sketch (group: number): GroupSketch {
-    for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
+    for (const shard of this.lineage.placesIn(group)) this.#queue.log(shard)
     return this.digests.sketch(group)
   }
 
@@ -624,19 +765,28 @@ export class ShardSet extends ShardTable {
 
   /**
    * Drops a group's shards, also on disk. Call it only once the owners are known to have
-   * everything.
+   * everything (SPEC R7).
    */
   drop (group: number): void {
     const incarnation = this.context.drawIncarnation()
-    dropShards(this, group, shard => this.#forgetAll(shard, incarnation))
+    for (const shard of [...this.topology.parentsOf(group), ...this.topology.shardsOf(group)]) {
+      this.cursors.drop(shard)
+      this.materializer.forget(shard)
+      // This is needed even if nothing is in memory: the disk may have cursors of an empty shard,
+      // or rows that could not be read.
+      this.context.persister.drop(shard)
+      this.#forget(shard, incarnation)
+    }
     this.digests.forget(group)
+    this.cold?.cursors.groups.delete(group)
   }
 
-  #forgetAll (shard: number, later: number): void {
+  #forget (shard: number, later: number): void {
     this.longMerges.forget(shard)
-    this.queue.forget(shard)
+    this.#queue.forget(shard)
     this.indexes.drop(shard)
     this.pageReader?.onComplete(shard)
-    this.forget(shard, later)
+    this.table.forget(shard, later)
+    this.cold?.forget(shard)
   }
 }

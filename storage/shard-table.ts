@@ -7,31 +7,26 @@
  *   resident, cold --forget--> absent
  *
  * The state vector, GC horizon, digest and counts of a cold shard come from its metadata, without
- * reading the shard. Its records need a cold read (ShardAccess.withShard).
+ * reading the shard. Its records need a cold read (ShardSet.withShard).
+ *
+ * Every access to records passes `open` or `withRecords`, wherever the shard is.
  */
 import { ByteReader, ByteWriter } from '../engine/base/bytes.js'
 import { digest64 } from '../engine/base/hash.js'
 import { digestOf, EMPTY_VECTOR, join, type StateVector } from '../engine/base/state-vector.js'
-import type { Fields } from '../engine/base/values.js'
 import { readShardMetadata, writeShardMetadata,
   type ShardMetadata } from '../engine/blocks/snapshot.js'
 import { heapOfHorizon } from '../engine/cold/heap-size.js'
 import { knownInMetadata, type ColdMetadata } from '../engine/cold/shard-metadata.js'
 import type { NewerForm } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
-import type { Entry } from '../engine/record/entry.js'
-import { currentRow, partOfRecord, type LargeRead,
-  type RecordPart } from '../engine/record/reading.js'
-import { wideRecordOf } from '../engine/record/wide-record.js'
-import { NO_ROW, rowOf, type Row } from '../engine/row/row.js'
 import type { Shard } from '../engine/shard.js'
 import { shiftedHorizon, shiftedVector } from '../engine/split.js'
 import { eachInSteps, type Steps } from '../engine/time-slices.js'
 import { hasSeen, horizonBoundsOf, joinHorizons, NO_HORIZON,
   type HorizonBounds } from '../engine/tombstones/horizon.js'
 import type { Route, Topology } from '../engine/topology/topology.js'
-import type { Write } from '../engine/write/write.js'
-import { ColdShardError, countsOf, onlyIfResident, ShardAccess, SplitShardError, type ColdShard,
+import { ColdShardError, countsOf, onlyIfResident, SplitShardError, type ColdShard,
   type KnownByShard, type Present, type Residency, type ShardCounts } from './residency.js'
 
 /*
@@ -45,7 +40,7 @@ const SMALL_HORIZON_ITEMS = 8
 /** Memory per shard for the string, its map entry, and the persister's size of its delta log. */
 const OVERHEAD_BYTES = 160
 
-class ColdShardMetadata {
+export class ColdShardMetadata {
   /** Totals over all spilled shards. `inexact` counts the shards whose counts are upper bounds. */
   readonly sum = { records: 0, liveEntries: 0, inexact: 0, bytes: 0 }
   /** `sum.records`, by placement group. */
@@ -399,7 +394,7 @@ export class ShardLineage {
 
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'horizon' | 'digest'>
 
-interface UnreadableShard {
+export interface UnreadableShard {
   readonly shard: number
   readonly form: NewerForm
 }
@@ -412,13 +407,23 @@ const EMPTY: ShardSummary = {
   digest: digestOf(EMPTY_VECTOR)
 }
 
-export abstract class ShardTable extends ShardAccess {
+export interface ShardTableParts {
+  /** Creates an empty shard that writes under this incarnation id. */
+  readonly begin: (shard: number, incarnation: number) => Shard
+  /** Returns the records of a cold shard, or undefined if that needs a cold read. */
+  readonly recordsOfCold: (shard: number) => Shard | undefined
+  /** Called just before a shard becomes resident. */
+  readonly onResident: (found: Shard) => void
+}
+
+export class ShardTable {
   readonly rows: ColdShardMetadata
   readonly lineage: ShardLineage
   /** Shards that have ever had an expiring field. The expiry sweep skips all others. */
-  protected readonly expiring = new Set<number>()
+  readonly expiring = new Set<number>()
   /** Shards that have refused an entry of a newer release. */
-  protected readonly mayBeBlocked = new Set<number>()
+  readonly mayBeBlocked = new Set<number>()
+  readonly #parts: ShardTableParts
   readonly #incarnation: number
   readonly #present = new Map<number, Present>()
   /**
@@ -427,15 +432,17 @@ export abstract class ShardTable extends ShardAccess {
    */
   readonly #later = new Map<number, number>()
 
-  constructor (incarnation: number, limits: Limits, readonly topology: Topology) {
-    super()
+  constructor (
+    incarnation: number,
+    limits: Limits,
+    readonly topology: Topology,
+    parts: ShardTableParts
+  ) {
+    this.#parts = parts
     this.lineage = new ShardLineage(topology, limits, shard => this.#own(shard) ?? ABSENT)
     this.rows = new ColdShardMetadata(limits, shard => topology.groupOf(shard))
     this.#incarnation = incarnation
   }
-
-  /** Creates an empty shard that writes under this incarnation id. */
-  protected abstract begin (shard: number, incarnation: number): Shard
 
   /** Where a shard is: in memory, in the store only, or nowhere. */
   at (shard: number): Residency {
@@ -481,10 +488,6 @@ export abstract class ShardTable extends ShardAccess {
     return this.topology.isParent(shard) || this.lineage.sourcesOf(shard).length > 0
   }
 
-  override isDeferred (shard: number): boolean {
-    return this.isInSplit(shard)
-  }
-
   /** The shard in which this node reads and writes a key: the key's own, or an intact parent. */
   homeOf (key: string): number {
     const place = this.lineage.placeOf(key)
@@ -492,7 +495,7 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /** Like `open`, but also opens parents, which the store may have while it is being loaded. */
-  protected openStored (shard: number): Shard {
+  openStored (shard: number): Shard {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
@@ -500,7 +503,7 @@ export abstract class ShardTable extends ShardAccess {
       case 'cold':
         return this.hydrate(residency.facts)
       case 'absent': {
-        const begun = this.begin(shard, this.incarnationOf(shard))
+        const begun = this.#parts.begin(shard, this.incarnationOf(shard))
         this.warm(begun)
         return begun
       }
@@ -512,7 +515,9 @@ export abstract class ShardTable extends ShardAccess {
    * @throws ColdShardError
    */
   hydrate ({ shard }: ColdShard): Shard {
-    throw new ColdShardError(shard)
+    const found = this.#parts.recordsOfCold(shard)
+    if (found === undefined) throw new ColdShardError(shard)
+    return found
   }
 
   /** Marks a shard as cold. These facts answer for it from now on. */
@@ -523,6 +528,7 @@ export abstract class ShardTable extends ShardAccess {
 
   /** Marks a shard as resident. */
   warm (shard: Shard): void {
+    this.#parts.onResident(shard)
     this.rows.delete(shard.shard)
     this.#present.set(shard.shard, { state: 'resident', shard })
   }
@@ -542,7 +548,7 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /** @param later the incarnation id to write under if the shard returns */
-  protected forget (shard: number, later: number): void {
+  forget (shard: number, later: number): void {
     if (this.#present.delete(shard) || this.rows.delete(shard)) this.writeAs(shard, later)
     this.expiring.delete(shard)
     this.lineage.forget(shard)
@@ -585,45 +591,8 @@ export abstract class ShardTable extends ShardAccess {
     }
   }
 
-  /** A record's current fields, frozen; undefined when there is none. @throws ColdShardError */
-  record (shard: number, key: string, ofLarge?: LargeRead): Fields | undefined {
-    return this.withRecords(shard)?.get(key, ofLarge)
-  }
-
-  /** The first entry of a record. @throws ColdShardError */
-  headOf (shard: number, key: string): Entry | undefined {
-    return this.withRecords(shard)?.index.get(key)
-  }
-
-  /**
-   * The encoded values of the record that begins with this entry; NO_ROW if there is none.
-   * @param part the only part of a wide record that the result has to include
-   */
-  rowAt (shard: number, head: Entry | undefined, part?: RecordPart): Row {
-    if (head === undefined) return NO_ROW
-    if (head.isPlain) return head.row // the usual case needs no clock
-    const now = this.withRecords(shard)?.now ?? 0
-    const fields = part && wideRecordOf(head) && partOfRecord(head, now, part)
-    return fields === undefined ? currentRow(head, now) : rowOf(fields)
-  }
-
-  /**
-   * The greatest version in a record, dropped tombstones included; undefined when there is no such
-   * record. @throws ColdShardError
-   */
-  versionOf (shard: number, key: string): number | undefined {
-    const found = this.withRecords(shard)
-    const head = found?.index.get(key)
-    return head === undefined ? undefined : found?.versionOf(head)
-  }
-
-  /** The version of a newer entry that would override a part of the write; 0 if there is none. */
-  standingAbove (shard: number, write: Write): number {
-    return this.withRecords(shard)?.standingAbove(write) ?? 0
-  }
-
   /** Returns the shard, unless it is known to have no expired field. @throws ColdShardError */
-  protected withExpired (shard: number, clock: { now(): number }): Shard | undefined {
+  withExpired (shard: number, clock: { now(): number }): Shard | undefined {
     if (!this.expiring.has(shard)) return undefined
     const residency = this.at(shard)
     const isEarly = residency.state === 'cold' && residency.facts.nextExpiry > clock.now()
@@ -631,12 +600,13 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /** Like `digest`, without flushing buffered writes. */
-  protected loggedDigest (shard: number): string {
+  loggedDigest (shard: number): string {
     return this.lineage.loggedDigest(shard) ?? onlyIfResident(this.at(shard))?.loggedDigest ??
       this.digest(shard)
   }
 
-  #summary (shard: number): ShardSummary {
+  /** What a shard has seen, wherever it is. It reads no record. */
+  summary (shard: number): ShardSummary {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
@@ -648,34 +618,14 @@ export abstract class ShardTable extends ShardAccess {
     }
   }
 
-  /** The entries of a shard that this node has seen, retired incarnations included. */
-  known (shard: number): StateVector {
-    return this.#summary(shard).known
-  }
-
-  /** Like `known`, without the retired incarnations. */
-  stateVector (shard: number): StateVector {
-    return this.#summary(shard).stateVector
-  }
-
-  /** Whether some shards are cold, or are about to be. */
-  get spills (): boolean {
-    return false
-  }
-
   /** Whether this node has seen all entries of a vector. */
   hasSeen (shard: number, vector: StateVector): boolean {
-    return hasSeen(this.#summary(shard), vector)
-  }
-
-  /** The shard's GC horizon. Every tombstone that this node has purged from it lies below. */
-  horizon (shard: number): HorizonBounds {
-    return this.#summary(shard).horizon
+    return hasSeen(this.summary(shard), vector)
   }
 
   /** The digest of everything that the shard has seen. */
   digest (shard: number): string {
-    return this.isSpilled(shard) ? this.rows.digest(shard) : this.#summary(shard).digest
+    return this.isSpilled(shard) ? this.rows.digest(shard) : this.summary(shard).digest
   }
 
   /** The entry of a newer release that blocks the shard; null if there is none. */

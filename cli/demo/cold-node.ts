@@ -10,9 +10,12 @@ import { Latencies, type LatencySummary } from './latencies.js'
 import type { MillpondNode } from '../../node/lifecycle/local-node.js'
 import type { NodeConfig } from '../../node/config.js'
 import type { ResidencyStatus } from '../../pubsub/protocol/status.js'
-import type { SpillingShardSet } from '../../storage/spilling-shard-set.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { ColdShards } from '../../storage/spilling/cold-shards.js'
 import { MillpondError } from '../../engine/errors.js'
 import { openNode } from '../../node/open-node.js'
+
+type SpillingShardSet = ShardSet & { readonly cold: ColdShards }
 
 const CACHE = 'items'
 const BATCH = 500

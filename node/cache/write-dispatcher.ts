@@ -30,7 +30,7 @@ import type { OpenSpan, Tracing } from '../../replication/transport/tracing.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { ForwardOptions, WriteForwarder } from '../../replication/writes/write-forwarder.js'
 import { Restamps, type RecordClock } from '../../replication/writes/write-versions.js'
-import type { ShardAccess } from '../../storage/residency.js'
+import type { ShardSet } from '../../storage/shard-set.js'
 import { FlushEpochs, WriteCall, WriteQueue, type CallTerms, type FailureLimits, type FlushEpoch,
   type WriteCallContext, type WriteOutcomes } from './pending-writes.js'
 import { assertIfForgotten, eventVersion, expiryOf, IS_RETRIED, withExpiry, type AckOptions,
@@ -70,7 +70,7 @@ type WriteTargets = Readonly<Record<'here' | 'elsewhere', (left: ForwardOptions)
  * @throws what the target throws; BusyError, UnreadShardError, AbortedError (nothing changed)
  */
 async function afterColdRead (
-  { shards, monotonic }: { shards: ShardAccess, monotonic: Pick<Clock, 'monotonicMs'> },
+  { shards, monotonic }: { shards: ShardSet, monotonic: Pick<Clock, 'monotonicMs'> },
   shard: number,
   write: Write,
   terms: ForwardOptions,

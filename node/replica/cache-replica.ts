@@ -28,7 +28,6 @@ import { Replicator } from '../../replication/replicator.js'
 import type { KnownByShard } from '../../storage/residency.js'
 import type { ShardSetContext } from '../../storage/shard-set-context.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
 import type { MemoryBudget } from '../../storage/spilling/memory-budget.js'
 import { readBack, readStartupMetadata,
@@ -348,15 +347,9 @@ export class CacheReplica {
         }
         const listener = { ...given, onChange, onDelta }
         const { cold } = store
-        if (cold === undefined || budget === undefined) return new ShardSet(ofShards, listener)
-        const idleMs = timing.shardIdleMs
-        const shards = new SpillingShardSet(ofShards, listener, {
-          store,
-          cold,
-          budget,
-          ports,
-          idleMs
-        })
+        const spilling = cold && budget &&
+          { store, cold, budget, ports, idleMs: timing.shardIdleMs }
+        const shards = new ShardSet(ofShards, listener, spilling)
         this.#cold = shards.cold
         return shards
       }

@@ -154,7 +154,7 @@ export class ColdReadQueue {
     }
   }
 
-  /** See ShardAccess.withShard. */
+  /** See ShardSet.withShard. */
   add<T> (
     shard: number,
     need: RecordsNeeded,
@@ -195,7 +195,7 @@ export class ColdReadQueue {
       const read: PendingRead = {
         need,
         incarnation: table.incarnationOf(shard),
-        below: need.kind === 'above' ? table.horizon(shard).below : undefined,
+        below: need.kind === 'above' ? table.summary(shard).horizon.below : undefined,
         isWanted: true,
         putOff: unfinished && (() => end(unfinished)),
         run: (until, next) => end(() => work(until, next)),
@@ -361,7 +361,7 @@ export class ColdReadQueue {
     // The caller would serve a full resync from a partial shard that begins at the old position.
     if (
       table.isSpilled(shard) && below !== undefined &&
-      !sameVector(below, table.horizon(shard).below)
+      !sameVector(below, table.summary(shard).horizon.below)
     ) {
       fail(new Error('tombstones were purged from it during the call'))
       return true

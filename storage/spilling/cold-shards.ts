@@ -47,7 +47,7 @@ const SHORT_DELTA_LOG = 1 / 8
 const ANY_DELTA_LOG = Number.MIN_VALUE
 
 interface BackgroundTaskParts {
-  /** Like ShardAccess.during, but callers that wait go first. */
+  /** Like ShardSet.during, but callers that wait go first. */
   readonly during: (shard: number, work: () => Promise<void>) => Promise<void>
   /** @returns false if that needs the whole shard in memory */
   readonly compactColdShard: (shard: number) => Promise<boolean>
@@ -259,7 +259,7 @@ interface LeavingShard {
 }
 
 class Spiller {
-  /** See ShardAccess.pressure. */
+  /** See ShardSet.pressure. */
   pressure: Promise<void> | undefined
   readonly #context: SpillingContext
   readonly #parts: SpillParts
@@ -601,6 +601,39 @@ export class ColdShards {
     this.#saved = new SavedHotSet(context)
   }
 
+  /** The records that the running cold read has loaded, if it is one of this shard. */
+  partialShardOf (shard: number): Shard | undefined {
+    const { current } = this.coldReads
+    return current?.shard === shard ? current.partialShard : undefined
+  }
+
+  /** Call this just before a shard becomes resident. */
+  onResident (found: Shard): void {
+    this.account.add(found, this.guessedBytes(found.shard))
+    this.readers.forget(found.shard)
+    this.windows.forget(found.shard)
+  }
+
+  /** Call this when a shard was dropped, or replaced by its children. */
+  forget (shard: number): void {
+    this.account.remove(shard)
+    this.readers.forget(shard)
+    this.windows.forget(shard)
+    this.hydrating.damaged.delete(shard)
+    this.hydrating.withPurges.delete(shard)
+  }
+
+  /** Whether some shards are cold, or are about to be. */
+  get isSpilling (): boolean {
+    return this.context.table.rows.size > 0 || this.context.budget.excessBytes > 0
+  }
+
+  /** See ShardSet.isDeferred. */
+  isDeferred (shard: number): boolean {
+    const { table, persister } = this.context
+    return table.isInSplit(shard) || (table.isSpilled(shard) && persister.isFailing)
+  }
+
   /** Estimates the memory that a shard will take once it is resident. */
   guessedBytes (shard: number): number {
     const { table: { rows }, persister } = this.context
@@ -610,7 +643,7 @@ export class ColdShards {
     )
   }
 
-  /** See ShardAccess.assertCapacity. */
+  /** See ShardSet.assertCapacity. */
   assertCapacity (): void {
     if (!this.spills.isStuck) return
     throw new BusyError(
@@ -619,7 +652,7 @@ export class ColdShards {
     )
   }
 
-  /** See ShardAccess.isOversize. */
+  /** See ShardSet.isOversize. */
   isOversize (shard: number, isForPeer = false): boolean {
     const { table, limits } = this.context
     return table.isSpilled(shard) &&
@@ -675,7 +708,7 @@ export class ColdShards {
     if (found !== undefined) this.#moved('shard-hydrated', found, clock.monotonicMs() - fromMs)
   }
 
-  /** See ShardAccess.during. */
+  /** See ShardSet.during. */
   during<T> (shard: number, work: () => Promise<T>, isUrgent: boolean): Promise<T> {
     const { table, turns, isRunning } = this.context
     const hydrate = () => this.hydrations.add(shard, isUrgent)

@@ -4,6 +4,7 @@ import type { EngineEvent } from '../../engine/events.js'
 import type { Shard } from '../../engine/shard.js'
 import type { SlicerPorts, TimeSlicer } from '../../engine/time-slices.js'
 import type { CompactionScheduler } from '../compaction.js'
+import type { ColdReadOptions, RecordsNeeded, ShardCallback } from '../residency.js'
 import type { ShardSetContext } from '../shard-set-context.js'
 import type { ShardTable } from '../shard-table.js'
 import type { ColdReads, Store } from '../store.js'
@@ -18,8 +19,17 @@ export interface SpillingOptions {
   readonly idleMs: number
 }
 
+/** See ShardSet.withShard. */
+export type WithShard = <T>(
+  shard: number,
+  need: RecordsNeeded,
+  work: ShardCallback<T>,
+  terms?: ColdReadOptions<T>
+) => T | Promise<T>
+
 export interface SpillingContext extends SpillingOptions, Omit<ShardSetContext, 'store'> {
   readonly table: ShardTable
+  readonly withShard: WithShard
   readonly compactions: CompactionScheduler
   readonly account: MemoryAccount
   readonly turns: ColdReadScheduler

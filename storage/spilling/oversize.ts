@@ -157,11 +157,11 @@ export class BlockWork {
 
   /** Reads the touched records, and calls `change` in a cold read of each batch of them. */
   async changeTouched (change: () => void): Promise<void> {
-    const { table, limits } = this.cold.context
+    const { limits } = this.cold.context
     const gathered = await scanForKeys(this.source, this)
     const handle = async (keys: string[]): Promise<void> => {
       const need = { kind: 'gathered', keys, gathered, isChange: true } as const
-      await table.withShard(this.shard, need, () => this.now(change))
+      await this.cold.context.withShard(this.shard, need, () => this.now(change))
     }
     const keys: string[] = []
     for (const key of this.keys) {
@@ -369,9 +369,9 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
   const end = () => work.now(() => finish(made))
   await (cold.coldReads.queueOf(shard) === undefined
     ? end()
-    : table.withShard(shard, {
+    : cold.context.withShard(shard, {
       kind: 'above',
-      since: table.stateVector(shard),
+      since: table.summary(shard).stateVector,
       most: 1,
       isForPeer: true
     }, end))
@@ -452,7 +452,7 @@ export function scheduleExpiry (
   const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
   cold.tasks.add(
     shard,
-    () => !table.isDeferred(shard) && table.rows.nextExpiry(shard) + late <= clock.now(),
+    () => !cold.isDeferred(shard) && table.rows.nextExpiry(shard) + late <= clock.now(),
     () => BlockWork.run(cold, shard, isWanted, work => expireCold(work, step)),
     async () => {
       while (await timeSlicerOf(ports).run(step));

@@ -175,7 +175,11 @@ class KeyReaders {
     const kept = this.#of(shard)
     const reader = await kept.opening
     const { source } = reader
-    const records = new KeyRecords(source, keys, () => this.context.table.stateVector(shard))
+    const records = new KeyRecords(
+      source,
+      keys,
+      () => this.context.table.summary(shard).stateVector
+    )
     const [stored] = await Promise.all([
       reader.entriesOf(keys),
       this.stored.openDeltas(shard, keys, async deltas => {

@@ -46,7 +46,7 @@ test('a group is not given up while its owner lacks what a cold shard has (SPEC 
   for (const shard of topology.allShards()) {
     // As an empty shard to digests, so that the new node finds nothing to fetch.
     const seen = new Map([[7, 5]])
-    shards.cool(coldRow(shard, { stateVector: seen, digest: digestOf(new Map()) }))
+    shards.table.cool(coldRow(shard, { stateVector: seen, digest: digestOf(new Map()) }))
   }
   await time.advance(20_000)
   for (const group of readyAtB()) t.true(isLeavingOrStray(held.phase(group)))
@@ -56,7 +56,7 @@ test('a group is not given up while its owner lacks what a cold shard has (SPEC 
 test('a group with cold shards is given up once its owner has all of them (SPEC S5)', async t => {
   const { time, a, join } = await open(t)
   const { topology, shards, held } = a.replicator
-  for (const shard of topology.allShards()) shards.cool(coldRow(shard))
+  for (const shard of topology.allShards()) shards.table.cool(coldRow(shard))
   const b = join('b')
   await time.until(
     () => held.all.length < SHAPE.groups && b.replicator.held.all.length > 0,
@@ -121,10 +121,10 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
 
 test('tombstones of a cold shard are looked for in its row', async t => {
   const { time, a } = await open(t)
-  a.replicator.shards.cool(coldRow(0))
+  a.replicator.shards.table.cool(coldRow(0))
   await time.advance(5000)
   t.deepEqual(coldFailures(a), [])
-  a.replicator.shards.cool(coldRow(0, { oldestTombstone: 1 }))
+  a.replicator.shards.table.cool(coldRow(0, { oldestTombstone: 1 }))
   await time.advance(5000)
   t.true(coldFailures(a).length > 0)
 })

@@ -4,8 +4,8 @@
  */
 import { NO_HORIZON } from '../../engine/tombstones/horizon.js'
 import { digestOf } from '../../engine/base/state-vector.js'
-import { type ColdShard, ShardAccess } from '../../storage/residency.js'
-import type { ShardSet } from '../../storage/shard-set.js'
+import type { ColdShard } from '../../storage/residency.js'
+import { ShardSet } from '../../storage/shard-set.js'
 
 /** The row of a shard with nothing in it, and what a test sets of it. */
 export function coldRow (shard: number, parts: Partial<ColdShard> = {}): ColdShard {
@@ -44,7 +44,7 @@ export function cool (
     },
     ...parts
   })
-  shards.cool(row)
+  shards.table.cool(row)
   return row
 }
 
@@ -63,11 +63,11 @@ export function withoutWaiting<Args extends unknown[], T> (
 export const NEVER_SPILLED = {
   isSpilled: () => false,
   isOversize: () => false,
+  takesAtOnce: () => true,
   isInSplit: () => false,
   materializer: { fallBehind: () => {} },
   ...Object.fromEntries(
-    (['takesAtOnce', 'withShard', 'withEachShard', 'during', 'withCursors',
-      'assertCapacity'] as const)
-      .map(name => [name, ShardAccess.prototype[name].bind(null)])
+    (['withShard', 'withEachShard', 'during', 'withCursors', 'assertCapacity'] as const)
+      .map(name => [name, ShardSet.prototype[name].bind({})])
   )
 }

@@ -20,7 +20,6 @@ import { yjs } from '../../engine/yjs/load.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { subjectsOf } from '../../replication/transport/subjects.js'
 import { onlyIfResident } from '../../storage/residency.js'
-import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { Violation, type Coverage } from './findings.js'
 import { heldShards } from './inspection.js'
 import { unmetCondition } from './oracle-fields.js'
@@ -86,7 +85,7 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
           where,
           { snapshot, blocks },
           limits,
-          replicator.shards instanceof SpillingShardSet
+          replicator.shards.cold !== undefined
         )
       }
     }

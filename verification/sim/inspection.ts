@@ -17,7 +17,6 @@ import type { Inside } from '../../node/wiring.js'
 import { isInSync } from '../../replication/membership/phases.js'
 import type { ColdShard } from '../../storage/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import type { SimDisk, WrittenShard } from './world-disk.js'
 
 interface WatchedDisk {
@@ -34,8 +33,8 @@ export function noteDisk (shards: ShardSet, disk: SimDisk): void {
   if (disks.has(shards)) return
   const folded = new Map<number, CompactedShard>()
   disks.set(shards, { disk, made: new Map(), folded })
-  if (!(shards instanceof SpillingShardSet)) return
-  const { persister } = shards.cold.context
+  if (shards.cold === undefined) return
+  const { persister } = shards.context
   const [block, snapshot] = [persister.block.bind(persister), persister.snapshot.bind(persister)]
   const given = new Map<number, Uint8Array[]>()
   persister.block = (shard, index, bytes) => {
@@ -57,8 +56,8 @@ export function forgetContents (shards: ShardSet, shard: number): void {
 }
 
 /** Rebuilds a cold shard outside the node, because a checker must not hydrate anything. */
-function fromDisk (shards: SpillingShardSet, { shard, horizon, stateVector }: ColdShard): Shard {
-  const { limits, clock, persister } = shards.cold.context
+function fromDisk (shards: ShardSet, { shard, horizon, stateVector }: ColdShard): Shard {
+  const { limits, clock, persister } = shards.context
   const { disk, made, folded } = disks.get(shards) ?? {}
   if (disk === undefined) throw new Error('the disk of a node is not known')
   const last = made?.get(shard)
@@ -131,7 +130,7 @@ export function heldShard (shards: ShardSet, asked: number): Shard | undefined {
     case 'resident':
       return residency.shard
     case 'cold':
-      return shards instanceof SpillingShardSet && shards.isSpilled(shard)
+      return shards.isSpilled(shard)
         ? fromDisk(shards, residency.facts)
         : shards.hydrate(residency.facts)
     case 'absent':

@@ -38,6 +38,7 @@ import { WriteBatch } from '../../replication/writes/write-protocol.js'
 import { WriteServer } from '../../replication/writes/write-server.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
 import { ShardSet } from '../../storage/shard-set.js'
+import { ShardTable } from '../../storage/shard-table.js'
 import { patch, undoAll, type Mutant, type Undo } from './patch.js'
 import { FIRST_REGION_SEED } from './plan-swarm.js'
 
@@ -98,10 +99,10 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     from: 12,
     plant: () =>
       patch(
-        ShardSet.prototype as unknown as { loggedDigest: (shard: number) => string },
+        ShardTable.prototype,
         'loggedDigest',
         original =>
-          function (this: ShardSet, shard: number): string {
+          function (this: ShardTable, shard: number): string {
             return shard === 0 ? EMPTY_DIGEST : original.call(this, shard)
           }
       )

@@ -16,7 +16,6 @@ import { CommittedCursors } from '../../storage/committed-cursors.js'
 import { onlyIfResident } from '../../storage/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { ShardLineage, ShardTable } from '../../storage/shard-table.js'
-import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { StoredShardReads } from '../../storage/spilling/readers.js'
 import { Materializer } from '../../storage/split-materializer.js'
 import { TombstonePageReader } from '../../storage/tombstone-pages.js'
@@ -155,10 +154,10 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
     breaks: 'a get finds no record in a cold shard',
     plant: () =>
       patch(
-        SpillingShardSet.prototype,
+        ShardSet.prototype,
         'headOf',
         original =>
-          function (this: SpillingShardSet, shard, key) {
+          function (this: ShardSet, shard, key) {
             return this.isSpilled(shard) ? undefined : original.call(this, shard, key)
           }
       )
@@ -173,10 +172,11 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
     breaks: 'a shard is spilled without its buffered writes',
     plant: () =>
       patch(
-        SpillingShardSet.prototype,
+        ShardSet.prototype,
         'write',
         original =>
-          function (this: SpillingShardSet, shard, write, keepLoser) {
+          function (this: ShardSet, shard, write, keepLoser) {
+            if (this.cold === undefined) return original.call(this, shard, write, keepLoser)
             const { account, context: { limits, compactions, persister } } = this.cold
             const found = onlyIfResident(this.at(shard))
             const mayLeave = found !== undefined && account.temporaryShards.has(shard) &&
@@ -186,7 +186,7 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
             const row = mayLeave ? finish(metadataOfShard(found, limits)) : undefined
             original.call(this, shard, write, keepLoser)
             if (row === undefined || found?.pendingEntries !== 1) return
-            this.spill(shard, row)
+            this.table.spill(shard, row)
             account.remove(shard)
           }
       )

@@ -5,7 +5,6 @@ import { limits } from '../../../engine/limits.js'
 import type { MergeResult } from '../../../engine/merge.js'
 import { intervals } from '../../../engine/timing.js'
 import { timeSlicerOf } from '../../../engine/time-slices.js'
-import { SpillingShardSet } from '../../../storage/spilling-shard-set.js'
 import { ParentSweep } from '../../../storage/split-sweep.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
@@ -60,7 +59,7 @@ async function behindAPeer (t: ExecutionContext, how: 'split' | 'merge') {
   const [ahead, behind] = ['a', 'b'].map(node =>
     cluster.insides.get(node)?.replicas.get(CACHE)?.replicator.shards
   )
-  if (ahead === undefined || !(behind instanceof SpillingShardSet)) throw new Error('no store')
+  if (ahead === undefined || behind?.cold === undefined) throw new Error('no store')
   Object.defineProperty(behind, 'pressure', { value: new Promise(() => {}) }) // halts the sweep
   await cluster.time.wait(client[how](CACHE, how === 'split' ? 2 : 1))
   await cluster.time.until(() => ahead.lineage.parents.size === 0, 'the heirs at a')
@@ -106,7 +105,7 @@ test('no delta overtakes those that wait for an heir, once it is made (SPEC R61)
 
 test('a delta does not wait for long for an heir whose steps have no turn (SPEC R27)', async t => {
   const { behind, write } = await behindAPeer(t, 'split')
-  const { ports, ports: { clock, timers } } = behind.cold.context
+  const { ports, ports: { clock, timers } } = (behind.cold ?? t.fail()).context
   Object.assign(timeSlicerOf(ports), {
     isOver: () => behind.materializer.waits.size > 0,
     next: () => pause(timers, 10)

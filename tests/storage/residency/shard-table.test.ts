@@ -79,9 +79,9 @@ test('an absent shard answers as an empty one, and only a write begins it', t =>
 test('a sweep reads a cold shard back only when its row says that a field has expired', t => {
   const { shards, shard, time } = open()
   const now = time.ports('node').clock.wallMs() * 1000
-  shards.cool(coldRow(shard, { nextExpiry: now + 60_000_000 }))
+  shards.table.cool(coldRow(shard, { nextExpiry: now + 60_000_000 }))
   t.is(shards.expire(shard), 0)
-  shards.cool(coldRow(shard, { nextExpiry: now - 60_000_000 }))
+  shards.table.cool(coldRow(shard, { nextExpiry: now - 60_000_000 }))
   t.throws(() => shards.expire(shard), { instanceOf: ColdShardError })
 })
 
