@@ -19,8 +19,9 @@ import { ClosedError, ConfigConflictError, ConnectionError } from '../../engine/
 import type { Limits } from '../../engine/limits.js'
 import type { Random, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
-import { assertMessage, assertPattern, ConnectionListeners, SubjectIndex, tokenOf,
-  type IncomingMessage, type Subscription, type Transport } from './transport.js'
+import { Broker, Partitions, type BrokerSubscription, type Subscriber } from './broker.js'
+import { assertMessage, ConnectionListeners, type IncomingMessage, type Subscription,
+  type Transport } from './transport.js'
 
 /*
  * Fault injection. Every decision is drawn from the injected Random, so one seed gives one run.
@@ -70,11 +71,9 @@ function isNonNegative (given: unknown): given is number {
   return Number.isFinite(given) && (given as number) >= 0
 }
 
-/** The faults in force and the partitions. */
+/** The faults in force. */
 class FaultPlan {
   #faults: Faults = NO_FAULTS
-  /** For each sender, the receivers that its messages do not reach. */
-  readonly #cut = new Map<string, Set<string>>()
   readonly #random: Random
 
   constructor (random: Random, faults: Partial<Faults> = {}) {
@@ -91,20 +90,6 @@ class FaultPlan {
     const next = { ...this.#faults, ...faults }
     assertFaults(next)
     this.#faults = next
-  }
-
-  cut (from: string, to: string): void {
-    const cut = this.#cut.get(from)
-    if (cut === undefined) this.#cut.set(from, new Set([to]))
-    else cut.add(to)
-  }
-
-  heal (): void {
-    this.#cut.clear()
-  }
-
-  isCut (from: string, to: string): boolean {
-    return this.#cut.get(from)?.has(to) === true
   }
 
   /** The delay of each copy of one message. An empty list means that the message is lost. */
@@ -135,8 +120,8 @@ class FaultPlan {
 /*
  * One end of an in-process network: the Transport that a node gets in place of a NATS connection.
  *
- * A connection keeps its own state, its subscriptions and the count of messages that it dropped.
- * Routing between connections is left to the network, which a connection sees as a Wire.
+ * A connection keeps its own state, and the count of messages that it dropped.
+ * Delivery between connections is left to the network, which a connection sees as a Wire.
  */
 
 /** The part of the network that a connection needs. */
@@ -152,16 +137,10 @@ interface Wire {
   ): void
   /** Calls back once everything that is queued now has been delivered. */
   afterQueued(fn: () => void): void
-  add(subscription: InProcessSubscription): void
-  remove(subscription: InProcessSubscription): void
   forget(connection: InProcessConnection): void
 }
 
-interface InProcessSubscription extends Subscription {
-  readonly owner: InProcessConnection
-  readonly pattern: string
-  readonly onMessage: (message: IncomingMessage) => void
-}
+type InProcessSubscription = BrokerSubscription<InProcessConnection>
 
 class InProcessConnection implements Transport {
   /** Counts connection losses. A message that is in flight to it during a loss does not arrive. */
@@ -169,22 +148,23 @@ class InProcessConnection implements Transport {
   /** Bytes that this connection has sent and that are still in flight. */
   queuedBytes = 0
   readonly isWhole = true
+  readonly inbox: string
+  readonly subscriber: Subscriber<InProcessConnection>
   #dropped = 0
   #state: 'up' | 'down' | 'closed' = 'up'
   #leaving: Promise<void> | undefined
-  readonly #subscriptions = new Set<InProcessSubscription>()
   readonly #listeners: ConnectionListeners
   readonly #wire: Wire
-  readonly #onProblem: (error: unknown) => void
 
   constructor (
     readonly name: string,
-    readonly inbox: string,
+    broker: Broker<InProcessConnection>,
     wire: Wire,
     onProblem: (error: unknown) => void
   ) {
     this.#wire = wire
-    this.#onProblem = onProblem
+    this.subscriber = broker.attach(this, name, onProblem)
+    this.inbox = this.subscriber.inbox
     this.#listeners = new ConnectionListeners(onProblem)
   }
 
@@ -211,16 +191,7 @@ class InProcessConnection implements Transport {
 
   subscribe (pattern: string, onMessage: (message: IncomingMessage) => void): Subscription {
     this.#assertOpen()
-    assertPattern(pattern, this.#wire.limits)
-    const subscription: InProcessSubscription = {
-      owner: this,
-      pattern,
-      onMessage,
-      close: () => this.#unsubscribe(subscription)
-    }
-    this.#subscriptions.add(subscription)
-    this.#wire.add(subscription)
-    return subscription
+    return this.subscriber.subscribe(pattern, onMessage)
   }
 
   onConnection (listener: (connected: boolean) => void): Subscription {
@@ -237,18 +208,6 @@ class InProcessConnection implements Transport {
     return this.#leaving
   }
 
-  /**
-   * The network calls this to deliver one message. An exception in the handler goes to `onProblem`.
-   */
-  receive (subscription: InProcessSubscription, message: IncomingMessage): void {
-    if (!this.#subscriptions.has(subscription)) return
-    try {
-      subscription.onMessage(message)
-    } catch (error) {
-      this.#onProblem(error)
-    }
-  }
-
   /** The network calls this to interrupt or restore the connection. */
   setConnected (connected: boolean): void {
     if (this.#state === 'closed' || connected === this.connected) return
@@ -261,7 +220,7 @@ class InProcessConnection implements Transport {
   abandon (): void {
     this.#state = 'closed'
     this.losses++
-    for (const subscription of this.#subscriptions) this.#unsubscribe(subscription)
+    this.subscriber.unsubscribeAll()
     this.#listeners.clear()
     this.#wire.forget(this)
   }
@@ -269,7 +228,7 @@ class InProcessConnection implements Transport {
   async #leave (): Promise<void> {
     const flushed = this.#state === 'up' ? this.#flushed() : Promise.resolve()
     this.#state = 'closed'
-    for (const subscription of this.#subscriptions) this.#unsubscribe(subscription)
+    this.subscriber.unsubscribeAll()
     try {
       await flushed
     } catch {
@@ -293,10 +252,6 @@ class InProcessConnection implements Transport {
         })
       }
     })
-  }
-
-  #unsubscribe (subscription: InProcessSubscription): void {
-    if (this.#subscriptions.delete(subscription)) this.#wire.remove(subscription)
   }
 
   #assertOpen (): void {
@@ -357,21 +312,6 @@ class Payload {
     this.release(1)
     return bytes
   }
-}
-
-/**
- * Groups subscriptions by their connection. Subscriptions of lost connections are left out.
- */
-function byOwner (
-  subscriptions: readonly InProcessSubscription[]
-): Map<InProcessConnection, InProcessSubscription[]> {
-  const groups = new Map<InProcessConnection, InProcessSubscription[]>()
-  for (const subscription of subscriptions) {
-    const group = groups.get(subscription.owner)
-    if (group !== undefined) group.push(subscription)
-    else if (subscription.owner.connected) groups.set(subscription.owner, [subscription])
-  }
-  return groups
 }
 
 /*
@@ -468,15 +408,15 @@ export class InProcessNetwork implements Wire {
   readonly #timers: Timers
   readonly #tasks: TaskQueue
   readonly #plan: FaultPlan
-  readonly #index: SubjectIndex<InProcessSubscription>
+  readonly #partitions = new Partitions()
+  readonly #broker: Broker<InProcessConnection>
   readonly #connections = new Map<string, InProcessConnection>()
-  #inboxes = 0
 
   /** @throws TypeError that names the invalid option */
   constructor (options: InProcessNetworkOptions) {
     checkOptions(options)
     this.limits = options.limits
-    this.#index = new SubjectIndex(options.limits)
+    this.#broker = new Broker(options.limits)
     this.#timers = options.timers
     this.#tasks = new TaskQueue(options.timers)
     this.#plan = new FaultPlan(options.random, options.faults)
@@ -503,12 +443,7 @@ export class InProcessNetwork implements Wire {
         throw error
       })
     })
-    const connection = new InProcessConnection(
-      name,
-      `_INBOX_${tokenOf(name)}.${++this.#inboxes}`,
-      this,
-      onProblem
-    )
+    const connection = new InProcessConnection(name, this.#broker, this, onProblem)
     this.#connections.set(name, connection)
     return connection
   }
@@ -537,15 +472,15 @@ export class InProcessNetwork implements Wire {
     for (const a of [from].flat()) {
       for (const b of [to].flat()) {
         if (a === b) continue
-        this.#plan.cut(a, b)
-        if (ways === 'both') this.#plan.cut(b, a)
+        this.#partitions.cut(a, b)
+        if (ways === 'both') this.#partitions.cut(b, a)
       }
     }
   }
 
   /** Ends all partitions. */
   heal (): void {
-    this.#plan.heal()
+    this.#partitions.heal()
   }
 
   /**
@@ -574,8 +509,10 @@ export class InProcessNetwork implements Wire {
     // Copied before anything else can happen: the sender may reuse its buffer as soon as publish
     // returns.
     const payload = new Payload(from, new Uint8Array(bytes))
-    const groups = byOwner(this.#index.match(subject))
-    for (const [to, subscriptions] of groups) {
+    let hasReceiver = false
+    for (const [to, subscriptions] of this.#broker.receiversOf(subject)) {
+      if (!to.connected) continue
+      hasReceiver = true
       this.#transmit({
         from: from.name,
         to,
@@ -587,8 +524,8 @@ export class InProcessNetwork implements Wire {
         payload
       })
     }
-    if (groups.size === 0 && replyTo !== undefined) {
-      const waiting = this.#index.match(replyTo).filter(({ owner }) => owner === from)
+    if (!hasReceiver && replyTo !== undefined) {
+      const waiting = from.subscriber.matching(replyTo)
       const nothing = new Payload(from, new Uint8Array(0))
       if (waiting.length > 0) {
         this.#transmit({
@@ -609,14 +546,6 @@ export class InProcessNetwork implements Wire {
     this.#tasks.add(fn)
   }
 
-  add (subscription: InProcessSubscription): void {
-    this.#index.add(subscription.pattern, subscription)
-  }
-
-  remove (subscription: InProcessSubscription): void {
-    this.#index.remove(subscription.pattern, subscription)
-  }
-
   forget (connection: InProcessConnection): void {
     if (this.#connections.get(connection.name) === connection) {
       this.#connections.delete(connection.name)
@@ -625,7 +554,9 @@ export class InProcessNetwork implements Wire {
 
   #transmit (delivery: Delivery): void {
     const { payload, subscriptions } = delivery
-    const delaysMs = this.#plan.isCut(delivery.from, delivery.to.name) ? [] : this.#plan.delaysMs()
+    const delaysMs = this.#partitions.isCut(delivery.from, delivery.to.name)
+      ? []
+      : this.#plan.delaysMs()
     if (delaysMs.length === 0) this.counters.lost++
     else this.counters.duplicated += delaysMs.length - 1
     for (const delayMs of delaysMs) {
@@ -639,7 +570,7 @@ export class InProcessNetwork implements Wire {
   #deliver (
     { from, to, losses, subscriptions, subject, replyTo, noResponders, payload }: Delivery
   ): void {
-    if (to.losses !== losses || this.#plan.isCut(from, to.name)) {
+    if (to.losses !== losses || this.#partitions.isCut(from, to.name)) {
       this.counters.lost++
       payload.release(subscriptions.length)
       return
@@ -647,7 +578,7 @@ export class InProcessNetwork implements Wire {
     this.counters.delivered++
     for (const subscription of subscriptions) {
       const bytes = payload.take()
-      to.receive(subscription, {
+      to.subscriber.receive(subscription, {
         subject,
         bytes,
         ...(replyTo !== undefined && { replyTo }),

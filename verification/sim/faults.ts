@@ -298,9 +298,9 @@ function cut (
       oneWay ? [[from, to] as const] : [[from, to] as const, [to, from] as const]
     )
   )
-  for (const [from, to] of pairs) network.links.cut(from, to)
+  for (const [from, to] of pairs) network.links.partitions.cut(from, to)
   return () => {
-    for (const [from, to] of pairs) network.links.mend(from, to)
+    for (const [from, to] of pairs) network.links.partitions.restore(from, to)
   }
 }
 
@@ -386,15 +386,15 @@ function flap (
   for (let atMs = 0; atMs < forMs;) {
     const awayMs = random.between(200, 900)
     later(world, atMs, `${machine} is away`, () => {
-      for (const other of others) network.links.cut(machine, other)
+      for (const other of others) network.links.partitions.cut(machine, other)
     })
     later(world, atMs + awayMs, `${machine} is back`, () => {
-      for (const other of others) network.links.mend(machine, other)
+      for (const other of others) network.links.partitions.restore(machine, other)
     })
     atMs += awayMs + random.between(50, 600)
   }
   return () => {
-    for (const other of others) network.links.mend(machine, other)
+    for (const other of others) network.links.partitions.restore(machine, other)
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * The simulated network: the Transport port in virtual time, over links that lose, duplicate,
- * delay, reorder, clog and break.
+ * delay, reorder, clog and break. It routes through the same broker as the in-process network.
  *
  *   publish -> who is subscribed? -> per receiver: broken? cut? lost? doubled? late? clogged?
  *     -> an event at its arrival
@@ -9,10 +9,11 @@
  * returns true and the message vanishes. Then the process is notified, and `publish` returns false.
  * When the connection is back, every message that was in flight is gone.
  */
-import { ClosedError, ConnectionError, LimitError } from '../../engine/errors.js'
+import { ClosedError, ConnectionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { assertPattern, assertSubject, ConnectionListeners, SubjectIndex, tokenOf,
-  type IncomingMessage, type Subscription,
+import { Broker, Partitions, type BrokerSubscription,
+  type Subscriber } from '../../replication/transport/broker.js'
+import { assertMessage, ConnectionListeners, type IncomingMessage, type Subscription,
   type Transport } from '../../replication/transport/transport.js'
 import type { SimRandom } from './random.js'
 import type { Scheduler, SimProcess, Task } from './world-time.js'
@@ -24,17 +25,14 @@ import type { Scheduler, SimProcess, Task } from './world-time.js'
  *    \---------------------- close, or the end of its process ----------------------> closed
  */
 
-interface SimSubscription extends Subscription {
-  readonly owner: SimConnection
-  readonly pattern: string
-  readonly onMessage: (message: IncomingMessage) => void
-}
+type SimSubscription = BrokerSubscription<SimConnection>
 
 /** The part of the network that a connection needs. */
 interface Wire {
   readonly limits: Limits
   readonly maxMessageBytes: number
   readonly scheduler: Scheduler
+  readonly broker: Broker<SimConnection>
   /** @returns false when the message was dropped at once */
   send(
     from: SimConnection,
@@ -42,8 +40,6 @@ interface Wire {
     bytes: Uint8Array,
     replyTo: string | undefined
   ): boolean
-  add(subscription: SimSubscription): void
-  remove(subscription: SimSubscription): void
   forget(connection: SimConnection): void
 }
 
@@ -53,6 +49,7 @@ const FLUSH_MS = 1
 class SimConnection implements Transport {
   readonly machine: string
   readonly inbox: string
+  readonly subscriber: Subscriber<SimConnection>
   /** How often the connection was lost: a message sent before a loss does not arrive after. */
   losses = 0
   /** Whether messages that had arrived before the last loss are still read. */
@@ -61,8 +58,6 @@ class SimConnection implements Transport {
   #dropped = 0
   readonly #process: SimProcess
   readonly #network: Wire
-  readonly #onProblem: (error: unknown) => void
-  readonly #subscriptions = new Set<SimSubscription>()
   readonly #listeners: ConnectionListeners
   readonly #flushes = new Set<(error: Error) => void>()
   #next: Task | undefined
@@ -71,16 +66,16 @@ class SimConnection implements Transport {
     options: {
       machine: string,
       process: SimProcess,
-      inbox: string,
+      name: string,
       network: Wire,
       onProblem: (error: unknown) => void
     }
   ) {
     this.machine = options.machine
-    this.inbox = options.inbox
+    this.subscriber = options.network.broker.attach(this, options.name, options.onProblem)
+    this.inbox = this.subscriber.inbox
     this.#process = options.process
     this.#network = options.network
-    this.#onProblem = options.onProblem
     this.#listeners = new ConnectionListeners(options.onProblem)
   }
 
@@ -95,8 +90,7 @@ class SimConnection implements Transport {
   }
 
   publish (subject: string, bytes: Uint8Array, replyTo?: string): boolean {
-    assertSubject(subject, this.#network.limits)
-    if (replyTo !== undefined) assertSubject(replyTo, this.#network.limits)
+    assertMessage(subject, bytes, replyTo, this.maxMessageBytes, this.#network.limits)
     const sent = this.#network.send(this, subject, bytes, replyTo)
     if (!sent) this.#dropped++
     return sent
@@ -104,20 +98,7 @@ class SimConnection implements Transport {
 
   subscribe (pattern: string, onMessage: (message: IncomingMessage) => void): Subscription {
     if (this.state === 'closed') throw new ClosedError('connection')
-    assertPattern(pattern, this.#network.limits)
-    const subscription: SimSubscription = {
-      owner: this,
-      pattern,
-      onMessage,
-      close: () => this.#unsubscribe(subscription)
-    }
-    this.#subscriptions.add(subscription)
-    this.#network.add(subscription)
-    return subscription
-  }
-
-  #unsubscribe (subscription: SimSubscription): void {
-    if (this.#subscriptions.delete(subscription)) this.#network.remove(subscription)
+    return this.subscriber.subscribe(pattern, onMessage)
   }
 
   onConnection (listener: (connected: boolean) => void): Subscription {
@@ -152,7 +133,7 @@ class SimConnection implements Transport {
     this.state = 'closed'
     this.losses++
     this.#next?.cancel()
-    for (const subscription of [...this.#subscriptions]) this.#unsubscribe(subscription)
+    this.subscriber.unsubscribeAll()
     this.#listeners.clear()
     this.#network.forget(this)
   }
@@ -209,22 +190,13 @@ class SimConnection implements Transport {
       // The message arrived while the process was paused, and the connection has been lost since.
       if (this.losses !== losses && !this.#keepsArrived) return
       for (const subscription of subscriptions) {
-        this.receive(subscription, {
+        this.subscriber.receive(subscription, {
           subject,
           bytes: new Uint8Array(bytes),
           ...replyTo === undefined ? {} : { replyTo }
         })
       }
     })
-  }
-
-  receive (subscription: SimSubscription, message: IncomingMessage): void {
-    if (!this.#subscriptions.has(subscription)) return
-    try {
-      subscription.onMessage(message)
-    } catch (error) {
-      this.#onProblem(error)
-    }
   }
 }
 
@@ -256,28 +228,14 @@ const MAX_HOLD_MS = 30
 
 export class Links {
   faults: LinkFaults = NO_LINK_FAULTS
+  readonly partitions = new Partitions()
   readonly #random: SimRandom
-  readonly #cuts = new Set<string>()
   readonly #clogs = new Map<string, number>()
   /** When the last message of a link arrives, so that those behind it do not overtake it. */
   readonly #arrivals = new Map<string, number>()
 
   constructor (random: SimRandom) {
     this.#random = random
-  }
-
-  get hasCuts (): boolean {
-    return this.#cuts.size > 0
-  }
-
-  cut (from: string, to: string): void {
-    this.#cuts.add(`${from}>${to}`)
-  }
-  mend (from: string, to: string): void {
-    this.#cuts.delete(`${from}>${to}`)
-  }
-  isCut (from: string, to: string): boolean {
-    return this.#cuts.size > 0 && this.#cuts.has(`${from}>${to}`)
   }
 
   /** Holds back all messages on a link until the given time. */
@@ -288,7 +246,7 @@ export class Links {
   /** Ends all faults. */
   heal (): void {
     this.faults = NO_LINK_FAULTS
-    this.#cuts.clear()
+    this.partitions.heal()
     this.#clogs.clear()
   }
 
@@ -337,19 +295,18 @@ export class SimNetwork implements Wire {
   readonly limits: Limits
   readonly maxMessageBytes: number
   readonly scheduler: Scheduler
+  readonly broker: Broker<SimConnection>
   readonly links: Links
   /** Whether messages on a subject are all lost on their way to other machines. */
   loses: (subject: string) => boolean = () => false
   readonly counters = { sent: 0, delivered: 0, lost: 0, vanished: 0 }
   readonly #options: NetworkOptions
-  readonly #index: SubjectIndex<SimSubscription>
   readonly #connections = new Set<SimConnection>()
-  #inboxes = 0
 
   constructor (options: NetworkOptions) {
     this.#options = options
     this.limits = options.limits
-    this.#index = new SubjectIndex(options.limits)
+    this.broker = new Broker(options.limits)
     this.scheduler = options.scheduler
     this.links = new Links(options.random)
     this.maxMessageBytes = options.maxMessageBytes
@@ -372,7 +329,7 @@ export class SimNetwork implements Wire {
         const connection = new SimConnection({
           machine,
           process,
-          inbox: `_INBOX_${tokenOf(name)}.${++this.#inboxes}`,
+          name,
           network: this,
           onProblem
         })
@@ -404,12 +361,6 @@ export class SimNetwork implements Wire {
     this.#route('elsewhere', subject, bytes, replyTo)
   }
 
-  add (subscription: SimSubscription): void {
-    this.#index.add(subscription.pattern, subscription)
-  }
-  remove (subscription: SimSubscription): void {
-    this.#index.remove(subscription.pattern, subscription)
-  }
   forget (connection: SimConnection): void {
     this.#connections.delete(connection)
   }
@@ -424,12 +375,6 @@ export class SimNetwork implements Wire {
     bytes: Uint8Array,
     replyTo: string | undefined
   ): boolean {
-    if (bytes.length > this.maxMessageBytes) {
-      throw new LimitError(
-        `message of ${bytes.length} bytes on ${subject}: at most ${this.maxMessageBytes} are ` +
-          'allowed'
-      )
-    }
     if (from.state === 'closed') throw new ClosedError('connection')
     if (from.state === 'down') return false
     this.counters.sent++
@@ -447,30 +392,23 @@ export class SimNetwork implements Wire {
 
   /** @returns the number of connections that the message was sent to, whether or not it arrives */
   #route (from: string, subject: string, bytes: Uint8Array, replyTo: string | undefined): number {
-    const byConnection = new Map<SimConnection, SimSubscription[]>()
-    for (const subscription of this.#index.match(subject)) {
-      const list = byConnection.get(subscription.owner)
-      if (list === undefined) byConnection.set(subscription.owner, [subscription])
-      else list.push(subscription)
-    }
-    for (const [to, subscriptions] of byConnection) {
+    const receivers = this.broker.receiversOf(subject)
+    for (const [to, subscriptions] of receivers) {
       this.#transmit(from, to, subscriptions, { subject, bytes, replyTo })
     }
-    return byConnection.size
+    return receivers.size
   }
 
   #noResponders (from: SimConnection, replyTo: string): void {
     const { losses } = from
     this.scheduler.after(MAX_DELAY_MS, `nobody for ${from.machine}`, () => {
       if (from.losses !== losses) return
-      for (const subscription of this.#index.match(replyTo)) {
-        if (subscription.owner === from) {
-          from.receive(subscription, {
-            subject: replyTo,
-            bytes: new Uint8Array(0),
-            noResponders: true
-          })
-        }
+      for (const subscription of from.subscriber.matching(replyTo)) {
+        from.subscriber.receive(subscription, {
+          subject: replyTo,
+          bytes: new Uint8Array(0),
+          noResponders: true
+        })
       }
     })
   }
@@ -484,7 +422,8 @@ export class SimNetwork implements Wire {
     for (let copies = this.links.copies(); copies > 0; copies--) {
       if (
         from !== to.machine &&
-        (this.links.isCut(from, to.machine) || to.state !== 'up' || this.loses(message.subject) ||
+        (this.links.partitions.isCut(from, to.machine) || to.state !== 'up' ||
+          this.loses(message.subject) ||
           this.links.loses())
       ) {
         this.counters.lost++
@@ -493,7 +432,7 @@ export class SimNetwork implements Wire {
       const { losses } = to
       const label = `${from}>${to.machine} ${message.subject} ${message.bytes.length}`
       this.scheduler.at(this.links.arrivalMs(from, to.machine, this.scheduler.nowMs), label, () => {
-        if (to.losses !== losses || this.links.isCut(from, to.machine)) {
+        if (to.losses !== losses || this.links.partitions.isCut(from, to.machine)) {
           this.counters.lost++
           return
         }

@@ -264,7 +264,7 @@ export class World implements FaultTarget, MonitoredWorld {
   }
 
   get hasCuts (): boolean {
-    return this.network.links.hasCuts
+    return !this.network.links.partitions.isEmpty
   }
 
   get heartbeatMs (): number {
