@@ -21,6 +21,7 @@ import { Writer } from '../sim/workload-writer.js'
 import { WRITES, type WritesPlan } from '../sim/workload-writes.js'
 import type { WorkHost, WorkloadEnvironment } from '../sim/world-interfaces.js'
 import { START_MS } from '../sim/world-time.js'
+import { outcomeOfFailure } from '../sim/oracle-rules.js'
 
 export interface ChapterOptions {
   readonly name: string
@@ -537,7 +538,7 @@ export class Firehose {
       return 'unknown'
     }
     this.#options.onFailed(call, error)
-    return error.changed === 'no' ? 'unchanged' : 'unknown'
+    return outcomeOfFailure(error)
   }
 }
 

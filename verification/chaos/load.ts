@@ -19,6 +19,7 @@ import { isOfLoadGenerator } from './load-workloads.js'
 import { stateOf } from './oracle-deliveries.js'
 import { compareReplicas, makeEveryCall, offerOf, scanned } from './oracle-final-checks.js'
 import { DELETE_EVERY, isDelete, LAG_MS, LoadOracle, type CallLog } from './oracle.js'
+import { CounterRange } from '../sim/oracle-rules.js'
 
 /*
  * Checks that a record does not expire early. The final records cannot show that, because it is
@@ -311,7 +312,7 @@ export class Load {
       await cache.increment(`c${i}`, 'n', 7, options)
       await cache.delete(`c${i}`, options)
       this.truth.log.note(`c${i}`, `delete after +7 (ack ${options.ack}): done`)
-      this.truth.counters.set(`c${i}`, { sure: 0, unsure: 0 })
+      this.truth.counters.set(`c${i}`, new CounterRange())
     }))
     await Promise.all(Array.from({ length: KEPT }, async (_, i) => {
       await cache.put(`kept${i}`, offerOf(i), options)
@@ -386,7 +387,7 @@ export class Load {
       const ackedMs = truth.nowMs
       await this.#pause(LAG_MS + LONG_PAUSE_MS)
       if (!isEnded) continue
-      truth.counters.set(key, { sure: 0, unsure: 0 })
+      truth.counters.set(key, new CounterRange())
       const isSeen = !wasPartitioned && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
       if (isSeen && i % 3 > 0 && !this.#isOver) await this.#increment(this.#cacheOf(i + 1), key)
     }

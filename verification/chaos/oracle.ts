@@ -10,6 +10,7 @@ import { compareHeights } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import { describeConcern, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { CounterRange, outcomeOfFailure } from '../sim/oracle-rules.js'
 import type { TimedStart } from './cluster-nodes.js'
 import type { LoadGeneratorTally } from './load-process.js'
 import { FailedCalls, withExcerpt, type FaultSpan, type FaultStep,
@@ -210,11 +211,6 @@ export function isDelete (key: string, state: number): boolean {
  */
 const HEALED_MS = 2000
 
-interface Counter {
-  sure: number
-  unsure: number
-}
-
 interface RegisterHistory {
   /** The last state that was acknowledged. */
   sure: number
@@ -241,7 +237,7 @@ interface PermanentRecord {
 }
 
 export class LoadOracle {
-  readonly counters = new Map<string, Counter>()
+  readonly counters = new Map<string, CounterRange>()
   readonly series = new Map<string, RegisterHistory>()
   readonly sets = new Map<string, Map<string, ElementState>>()
   readonly #kept = new Map<string, PermanentRecord>()
@@ -344,7 +340,7 @@ export class LoadOracle {
       if (!(error instanceof MillpondError)) {
         this.wrong.push(`not a MillpondError: ${String(error)}`)
       }
-      return (error as { changed?: string }).changed === 'no' ? 'not' : 'maybe'
+      return outcomeOfFailure(error) === 'unchanged' ? 'not' : 'maybe'
     }
   }
 
@@ -384,13 +380,10 @@ export class LoadOracle {
   }
 
   added (key: string, by: number, outcome: Outcome): void {
-    const counter = this.counters.get(key) ?? { sure: 0, unsure: 0 }
+    const counter = this.counters.get(key) ?? new CounterRange()
     this.counters.set(key, counter)
-    if (outcome === 'done') {
-      counter.sure += by
-      this.written++
-    }
-    if (outcome === 'maybe') counter.unsure += by
+    if (outcome !== 'not') counter.add(by, outcome === 'done')
+    if (outcome === 'done') this.written++
   }
 
   /** @param isByAll whether the write waited for every replica */
@@ -498,11 +491,13 @@ export class LoadOracle {
   /** Returns a message for each violation in the final records. */
   judge (records: ReadonlyMap<string, Fields>): string[] {
     const problems: string[] = []
-    for (const [key, { sure, unsure }] of this.counters) {
+    for (const [key, range] of this.counters) {
       const n = (records.get(key)?.['n'] ?? 0) as number
-      const isBack = sure + unsure === 0 && records.has(key)
-      if (isBack || !Number.isInteger(n) || n < sure || n > sure + unsure) {
-        problems.push(this.log.withWrites(key, `${key} is ${n}, not ${sure} to ${sure + unsure}`))
+      const isBack = range.most === 0 && records.has(key)
+      if (isBack || !range.allows(n)) {
+        problems.push(
+          this.log.withWrites(key, `${key} is ${n}, not ${range.least} to ${range.most}`)
+        )
       }
     }
     for (const [key, { sure, last }] of this.series) {

@@ -10,6 +10,7 @@ import type { Fields, Value } from '../../engine/base/values.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Where } from '../../engine/query/query.js'
 import { describeConcern, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { CounterRange } from './oracle-rules.js'
 
 /* An operation on a typed field, with the outcome that its writer saw. */
 
@@ -196,14 +197,10 @@ function checkCounterRange (
   increments: ReadonlyArray<{ readonly op: FieldOp, readonly by: number, readonly sure: boolean }>
 ): string | null {
   if (typeof value !== 'number' || !Number.isInteger(value)) return 'is no whole number'
-  let least = 0
-  let most = 0
-  for (const { op, by, sure } of increments) {
-    if (op.outcome === 'unchanged') continue
-    if (sure || by < 0) least += by
-    if (sure || by > 0) most += by
-  }
-  if (value >= least && value <= most) return null
+  const range = new CounterRange()
+  for (const { op, by, sure } of increments) if (op.outcome !== 'unchanged') range.add(by, sure)
+  if (range.allows(value)) return null
+  const { least, most } = range
   const doubtful = increments.filter(({ sure }) => !sure).map(({ op }) => describe(op))
   const certain = increments.filter(({ sure }) => sure).slice(-3).map(({ op }) => describe(op))
   return `is ${value} and must be ${
@@ -384,9 +381,9 @@ function problemOf (
   log: readonly EventOutcome[]
 ): string | null {
   const of = (wanted: LoggedEvent['action']) => log.filter(({ action }) => action === wanted)
-  const sumOf = (some: EventOutcome[]): number => some.reduce((sum, { value }) => sum + value, 0)
-  const [least, most] = [sumOf(of('increment').filter(it => it.isSure)), sumOf(of('increment'))]
-  if (!(Number(n) >= least && Number(n) <= most)) return `n must be from ${least} to ${most}`
+  const range = new CounterRange()
+  for (const { value, isSure } of of('increment')) range.add(value, isSure)
+  if (!range.allows(Number(n))) return `n must be from ${range.least} to ${range.most}`
   const raises = of('raise')
   if (max !== 0 && !raises.some(({ value }) => value === max)) return 'max has no event'
   if (raises.some(({ isSure, value }) => isSure && value > Number(max))) return 'max is too low'

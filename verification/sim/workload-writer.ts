@@ -11,6 +11,7 @@ import { keyOf, type Bodies, type FieldKey, type FieldOp } from './oracle-fields
 import type { Op } from './oracle-registers.js'
 import type { SimRandom } from './random.js'
 import type { WorkHost, WorkloadEnvironment } from './world-interfaces.js'
+import { outcomeOfFailure } from './oracle-rules.js'
 
 export interface WriteRequest {
   readonly key: string
@@ -97,7 +98,7 @@ export class Writer {
           }`
         )
       } else {
-        op.outcome = error.changed === 'no' ? 'unchanged' : 'unknown'
+        op.outcome = outcomeOfFailure(error)
         op.error = `${error.code} ${error.message}`
         world.coverage.hit(`write ${error.code}`)
         world.callFailed?.(`${key} write ${op.id} (ack ${describeConcern(concern)})`, error)
@@ -161,7 +162,7 @@ export async function operate<K extends FieldKey> (
       op.needed = 1
       op.concern = 'buffered'
       op.ackedMs = world.scheduler.nowMs
-    } else op.outcome = error.changed === 'no' ? 'unchanged' : 'unknown'
+    } else op.outcome = outcomeOfFailure(error)
   }
   op.endedMs = world.scheduler.nowMs
   return op

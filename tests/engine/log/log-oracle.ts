@@ -10,6 +10,8 @@
 import { decodeCbor } from '../../../engine/base/cbor.js'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { readRows } from '../../../engine/fields/operation-rows.js'
+import { fieldsIn } from '../../../engine/row/row.js'
+import { isClearing, type Write } from '../../../engine/write/write.js'
 import { MARKS, readWire, textOf, type WireEntry, type WireUpdate } from '../../fuzz/wire.js'
 
 type FieldStateKind = 'counter' | 'add' | 'remove' | 'max' | 'min' | 'sequenced'
@@ -68,12 +70,32 @@ export class LogOracle {
   }
 
   /**
+   * Takes a write of plain values as it was given to a shard. Unlike a delta, this shows a write
+   * that the shard has wrongly dropped.
+   * @param count the writer's own count, in place of the clock
+   */
+  addWrite (write: Write, incarnation: number, count: number): void {
+    const { key, version, stamp, row } = write
+    this.#entries.set(`${incarnation} ${count}`, {
+      incarnation,
+      clock: count,
+      key,
+      version,
+      stamp,
+      fields: fieldsIn(row) ?? {},
+      clears: isClearing(write),
+      expires: 0,
+      fieldStates: []
+    })
+  }
+
+  /**
    * Every record that is not deleted, for a reader that has seen this much and reads at this time;
    * keys and fields in order.
    */
-  records (seen: StateVector, now: number): Record<string, Record<string, unknown>> {
+  records (seen: StateVector | 'all', now: number): Record<string, Record<string, unknown>> {
     const visible = [...this.#entries.values()].filter(({ incarnation, clock }) =>
-      clock < (seen.get(incarnation) ?? 0)
+      seen === 'all' || clock < (seen.get(incarnation) ?? 0)
     )
     const keys = [...new Set(visible.map(({ key }) => key))].sort()
     return Object.fromEntries(

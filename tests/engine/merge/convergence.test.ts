@@ -6,7 +6,7 @@
 import test, { type ExecutionContext } from 'ava'
 import type { Write } from '../../../engine/write/write.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
-import { Oracle } from '../oracle.js'
+import { LogOracle } from '../log/log-oracle.js'
 import { assertWhole, del, dump, openShard, put, replace, type TestShard } from '../shards.js'
 
 interface Replica {
@@ -16,7 +16,7 @@ interface Replica {
   readonly inbox: Uint8Array[]
 }
 
-interface Weather {
+interface Conditions {
   readonly keys: number
   readonly steps: number
   readonly lossPercent: number
@@ -25,7 +25,7 @@ interface Weather {
   readonly lateness: number
 }
 
-const WEATHERS: Record<string, Weather> = {
+const CONDITIONS: Record<string, Conditions> = {
   'a calm network': { keys: 30, steps: 400, lossPercent: 0, duplicatePercent: 0, lateness: 0 },
   'a network that loses, repeats and reorders': {
     keys: 30,
@@ -60,12 +60,12 @@ const WEATHERS: Record<string, Weather> = {
 function run (
   t: ExecutionContext,
   seed: number,
-  { keys, steps, lossPercent, duplicatePercent, lateness }: Weather
+  { keys, steps, lossPercent, duplicatePercent, lateness }: Conditions
 ): void {
   const random = seededRandom(seed)
   const below = (end: number): number => random.uint32() % end
   const percent = (chance: number): boolean => below(100) < chance
-  const oracle = new Oracle()
+  const oracle = new LogOracle()
   let count = 0
   let incarnations = 0
   const incarnation = (): number => (++incarnations * 0x9e3779b1) >>> 0
@@ -90,7 +90,7 @@ function run (
   }
   const write = (replica: Replica, drawn: Write): void => {
     replica.shard.write(drawn, percent(10))
-    oracle.add({ ...drawn, incarnation: replica.shard.incarnation, count })
+    oracle.addWrite(drawn, replica.shard.incarnation, count)
   }
   const send = (from: Replica): void => {
     for (; from.sent < from.shard.deltas.length; from.sent++) {
@@ -138,7 +138,7 @@ function run (
     for (const to of replicas) for (const from of replicas) if (to !== from) repair(to, from)
   }
   const [first, ...others] = replicas.map(replica => replica.shard) as [TestShard, ...TestShard[]]
-  t.deepEqual(dump(first), oracle.dump())
+  t.deepEqual(dump(first), oracle.records('all', 0))
   for (const other of others) {
     t.deepEqual(other.encode(), first.encode(), 'equal bytes')
     t.is(other.digest, first.digest)
@@ -153,11 +153,11 @@ function run (
   t.deepEqual(fromScratch.encode(), first.encode(), 'a replica that starts from nothing')
 }
 
-for (const [what, weather] of Object.entries(WEATHERS)) {
+for (const [what, conditions] of Object.entries(CONDITIONS)) {
   test(`replicas agree with each other, Yjs and the oracle in ${what} (SPEC E1, E2, E7)`, t => {
     const seed = pickSeed()
     t.log(describeSeed(seed), 'npm run test:only -- tests/engine/merge/convergence.test.ts')
-    const rounds = weather.steps > 1000 ? 2 : 12
-    for (let round = 0; round < rounds; round++) run(t, (seed + round * 7919) >>> 0, weather)
+    const rounds = conditions.steps > 1000 ? 2 : 12
+    for (let round = 0; round < rounds; round++) run(t, (seed + round * 7919) >>> 0, conditions)
   })
 }
