@@ -87,7 +87,7 @@ class NewerReleaseTracker {
    * @param end gives the next clock of an incarnation
    * @param now the time in version units
    */
-  standing (end: (incarnation: number) => number, now: number): NewerForm | null {
+  blockingForm (end: (incarnation: number) => number, now: number): NewerForm | null {
     if (this.#last === null) return null
     const isPast = end(this.#last.incarnation) > this.#last.clock
     const isOld = now > this.#refusedAt + blockedMemoryMs() * VERSION_UNITS_PER_MS
@@ -440,7 +440,7 @@ export class ShardState implements AdmitSinks, PartSink {
 
   /** Removes an entry from the log, because it is dead or its object is about to be reused. */
   leaving ({ incarnation, clock }: Entry): void {
-    if (incarnation !== 0) this.#compacted += this.log.bury(incarnation, clock)
+    if (incarnation !== 0) this.#compacted += this.log.supersede(incarnation, clock)
   }
 
   became ({ extra }: Entry): void {
@@ -460,7 +460,7 @@ export class ShardState implements AdmitSinks, PartSink {
   onSuperseded (incarnation: number, clock: number): void {
     this.#liveEntries--
     if (incarnation === 0) this.#hasReplacedPending = true
-    else this.#compacted += this.log.bury(incarnation, clock)
+    else this.#compacted += this.log.supersede(incarnation, clock)
   }
 
   /** Takes all holes out of the log. */
@@ -513,7 +513,7 @@ export class ShardState implements AdmitSinks, PartSink {
 
   /** The entry of a newer release that blocks this shard, or null. */
   get blockedBy (): NewerForm | null {
-    return this.#newer?.standing(incarnation => this.end(incarnation), this.now()) ?? null
+    return this.#newer?.blockingForm(incarnation => this.end(incarnation), this.now()) ?? null
   }
 
   /**

@@ -211,7 +211,7 @@ export class Shard {
   }
 
   /** The newer version to which this write would lose some of its effect, or 0 if there is none. */
-  standingAbove (write: Write): number {
+  newerVersionFor (write: Write): number {
     return newerVersionThan(this.#state, write)
   }
 
@@ -372,7 +372,7 @@ export class Shard {
   }
 
   /** Replaces damaged records with those of another replica. See `repairRecords`. */
-  mend (repairing: RecordRepair): boolean {
+  repair (repairing: RecordRepair): boolean {
     return this.#change(state => repairRecords(state, repairing))
   }
 

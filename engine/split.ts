@@ -133,7 +133,7 @@ export function partitionDelta (
   topology: Topology,
   limits: Limits,
   routes = topology.generations.routesOf(parent)
-): Array<[heir: number, delta: Uint8Array]> {
+): Array<[child: number, delta: Uint8Array]> {
   if (!topology.isParent(parent)) return [[parent, delta]]
   const imported = decodeImported(delta)
   if (imported !== undefined) {
@@ -178,7 +178,7 @@ export function blobConverterFor (parent: number, route: Route, topology: Topolo
 interface Child {
   readonly found: Shard
   readonly blocks: Uint8Array[]
-  fold?: ShardCompaction
+  compaction?: ShardCompaction
   /** Null while the blocks do not cover the whole child shard. */
   snapshot: Uint8Array | null
 }
@@ -204,7 +204,7 @@ export class ShardSplit {
 
   /**
    * @param children empty shards, one for the end of each route
-   * @param isFolded whether to compact the children into blocks for a store
+   * @param makesBlocks whether to compact the children into blocks for a store
    * @throws StoreError if the tombstone pages of a parent cannot be read now. The parent is
    *   unaffected
    */
@@ -212,7 +212,7 @@ export class ShardSplit {
     sources: readonly SplitSource[],
     children: readonly Shard[],
     private readonly topology: Topology,
-    private readonly isFolded: boolean
+    private readonly makesBlocks: boolean
   ) {
     for (const { parent } of sources) finish(parent.loadingArchive())
     this.#parents = sources.map(it => ({
@@ -239,7 +239,7 @@ export class ShardSplit {
   }
 
   /** The children after the last step, each with its blocks and snapshot if a store needs them. */
-  get children (): Array<readonly [found: Shard, folded: CompactedShard | null]> {
+  get children (): Array<readonly [found: Shard, compacted: CompactedShard | null]> {
     return [...this.#children.values()].map(({ found, blocks, snapshot }) => [
       found,
       snapshot && { snapshot, blocks }
@@ -266,12 +266,12 @@ export class ShardSplit {
       }
     }
     this.#hasHorizons = true
-    if (!this.isFolded) return true
+    if (!this.makesBlocks) return true
     const children = [...this.#children.values()]
     for (const child of children) {
-      child.fold ??= new ShardCompaction(child.found, child.found.limits)
+      child.compaction ??= new ShardCompaction(child.found, child.found.limits)
       for (let left = blocks; left > 0 && child.snapshot === null; left--) {
-        const { block, snapshot } = child.fold.step()
+        const { block, snapshot } = child.compaction.step()
         child.blocks.push(block)
         child.snapshot = snapshot
       }

@@ -54,7 +54,7 @@ function dropPurged (state: ShardState, purge: Purge): void {
 /** @throws RangeError if the bytes end too early */
 export function* purgedIn (
   bytes: Uint8Array
-): Generator<[incarnation: number, clock: number, buriedAt: number], void> {
+): Generator<[incarnation: number, clock: number, deletedAt: number], void> {
   for (const reader = new ByteReader(bytes.subarray(1)); reader.left > 0;) {
     yield [reader.count(), reader.count(), reader.count()]
   }

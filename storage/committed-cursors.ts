@@ -260,7 +260,7 @@ export class CommittedCursors {
    * child's cursors are first needed, or during the parent sweep.
    * @returns how many cursors the parent had
    */
-  bequeath (parent: number): number {
+  passToChildren (parent: number): number {
     const { topology } = this.#options
     if (topology === undefined || !this.#byShard.has(parent)) return 0
     // The cursors of merged siblings are joined into one.
@@ -280,7 +280,7 @@ export class CommittedCursors {
     const { topology } = this.#options
     if (topology === undefined || topology.history === (this.#inheritedAt.get(group) ?? '')) return
     const { history } = topology
-    for (const it of topology.parentsOf(group).toReversed()) if (this.bequeath(it) > 0) yield
+    for (const it of topology.parentsOf(group).toReversed()) if (this.passToChildren(it) > 0) yield
     this.#inheritedAt.set(group, history)
   }
 
@@ -302,7 +302,7 @@ export class CommittedCursors {
   #of (shard: number): ShardCursors | undefined {
     const { topology } = this.#options
     if (topology !== undefined && topology.history !== '' && topology.includes(shard)) {
-      for (const parent of topology.ancestorsOf(shard)) this.bequeath(parent)
+      for (const parent of topology.ancestorsOf(shard)) this.passToChildren(parent)
     }
     return this.#byShard.get(shard)
   }

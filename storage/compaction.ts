@@ -289,7 +289,7 @@ export class CompactionScheduler {
     if (this.#dueBytes > 0) this.#dueBytes -= block.length
     if (snapshot !== null) {
       persister.snapshot(shard, snapshot)
-      persister.tails.hasLateBlocks(shard, compaction.lateBlocks)
+      persister.deltaLogs.hasLateBlocks(shard, compaction.lateBlocks)
       this.#releaseWhenStored(found, compaction)
       this.forget(shard, true)
     }

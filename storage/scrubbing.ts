@@ -221,7 +221,7 @@ export class ShardContents {
       }).finally(resume)
     const isHere = (): boolean => onlyIfResident(this.#shards.at(shard)) === found
     if (!isHere()) return 'none'
-    if (outcome === 'damaged') await cold.hydrating.mend(shard)
+    if (outcome === 'damaged') await cold.hydrating.repairStore(shard)
     // If the store has found the damage itself, a repair is already in progress.
     if (outcome === 'damaged' && compactions.isPending(shard)) return 'unknown'
     if (outcome === 'damaged' || outcome === 'malformed') return 'differs'
@@ -235,7 +235,7 @@ export class ShardContents {
    * Repairs records, and resolves like `storeAgain`.
    * @throws StoreError, ClosedError; what `publish` throws
    */
-  async mend (
+  async repair (
     shard: number,
     repairing: RecordRepair,
     { publish, onStored }: RepairListener
@@ -249,7 +249,7 @@ export class ShardContents {
     }
     await shards.during(shard, async () => {
       const found = onlyIfResident(shards.at(shard))
-      if (this.#pace.isClosed || found?.mend(repairing) !== true) return
+      if (this.#pace.isClosed || found?.repair(repairing) !== true) return
       let isDeliveredAgain = false
       const stored = this.storeAgain(shard, () => onStored(isDeliveredAgain))
       stored.catch(() => {}) // it is awaited below, unless `publish` throws

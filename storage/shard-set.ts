@@ -175,7 +175,7 @@ export class ShardSet {
       merge: (shard, delta) => this.merge(shard, delta)
     })
     this.coldMaintenance = new ColdMaintenance(cold, {
-      begin: (shard, onEvent) => this.#beginUnindexed(shard, onEvent),
+      begin: (shard, report) => this.#beginUnindexed(shard, report),
       expire: shard => this.#expire(shard),
       onCompacted: shard => digests.changed(shard)
     })
@@ -479,9 +479,9 @@ export class ShardSet {
   }
 
   /** The version of a newer entry that would override a part of the write; 0 if there is none. */
-  standingAbove (shard: number, write: Write): number {
+  newerVersionFor (shard: number, write: Write): number {
     if (this.#coldChanges?.isBlind(shard, write) === true) return 0
-    return this.table.withRecords(shard)?.standingAbove(write) ?? 0
+    return this.table.withRecords(shard)?.newerVersionFor(write) ?? 0
   }
 
   /* Changing records. */
@@ -590,7 +590,7 @@ export class ShardSet {
       this.#recorder.observeWriteTime(shard, result.maxStamp)
       this.digests.changed(shard)
       if (!isFromStore) this.#recorder.notify(shard)
-      else if (result.isTrimmed === true) this.context.persister.tails.needsCompaction(shard)
+      else if (result.isTrimmed === true) this.context.persister.deltaLogs.needsCompaction(shard)
     }
     return result
   }
@@ -730,7 +730,7 @@ export class ShardSet {
    * Writer compaction: returns the deltas after which more of these incarnations have no live
    * entries (engine/blocks/writer-compaction.ts).
    */
-  takeOver (shard: number, ended: StateVector): ReturnType<typeof compactWriters> {
+  compactWriters (shard: number, ended: StateVector): ReturnType<typeof compactWriters> {
     return compactWriters(this.open(shard), ended, this.context)
   }
 

@@ -291,7 +291,7 @@ export class ShardLineage {
   ) {}
 
   /** Finds the parents, after a start or a change of the topology. */
-  look (): void {
+  findParents (): void {
     const here = [...this.topology.allNumbers()].filter(it => this.own(it).state !== 'absent')
     for (const shard of here) if (this.topology.isParent(shard)) this.parents.add(shard)
     const { first } = this.topology.generations

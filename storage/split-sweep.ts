@@ -76,7 +76,7 @@ export class ParentSweep {
     // Youngest first, so that its children are materialized before an older parent is processed.
     for (const parent of parents.toReversed()) {
       if (this.#isClosed as boolean) return
-      if (cursors.bequeath(parent) > 0) this.#items += ITEMS_PER_PARENT
+      if (cursors.passToChildren(parent) > 0) this.#items += ITEMS_PER_PARENT
       if (shards.lineage.parents.has(parent)) await this.#split(parent)
       if (++this.#items < limits.maxItemsPerStep) continue
       this.#items = 0

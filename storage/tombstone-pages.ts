@@ -4,7 +4,7 @@
 import { type PageReader, type TombstonePages, EMPTY_TABLE, readTable,
   type TombstoneTable } from '../engine/tombstones/archive.js'
 import { checksum32 } from '../engine/base/hash.js'
-import { listOf } from '../engine/base/collections.js'
+import { listOf, setNewest } from '../engine/base/collections.js'
 import { StoreError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import type { Store } from './store.js'
@@ -46,12 +46,7 @@ export class TombstonePageReader implements PageReader {
   }
 
   #keep (name: string, page: TombstoneTable): TombstoneTable {
-    // A Map iterates in the order of insertion, so the first key is the least recently used.
-    this.#cached.delete(name)
-    this.#cached.set(name, page)
-    if (this.#cached.size > this.limits.maxCachedTombstonePages) {
-      this.#cached.delete(this.#cached.keys().next().value as string)
-    }
+    setNewest(this.#cached, name, page, this.limits.maxCachedTombstonePages)
     return page
   }
 

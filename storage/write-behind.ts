@@ -752,12 +752,12 @@ class DeltaLogSizes {
 }
 
 export class Persister extends CommitLoop {
-  readonly tails: DeltaLogSizes
+  readonly deltaLogs: DeltaLogSizes
   readonly isReadBack: boolean
 
   constructor (options: CommitLoopOptions & { readonly isReadBack?: boolean }) {
     super(options)
-    this.tails = new DeltaLogSizes(options.limits)
+    this.deltaLogs = new DeltaLogSizes(options.limits)
     this.isReadBack = options.isReadBack ?? true
   }
 
@@ -767,11 +767,11 @@ export class Persister extends CommitLoop {
 
   /** Records the sizes of a shard's stored blobs, as read at startup. */
   restored (stored: StoredShard): void {
-    this.tails.drop(stored.shard)
-    stored.blocks.forEach(({ length }, index) => this.tails.block(stored.shard, index, length))
-    if (stored.snapshot !== null) this.tails.snapshot(stored.shard, stored.snapshot.length)
+    this.deltaLogs.drop(stored.shard)
+    stored.blocks.forEach(({ length }, index) => this.deltaLogs.block(stored.shard, index, length))
+    if (stored.snapshot !== null) this.deltaLogs.snapshot(stored.shard, stored.snapshot.length)
     if (stored.snapshot !== null && !isCurrentSnapshot(stored.snapshot)) {
-      this.tails.needsCompaction(stored.shard)
+      this.deltaLogs.needsCompaction(stored.shard)
     }
     for (const delta of stored.deltas) this.#noteDelta(stored.shard, delta)
   }
@@ -782,8 +782,8 @@ export class Persister extends CommitLoop {
   }
 
   #noteDelta (shard: number, delta: Uint8Array): void {
-    this.tails.delta(shard, delta.length)
-    if (delta[0] !== UPDATE_FORM) this.tails.needsCompaction(shard)
+    this.deltaLogs.delta(shard, delta.length)
+    if (delta[0] !== UPDATE_FORM) this.deltaLogs.needsCompaction(shard)
   }
 
   /** The last deltas of a shard, which the store may still lack. */
@@ -804,12 +804,12 @@ export class Persister extends CommitLoop {
   /** Queues a block for the shard's next snapshot. Indexes count from 0 for each snapshot. */
   block (shard: number, index: number, block: Uint8Array): void {
     this.enqueue(unstored => unstored.block({ shard, index, block }))
-    this.tails.block(shard, index, block.length)
+    this.deltaLogs.block(shard, index, block.length)
   }
 
   snapshot (shard: number, snapshot: Uint8Array): void {
     this.enqueue(unstored => unstored.snapshot(shard, snapshot))
-    this.tails.snapshot(shard, snapshot.length)
+    this.deltaLogs.snapshot(shard, snapshot.length)
   }
 
   cursor (shard: number, consumerGroup: string, cursor: Uint8Array | null): void {
@@ -818,27 +818,27 @@ export class Persister extends CommitLoop {
 
   drop (shard: number): void {
     this.enqueue(unstored => unstored.drop(shard))
-    this.tails.drop(shard)
+    this.deltaLogs.drop(shard)
   }
 
   /** The shards that are cheap to compact together with this one. */
   neighboursToCompact (shard: number): number[] {
-    return this.tails.neighboursToCompact(shard)
+    return this.deltaLogs.neighboursToCompact(shard)
   }
 
   /** See DeltaLogSizes.bytesOf. */
   bytesOf (shard: number): number {
-    return this.tails.bytesOf(shard)
+    return this.deltaLogs.bytesOf(shard)
   }
 
   /** See DeltaLogSizes.mayGrow. */
   mayGrow (shard: number): boolean {
-    return this.tails.mayGrow(shard)
+    return this.deltaLogs.mayGrow(shard)
   }
 
   /** Whether the shard's stored and queued deltas are worth compacting into a new snapshot. */
   wantsSnapshot (shard: number): boolean {
-    return this.tails.wantsSnapshot(shard)
+    return this.deltaLogs.wantsSnapshot(shard)
   }
 }
 

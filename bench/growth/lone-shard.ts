@@ -33,14 +33,14 @@ export class LoneShard {
   put (key: string, row: Row): void {
     const version = versions.next()
     const write = { key, version, stamp: version, row }
-    assert(this.shard.standingAbove(write) === 0 && this.shard.write(write))
+    assert(this.shard.newerVersionFor(write) === 0 && this.shard.write(write))
   }
 
   operate (key: string, operations: readonly Operation[]): void {
     const version = versions.next()
     const entered = { writer: this.shard.incarnation, sequence: ++this.#sequence }
     const write = { key, version, stamp: version, row: NO_ROW, operations, entered }
-    assert(this.shard.standingAbove(write) === 0 && this.shard.write(write))
+    assert(this.shard.newerVersionFor(write) === 0 && this.shard.write(write))
   }
 
   /** Drops all tombstones. @returns how many */

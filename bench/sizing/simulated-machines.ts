@@ -37,11 +37,11 @@ export class SimulatedMachines {
     const { scheduler } = this
     const process = new SimProcess({
       machine,
-      life: 1,
+      starts: 1,
       scheduler,
       clock: new MachineClock(scheduler),
       random: this.random.fork(machine),
-      lookMs: () => 0,
+      clockReadMs: () => 0,
       onRun () {}
     })
     const network = this.#network.of(machine, process)

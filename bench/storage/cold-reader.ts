@@ -53,7 +53,7 @@ export class ColdReader {
       onDelta: () => {},
       onEvent: () => {}
     })
-    this.reader.makeExcerpt(shard, selection, this.horizon)
+    this.reader.fillPartialShard(shard, selection, this.horizon)
     return shard
   }
 }

@@ -86,7 +86,7 @@ export function coldRestart (run: StorageRun): Promise<void> {
       )
     }
     const usual = (name: StartFigure) => median(starts.map(start => start[name]))
-    figures['restart: deltas in tails'] = usual('tailDeltas')
+    figures['restart: deltas in deltaLogs'] = usual('tailDeltas')
     figures['restart: hot shards'] = usual('resident')
     targets.push(
       atMost('restart: first proven read after openNode, ms', usual('readMs'), 300),
@@ -144,7 +144,7 @@ export async function coldGets (run: StorageRun): Promise<void> {
       shards,
       setup =>
         incarnation({ ...setup, budgetBytes: NO_BUDGET }, async node => {
-          await node.ask('traffic', 20_000 / run.scale, 200) // the shards have tails
+          await node.ask('traffic', 20_000 / run.scale, 200) // the shards have deltaLogs
           await node.ask('allCold')
           const times = await node.ask('coldGets', 4000 / run.scale)
           run.figures[`cold get, shards of ${size}, p50, ms`] = median(times)

@@ -75,7 +75,11 @@ function smallestEnded ({ log }: Shard, ended: StateVector, limits: Limits): Unc
     log.hasLive(incarnation) && end === log.end(incarnation)
   )
   if (owning.length <= limits.maxEndedIncarnations) return new Map()
-  const bySize = owning.map(([life, end]) => ({ life, end, size: log.countLive(life) }))
+  const bySize = owning.map(([incarnation, end]) => ({
+    incarnation,
+    end,
+    size: log.countLive(incarnation)
+  }))
     .sort((a, b) => a.size - b.size)
   const enough = owning.length - (limits.maxEndedIncarnations >> 1)
   let [sum, taken] = [0, 2]
@@ -83,7 +87,9 @@ function smallestEnded ({ log }: Shard, ended: StateVector, limits: Limits): Unc
     sum += size
     if (taken < enough && size * GROWTH <= sum) taken = at + 1
   }
-  return new Map(bySize.slice(0, taken).map(({ life, end }) => [life, { from: 0, end }]))
+  return new Map(
+    bySize.slice(0, taken).map(({ incarnation, end }) => [incarnation, { from: 0, end }])
+  )
 }
 
 /** Takes from `incarnations` as many entries as a replica can merge in a short time slice. */

@@ -45,7 +45,7 @@ export interface PartialShardSource {
    * Fills an empty shard with the selected records.
    * @throws LogError
    */
-  makeExcerpt(empty: Shard, selection: Selection, horizon: Horizon): void
+  fillPartialShard(empty: Shard, selection: Selection, horizon: Horizon): void
 }
 
 function isSmallRecord (entries: readonly Entry[], { maxExcerptItems }: Limits): boolean {
@@ -405,7 +405,7 @@ export class KeyRecords implements PartialShardSource {
     return [...stored, ...this.#logged.get(key)?.values() ?? []]
   }
 
-  makeExcerpt (empty: Shard, { records }: Selection, horizon: Horizon): void {
+  fillPartialShard (empty: Shard, { records }: Selection, horizon: Horizon): void {
     const entries = [...records].flatMap(([key, stored]) => this.#entriesOf(key, stored))
     fillPartialShard(empty, entries, this.stateVector, horizon)
   }
@@ -616,7 +616,7 @@ export class SnapshotReader implements PartialShardSource {
     return later === undefined ? stored : stored.concat(entriesOf(later))
   }
 
-  makeExcerpt (empty: Shard, { records }: Selection, horizon: Horizon): void {
+  fillPartialShard (empty: Shard, { records }: Selection, horizon: Horizon): void {
     const entries = [...records].flatMap(([key, stored]) => this.#entriesOf(key, stored))
     fillPartialShard(empty, entries, this.#ends, horizon)
   }

@@ -454,7 +454,7 @@ export class ShardLog {
    * Replaces a superseded entry with a hole.
    * @returns how many holes were removed as a result
    */
-  bury (incarnation: number, clock: number): number {
+  supersede (incarnation: number, clock: number): number {
     const slots = this.#slots.get(incarnation | 0) as Slots
     this.#free(slots.exchange(clock, 0))
     const taken = slots.tidy()

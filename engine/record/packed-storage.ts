@@ -117,7 +117,7 @@ export class Pages {
     const capacity = aligned(bytes)
     let page = this.#pages[this.#current]
     if (page === undefined || page.top + capacity > page.bytes.length) {
-      page = this.#makeRoom(capacity)
+      page = this.#ensureCapacity(capacity)
     }
     const [cell, old] = [page.top, this.#places.placeOf(id)]
     if (old > 0) {
@@ -163,7 +163,7 @@ export class Pages {
     if (number === undefined) return false
     const page = this.#pages[number] as Page
     page.isQueued = true // it must not become the current page meanwhile
-    if (number === this.#current) this.#makeRoom(0)
+    if (number === this.#current) this.#ensureCapacity(0)
     for (let cell = ALIGNMENT; cell < page.top; cell += page.capacityOf(cell)) {
       const id = page.view.getInt32(cell, true)
       if (id !== 0) this.allocate(id, page.endOf(cell) - cell)
@@ -172,7 +172,7 @@ export class Pages {
     return true
   }
 
-  #makeRoom (capacity: number): Page {
+  #ensureCapacity (capacity: number): Page {
     const only = this.#pages.length === 1 ? this.#pages[0] : undefined
     const wanted = aligned((this.liveBytes + capacity + ALIGNMENT) * GROWTH)
     if (this.bytes === 0 || (only !== undefined && only.bytes.length < PAGE_BYTES)) {

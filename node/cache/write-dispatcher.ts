@@ -466,7 +466,7 @@ export class WriteDispatcher {
    * @throws ShadowedError, FutureVersionError
    */
   #restampIfStale (local: Replicator, shard: number, write: Write): Write {
-    const newerVersion = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
+    const newerVersion = hasNoEventTime(write) ? local.shards.newerVersionFor(shard, write) : 0
     if (newerVersion === 0) return write
     const restamps = new Restamps(this.#records, newerVersion)
     const timed = restamps.next(write)

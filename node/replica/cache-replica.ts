@@ -303,7 +303,7 @@ export class CacheReplica {
       store,
       topology,
       isBeingRepaired: shard =>
-        !persister.tails.isPlain(shard) || this.#cold?.hydrating.damaged.has(shard) === true,
+        !persister.deltaLogs.isPlain(shard) || this.#cold?.hydrating.damaged.has(shard) === true,
       synced: () => persister.synced()
     })
     this.hints = new HintPublisher(context, onEvent)

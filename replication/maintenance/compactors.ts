@@ -333,7 +333,7 @@ export class WriterCompactor {
     )
     // The previous incarnation may have stopped in the middle of a writer compaction.
     yield* this.#writerSummaries(shard, ended)
-    for (const { delta, entries } of shards.takeOver(shard, ended)) {
+    for (const { delta, entries } of shards.compactWriters(shard, ended)) {
       if (!isScrubbed && !hasTooManyWriters) return 'unscrubbed'
       onEvent({ type: 'entries-taken-over', cache, shard, entries })
       yield delta

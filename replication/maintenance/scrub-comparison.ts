@@ -123,7 +123,7 @@ async function repairBuckets (context: ScrubContext, order: BucketRepair): Promi
   sources.add(shard, peer.id)
   const repairing = { cut: terms.cut, records, below: decodeStateVector(answer.below, limits) }
   const repair = { cache, shard, node: peer.id, records: records.size }
-  await contents.mend(shard, repairing, {
+  await contents.repair(shard, repairing, {
     publish: delta => writes.takeUpdate(shard, delta),
     onStored: isDeliveredAgain => onEvent({ type: 'scrub-repaired', ...repair, isDeliveredAgain })
   })

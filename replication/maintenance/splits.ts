@@ -331,7 +331,7 @@ export class Splits {
   #take (history: string): void {
     const { shards: { topology, lineage, digests }, onNumbers } = this.#parts()
     topology.follow(history)
-    lineage.look()
+    lineage.findParents()
     digests.forgetAll()
     onNumbers(topology.numbers)
     Object.assign(this.#context.shape, this.#context.topology.shape)

@@ -172,7 +172,7 @@ export interface ServedReplicator {
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
   readonly shards: Pick<
     ShardSet,
-    'standingAbove' | 'takesAtOnce' | 'withShard' | 'homeOf'
+    'newerVersionFor' | 'takesAtOnce' | 'withShard' | 'homeOf'
   >
 }
 
@@ -289,7 +289,7 @@ class BatchIntake {
       return
     }
     try {
-      const above = restamps && hasNoEventTime(write) ? shards.standingAbove(shard, write) : 0
+      const above = restamps && hasNoEventTime(write) ? shards.newerVersionFor(shard, write) : 0
       if (above > 0) {
         return this.#refuse(
           write.key,

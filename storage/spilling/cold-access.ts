@@ -214,12 +214,12 @@ async function materializedOf (
   isDue: () => boolean
 ) {
   const { ports, isRunning } = cold.context
-  const turns = timeSlicerOf(ports)
+  const slicer = timeSlicerOf(ports)
   const measuring = materializer.measuring(parent)
   const isMaterialized = (): boolean => {
     if (materializer.isAwaited(parent)) return false
     if (!isDue()) {
-      return !turns.isOver() && measuring.next().done === true && materializer.step(parent)
+      return !slicer.isOver() && measuring.next().done === true && materializer.step(parent)
     }
     materializer.now(parent)
     return true
@@ -228,7 +228,7 @@ async function materializedOf (
     while (!isMaterialized()) {
       // A caller is waiting, so pause only for cold reads that have to go first.
       if (materializer.isAwaited(parent)) await pause(ports.timers, intervals.splitRestMs)
-      else await turns.next()
+      else await slicer.next()
       if (!isRunning()) throw new UnavailableError('this node is closing')
     }
   }

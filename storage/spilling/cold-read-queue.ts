@@ -262,7 +262,7 @@ export class ColdReadQueue {
       const own = new ShardReadQueue()
       own.push(read)
       const serve = () =>
-        this.#context.turns.withPriority(shard, () => this.#serve(shard, own, true))
+        this.#context.scheduler.withPriority(shard, () => this.#serve(shard, own, true))
       return void this.pinned(shard, serve)
     }
     const queue = this.#queues.get(shard) ?? new ShardReadQueue()
@@ -279,7 +279,7 @@ export class ColdReadQueue {
   /** Completes the leading reads of a queue. It never rejects. */
   async #serve (shard: number, queue: ShardReadQueue, isForPeer = false): Promise<void> {
     const { table, ports, persister, limits, onFailed } = this.#context
-    const [turns, inTurn] = [timeSlicerOf(ports), this.#context.turns.of(shard)]
+    const [slicer, inTurn] = [timeSlicerOf(ports), this.#context.scheduler.of(shard)]
     const isLarge = persister.bytesOf(shard) > mostBytesForAnyKeys(limits)
     const left = { coldReads: 0 }
     const select = (): Promise<Selected | null> => {
@@ -299,7 +299,7 @@ export class ColdReadQueue {
         do {
           if (!this.#runWork(shard, queue.first as PendingRead, selected)) return false
           pass()
-        } while (left.coldReads > 0 && !turns.isOver())
+        } while (left.coldReads > 0 && !slicer.isOver())
         return true
       }
       while (left.coldReads > 0) if (!await inTurn(doSome)) await this.#hydrate(shard)
@@ -394,7 +394,7 @@ export class ColdReadQueue {
       ? new Map(need.keys.map(key => [key, selection.records.get(key) as readonly Entry[]]))
       : selection.records
     const empty = beginPartialShard(shard)
-    reader.makeExcerpt(
+    reader.fillPartialShard(
       empty.found,
       { ...selection, records },
       horizonWith(this.#context.table.rows.get(shard), reader.source.snapshot)

@@ -127,7 +127,7 @@ class BackgroundTasks {
   #isLong (shard: number, length: number): boolean {
     const { persister } = this.#context
     return !persister.isFailing &&
-      (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
+      (persister.deltaLogs.coldLength(shard) >= length || persister.wantsSnapshot(shard))
   }
 
   /** A separate method, so that a delta which triggers no compaction allocates no closure. */
@@ -141,10 +141,10 @@ class BackgroundTasks {
    * Runs with each residency sweep. It also finds compactions that failed, or were due at startup.
    */
   sweep (): void {
-    const { persister: { tails }, limits, table, topology: { numbers: shards } } = this.#context
-    const areMany = tails.deltas > limits.maxCalmDeltas
-    const isCalm = tails.added - this.#added < CALM_DELTAS
-    this.#added = tails.added
+    const { persister: { deltaLogs }, limits, table, topology: { numbers: shards } } = this.#context
+    const areMany = deltaLogs.deltas > limits.maxCalmDeltas
+    const isCalm = deltaLogs.added - this.#added < CALM_DELTAS
+    this.#added = deltaLogs.added
     const most = limits.maxSweptTails * (isCalm ? 1 : BUSY_SHARE)
     for (
       let left = Math.min(shards, limits.maxSweptTails);
@@ -153,7 +153,7 @@ class BackgroundTasks {
     ) {
       const shard = this.#hand = (this.#hand + 1) % shards
       const isCold = table.isSpilled(shard)
-      const isCheap = isCold && tails.bytesOf(shard) <= limits.maxBlockBytes
+      const isCheap = isCold && deltaLogs.bytesOf(shard) <= limits.maxBlockBytes
       if (areMany && (isCalm || isCheap)) this.compactIfLonger(shard, SHORT_DELTA_LOG)
       else if (isCold) this.compactIfLonger(shard, 1)
     }
@@ -179,7 +179,7 @@ class SavedHotSet {
   /** @param promote resolves once the shard is loaded, or was not admitted. It never rejects */
   async restore (promote: (shard: number) => Promise<void> | undefined): Promise<void> {
     const { cold, table, account, limits, ports, isRunning, onFailed } = this.#context
-    const turns = timeSlicerOf(ports)
+    const slicer = timeSlicerOf(ports)
     try {
       const reader = new ByteReader(await cold.hotSet() ?? new Uint8Array())
       const worker = async (): Promise<void> => {
@@ -188,7 +188,7 @@ class SavedHotSet {
           if (table.at(shard).state !== 'absent' && !account.use(shard, 2 ** level)) {
             await promote(shard)
           }
-          if (turns.isOverSampled()) await turns.next()
+          if (slicer.isOverSampled()) await slicer.next()
         }
       }
       await Promise.all(Array.from({ length: limits.maxHydrations }, worker))
@@ -370,7 +370,7 @@ class Spiller {
    */
   #isStored (shard: number): boolean {
     const { compactions, persister } = this.#context
-    if (!persister.tails.isPlain(shard)) compactions.soon(shard)
+    if (!persister.deltaLogs.isPlain(shard)) compactions.soon(shard)
     this.#parts.log(shard)
     compactions.hurry(shard)
     return !compactions.isPending(shard) && !persister.isReplacing(shard)
@@ -380,7 +380,7 @@ class Spiller {
     const { table, persister, compactions, limits, ports, drawIncarnation } = this.#context
     const found = onlyIfResident(table.at(shard))
     if (found === undefined || !this.#isStored(shard)) return
-    if (leaving.mayCompact && !persister.isFailing && persister.tails.isLongToLeave(shard)) {
+    if (leaving.mayCompact && !persister.isFailing && persister.deltaLogs.isLongToLeave(shard)) {
       leaving.mayCompact = false
       compactions.soon(shard)
       return yield
@@ -416,7 +416,7 @@ class Spiller {
 interface UnreadCursorParts {
   readonly unread: Set<number>
   readonly restore: (shard: number, consumerGroup: string, cursor: Uint8Array) => void
-  readonly mend: () => Promise<void>
+  readonly repairStore: () => Promise<void>
 }
 
 /** Decoding a cursor takes as long as processing this many entries. */
@@ -453,12 +453,12 @@ class UnreadCursors {
 
   async #read (group: number): Promise<void> {
     const { cold, topology, limits, onEvent, isRunning } = this.#context
-    const { restore, mend } = this.#parts
+    const { restore, repairStore } = this.#parts
     const isWanted = (): boolean => this.groups.has(group)
     const all = [...topology.parentsOf(group), ...topology.shardsOf(group)]
     for (let left = all; left.length > 0 && isWanted();) {
       const asked = left.slice(0, limits.maxItemsPerStep)
-      const page = await cold.cursors(asked) ?? await mend().then(() => cold.cursors(asked))
+      const page = await cold.cursors(asked) ?? await repairStore().then(() => cold.cursors(asked))
       if (page === undefined) {
         throw new DamageError(`the committed cursors of placement group ${group} are damaged`)
       }
@@ -535,7 +535,7 @@ export class ColdShards {
   #timer: Timer | undefined
 
   constructor (
-    given: Omit<SpillingContext, 'account' | 'turns' | 'isRunning' | 'onFailed'>,
+    given: Omit<SpillingContext, 'account' | 'scheduler' | 'isRunning' | 'onFailed'>,
     parts: ColdShardParts
   ) {
     const { table, budget, topology, ports, limits } = given
@@ -550,8 +550,14 @@ export class ColdShards {
     })
     account.extendTo(topology.numbers)
     const isRunning = (): boolean => this.#timer !== undefined
-    const turns = new ColdReadScheduler(timeSlicerOf(ports))
-    const context = this.context = { ...given, account, turns, isRunning, onFailed: this.#failed }
+    const scheduler = new ColdReadScheduler(timeSlicerOf(ports))
+    const context = this.context = {
+      ...given,
+      account,
+      scheduler,
+      isRunning,
+      onFailed: this.#failed
+    }
     const stored = this.stored = new StoredShardReads(context)
     const readers = this.readers = new ColdReaders(
       context,
@@ -597,7 +603,10 @@ export class ColdShards {
       ...parts,
       during: (shard, work) => this.during(shard, work, false)
     })
-    this.cursors = new UnreadCursors(context, { ...parts, mend: () => hydrating.mend() })
+    this.cursors = new UnreadCursors(context, {
+      ...parts,
+      repairStore: () => hydrating.repairStore()
+    })
     this.#saved = new SavedHotSet(context)
   }
 
@@ -661,15 +670,15 @@ export class ColdShards {
 
   /** See ColdReadQueueParts.needsWhole. */
   needsWhole (shard: number, isChange: boolean): boolean {
-    const { tails, isFailing } = this.context.persister
+    const { deltaLogs, isFailing } = this.context.persister
     return this.hydrating.damaged.has(shard) || this.hydrating.withPurges.has(shard) ||
-      (isChange && !isFailing && tails.coldLength(shard) >= OVERDUE_DELTA_LOG)
+      (isChange && !isFailing && deltaLogs.coldLength(shard) >= OVERDUE_DELTA_LOG)
   }
 
   /** Reads the whole store, and quarantines any damage. @throws StoreError */
   async check (): Promise<void> {
     await this.context.persister.synced()
-    await this.hydrating.mend('all')
+    await this.hydrating.repairStore('all')
     await Promise.all(Array.from(this.hydrating.damaged, shard => this.hydrations.add(shard, true)))
   }
 
@@ -710,11 +719,11 @@ export class ColdShards {
 
   /** See ShardSet.during. */
   during<T> (shard: number, work: () => Promise<T>, isUrgent: boolean): Promise<T> {
-    const { table, turns, isRunning } = this.context
+    const { table, scheduler, isRunning } = this.context
     const hydrate = () => this.hydrations.add(shard, isUrgent)
     return this.coldReads.pinned(shard, async () => {
       while (table.isSpilled(shard)) {
-        await (isUrgent ? turns.withPriority(shard, hydrate) : hydrate())
+        await (isUrgent ? scheduler.withPriority(shard, hydrate) : hydrate())
         if (!isRunning()) throw new UnavailableError('this node is closing')
       }
       return await work()
@@ -745,9 +754,10 @@ export class ColdShards {
     this.spills.soon()
     this.context.budget.balance(this.context.ports.clock.monotonicMs())
     // The saved hot set may lie on a malformed page.
-    this.#saved.restore(shard => this.#promote(shard)).then(() => this.hydrating.mend()).catch(
-      this.#failed
-    )
+    this.#saved.restore(shard => this.#promote(shard)).then(() => this.hydrating.repairStore())
+      .catch(
+        this.#failed
+      )
   }
 
   #plan (): void {
@@ -767,7 +777,7 @@ export class ColdShards {
     this.windows.trim(intervals.keyWindowMs)
     budget.balance(ports.clock.monotonicMs())
     // A commit may have hit a malformed page, or a repair may have hit a full disk.
-    if (persister.isFailing) this.hydrating.mend().catch(this.#failed)
+    if (persister.isFailing) this.hydrating.repairStore().catch(this.#failed)
     for (const shard of this.hydrating.damaged) this.hydrations.add(shard, true).catch(this.#failed)
     this.cursors.sweep()
     if (!this.#saved.isRestoring) this.tasks.sweep()
@@ -797,7 +807,7 @@ export class ColdShards {
       areCountsExact: rows.areExact(clock.now()),
       hits: this.#hits,
       misses: this.#misses,
-      tailDeltas: persister.tails.deltas,
+      tailDeltas: persister.deltaLogs.deltas,
       unreadCursorGroups: this.cursors.groups.size,
       spilled: { ...this.#moves['shard-spilled'] },
       hydrated: { ...this.#moves['shard-hydrated'] }

@@ -32,7 +32,7 @@ export interface SpillingContext extends SpillingOptions, Omit<ShardSetContext, 
   readonly withShard: WithShard
   readonly compactions: CompactionScheduler
   readonly account: MemoryAccount
-  readonly turns: ColdReadScheduler
+  readonly scheduler: ColdReadScheduler
   /** Whether the node has joined and not closed. Nothing is stored at other times. */
   readonly isRunning: () => boolean
   readonly onFailed: (error: unknown) => void
@@ -65,21 +65,23 @@ export function emptyShard (
  */
 
 export class ColdReadScheduler {
-  readonly #turns: TimeSlicer
+  readonly #slicer: TimeSlicer
   readonly #sharedSlot = new Semaphore(1)
   /** By shard, the number of prioritized operations. */
   readonly #prioritized = new Map<number, number>()
 
-  constructor (turns: TimeSlicer) {
-    this.#turns = turns
+  constructor (slicer: TimeSlicer) {
+    this.#slicer = slicer
   }
 
-  /** @returns a function that runs one step of a read of the shard, like Turns.runWithPriority */
+  /**
+   * @returns a function that runs one step of a read of the shard, like TimeSlicer.runWithPriority
+   */
   of (shard: number): TimeSlicer['runWithPriority'] {
     return step =>
       this.#prioritized.has(shard)
-        ? this.#turns.runWithPriority(step)
-        : this.#sharedSlot.run(() => this.#turns.runWithPriority(step))
+        ? this.#slicer.runWithPriority(step)
+        : this.#sharedSlot.run(() => this.#slicer.runWithPriority(step))
   }
 
   /** Gives every read of the shard its own slot during `work`, which may wait for any of them. */

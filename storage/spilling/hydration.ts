@@ -70,19 +70,19 @@ export class Hydrator {
     if (!isWanted()) return
     this.damaged.add(shard)
     await persister.synced().catch(() => {}) // a salvage finds only deltas that were stored
-    await this.mend(shard)
+    await this.repairStore(shard)
     if (isWanted()) await this.#read(shard, isWanted, false)
   }
 
   /** Runs ColdReads.mend. A resident shard has lost nothing, and is simply stored again. */
-  async mend (suspect?: number | 'all'): Promise<void> {
+  async repairStore (suspect?: number | 'all'): Promise<void> {
     const { table, compactions, persister, onEvent, isRunning } = this.#context
     // The quarantine takes all blocks of a damaged shard, also the intact tombstone pages.
     if (typeof suspect === 'number') onlyIfResident(table.at(suspect))?.loadArchive()
     for (const { shard, blobs } of await this.#repaired(suspect)) {
       onEvent({ type: 'shard-damaged', shard, blobs })
       if (!isRunning() || table.at(shard).state === 'absent') continue
-      persister.tails.needsCompaction(shard)
+      persister.deltaLogs.needsCompaction(shard)
       if (table.isSpilled(shard)) {
         this.damaged.add(shard)
         this.#parts.onDamaged(shard)
@@ -154,8 +154,8 @@ export class Hydrator {
     empty.isFilled = true
     table.warm(found)
     if (this.damaged.delete(shard)) compactions.soon(shard)
-    const isReported = !persister.tails.isPlain(shard)
-    if (this.withPurges.delete(shard)) persister.tails.needsCompaction(shard)
+    const isReported = !persister.deltaLogs.isPlain(shard)
+    if (this.withPurges.delete(shard)) persister.deltaLogs.needsCompaction(shard)
     if (hasAll) return
     // No checksum reveals deltas that are missing from the end of a delta log.
     if (!isReported) onEvent({ type: 'shard-damaged', shard, blobs: 1 })

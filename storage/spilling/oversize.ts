@@ -118,7 +118,7 @@ export class BlockWork {
     throw new WorkEnded(!takesWhole)
   }
 
-  async inTurns<T> (steps: Steps<T>): Promise<T> {
+  async inSlices<T> (steps: Steps<T>): Promise<T> {
     const done = await runInSlices(steps, this.cold.context, {
       hasPriority: true,
       isWanted: this.#isWanted
@@ -141,7 +141,7 @@ export class BlockWork {
   /** Iterates over the delta log as it was when the work began. */
   eachDelta (take: (runs: Run[]) => void): Promise<void> {
     const deltaLog = { ...this.#opened, later: this.#opened.later.slice(0, this.#early) }
-    return this.inTurns(eachOfDeltaLog(deltaLog, delta => take(this.#decoded(delta)), () => {}))
+    return this.inSlices(eachOfDeltaLog(deltaLog, delta => take(this.#decoded(delta)), () => {}))
   }
 
   eachOfDeltaLog (handle: (entry: Entry) => void): Promise<void> {
@@ -187,7 +187,9 @@ export class BlockWork {
     const note = (delta: Uint8Array): void => {
       for (const { key } of entriesIn(this.#decoded(delta))) keys.add(key)
     }
-    await this.inTurns(eachInSteps(this.#opened.later.slice(this.#early), this.source.limits, note))
+    await this.inSlices(
+      eachInSteps(this.#opened.later.slice(this.#early), this.source.limits, note)
+    )
     return keys
   }
 
@@ -258,7 +260,7 @@ export async function compactRepaired (
   })
   const partialShard = parts.begin(() => {})
   await readTouched(work, partialShard)
-  if (!work.now(() => partialShard.mend(repairing))) return
+  if (!work.now(() => partialShard.repair(repairing))) return
   await rewrite(work, partialShard, () => true)
   parts.onCompacted()
 }
@@ -293,18 +295,18 @@ async function collectGarbage (
   request: ColdGcRequest
 ): Promise<MayFollow | undefined> {
   const tombstones: Entry[] = []
-  await work.inTurns(
+  await work.inSlices(
     partialShard.walking(entry => !isTombstone(entry) || tombstones.push(entry) > 0)
   )
   const spared = await work.busyKeys()
   const { options, retirable, inUse } = work.now(request.terms)
-  const { dropped } = await work.inTurns(partialShard.collecting({ ...options, spared }))
+  const { dropped } = await work.inSlices(partialShard.collecting({ ...options, spared }))
   const forgets = hasRowsPurgedBefore(partialShard.horizon.archive, request.retention.due)
-  if (forgets) await work.inTurns(partialShard.forgetting(request.retention.before))
+  if (forgets) await work.inSlices(partialShard.forgetting(request.retention.before))
   const retired = new Set(partialShard.retire(retirable, new Set([...inUse, ...occupied])))
   if (dropped + retired.size === 0 && !forgets) return undefined
   const purgedKeys = new Set<string>()
-  await work.inTurns(
+  await work.inSlices(
     eachInSteps(tombstones, work.source.limits, ({ live, key }) => live || purgedKeys.add(key))
   )
   const mayBeHidden = ({ key, version, hasFieldStates, copied }: Entry): boolean =>
@@ -315,14 +317,14 @@ async function collectGarbage (
 
 async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFollow): Promise<void> {
   const { shard, source, cold, cold: { context: { table, persister, limits } } } = work
-  await work.inTurns(partialShard.loadingArchive())
-  const refold = new ColdCompactionSource(
+  await work.inSlices(partialShard.loadingArchive())
+  const merged = new ColdCompactionSource(
     partialShard,
     (source.snapshot ?? EMPTY_METADATA).facts,
     limits
   )
   const compaction = new ShardCompaction(
-    refold,
+    merged,
     limits,
     coldBlockBytes(persister.bytesOf(shard), limits)
   )
@@ -331,10 +333,10 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
   const step = (): Uint8Array | null => {
     if (persister.isFailing) work.end()
     for (const runs of work.takeLater()) {
-      const fresh = freshRuns({ ...refold.vectors, horizon: partialShard.horizon }, runs) ??
+      const fresh = freshRuns({ ...merged.vectors, horizon: partialShard.horizon }, runs) ??
         work.end()
       if (!fresh.every(mayFollow)) work.end(true)
-      refold.append(fresh)
+      merged.append(fresh)
     }
     const { index, block, snapshot } = compaction.step()
     persister.block(shard, index, block)
@@ -342,11 +344,11 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
   }
   let made: Uint8Array | null = null
   while (made === null) {
-    while (refold.needsBlock) {
+    while (merged.needsBlock) {
       const { value: block } = await blocks.next()
       await (block === undefined
-        ? work.inTurns(refold.ending())
-        : source.inTurn(() => refold.take(block, work.has)))
+        ? work.inSlices(merged.ending())
+        : source.inTurn(() => merged.take(block, work.has)))
     }
     if (!persister.takesBlocks) await persister.synced()
     made = await source.inTurn(step)
@@ -359,7 +361,7 @@ async function rewrite (work: BlockWork, partialShard: Shard, mayFollow: MayFoll
       throw new DamageError(`some writes to shard ${shard} are missing from the store`)
     }
     persister.snapshot(shard, snapshot)
-    persister.tails.hasLateBlocks(shard, compaction.lateBlocks)
+    persister.deltaLogs.hasLateBlocks(shard, compaction.lateBlocks)
     table.rows.set(shard, row)
     cold.readers.forget(shard)
     cold.windows.forget(shard)

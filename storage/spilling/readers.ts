@@ -76,12 +76,12 @@ export class StoredShardReads {
   }
 
   #sourceOf (shard: number, { snapshot, onlyBlock }: StoredTail): BlockSource {
-    const { store, limits, turns } = this.#context
+    const { store, limits, scheduler } = this.#context
     return {
       limits,
       snapshot: snapshot && decodeSnapshot(snapshot, limits),
       read: async index => onlyBlock ?? await store.readBlock(shard, index),
-      inTurn: turns.of(shard)
+      inTurn: scheduler.of(shard)
     }
   }
 

@@ -75,7 +75,7 @@ export interface StartupMetadata {
   /**
    * For each shard with purges in its delta log, the vector above the tombstones that they remove.
    */
-  readonly buried: Map<number, Map<number, number>>
+  readonly purged: Map<number, Map<number, number>>
   /** The shards that have to be read whole. */
   readonly whole: Set<number>
   readonly withCursors: number[]
@@ -101,7 +101,7 @@ export async function readStartupMetadata (
   const { cold, table, limits } = context
   const rows: StartupMetadata = {
     withDeltas: new Map(),
-    buried: new Map(),
+    purged: new Map(),
     whole: new Set(),
     withCursors: [],
     holes: new DeltaLogHoles(),
@@ -122,7 +122,7 @@ export async function readStartupMetadata (
           rows.withDeltas,
           limits,
           ([shard, row]) =>
-            table.rows.set(shard, withRaisedHorizon(row, rows.buried.get(shard), limits)),
+            table.rows.set(shard, withRaisedHorizon(row, rows.purged.get(shard), limits)),
           () => ITEMS_PER_BLOB
         ),
         context
@@ -150,7 +150,7 @@ export async function readStartupMetadata (
 function forgetMetadata ({ table, persister }: SpillingContext, shards: Iterable<number>): void {
   for (const shard of shards) {
     table.rows.delete(shard)
-    persister.tails.drop(shard)
+    persister.deltaLogs.drop(shard)
   }
 }
 
@@ -193,8 +193,8 @@ function ofSnapshot (
   const snapshot = isCurrentSnapshot(blob) ? decodeSnapshot(blob, limits, onRow) : null
   if (snapshot === null) return null
   table.rows.set(shard, snapshot, text)
-  persister.tails.snapshot(shard, blob.length + snapshot.blockBytes)
-  persister.tails.hasLateBlocks(shard, snapshot.checksums.length - firstLateBlock(snapshot))
+  persister.deltaLogs.snapshot(shard, blob.length + snapshot.blockBytes)
+  persister.deltaLogs.hasLateBlocks(shard, snapshot.checksums.length - firstLateBlock(snapshot))
   const pagedBytes = (snapshot.horizon.archive.pages?.size ?? 0) * ROW_BYTES
   rows.bytes += heapOfMetadata(snapshot, snapshot.blockBytes - pagedBytes)
   return snapshot
@@ -215,16 +215,16 @@ function ofDelta (
   rows.holes.note(shard, before, runs)
   const row = metadataAfter(before, runs, limits)
   rows.withDeltas.set(shard, row)
-  persister.tails.delta(shard, blob.length)
+  persister.deltaLogs.delta(shard, blob.length)
   rows.bytes += heapOfMetadata(row, blob.length) -
     (before === EMPTY_METADATA ? 0 : heapOfMetadata(before, 0))
   return row
 }
 
 /** @returns an empty list of runs, or null if this release cannot read the purge */
-function notePurge ({ buried }: StartupMetadata, shard: number, purge: Uint8Array): [] | null {
-  const below = buried.get(shard) ?? new Map<number, number>()
-  buried.set(shard, below)
+function notePurge ({ purged }: StartupMetadata, shard: number, purge: Uint8Array): [] | null {
+  const below = purged.get(shard) ?? new Map<number, number>()
+  purged.set(shard, below)
   try {
     for (const [incarnation, clock] of purgedIn(purge)) {
       below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
@@ -313,8 +313,10 @@ export async function readBack (
       needsWhole(context, rows, other)
     }
   }
-  for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsCompaction(shard)
-  for (const shard of rows.buried.keys()) {
+  for (const shard of [...damaged, ...rows.whole]) {
+    context.persister.deltaLogs.needsCompaction(shard)
+  }
+  for (const shard of rows.purged.keys()) {
     if (table.isSpilled(shard)) hydrating.withPurges.add(shard)
   }
   const known = table.rows.known()

@@ -308,7 +308,7 @@ export class OpenFileGuard {
    * Returns `gone` if the path no longer leads to the file that was first found there. A truncated
    * file stays `cut` for good. Call this before and after each write.
    */
-  look (): 'whole' | 'cut' | 'gone' {
+  check (): 'whole' | 'cut' | 'gone' {
     const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false })
     const id = found === undefined ? undefined : `${found.dev} ${found.ino}`
     this.#id ??= id

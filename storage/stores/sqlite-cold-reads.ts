@@ -84,7 +84,7 @@ function* snapshotPages (contents: FileContents, named: number[]): Pages<boolean
       if (!isBytes(bytes) || Number(numbers[i + 2]) !== snapshotChecksum(bytes, shard, folded)) {
         return false
       }
-      live.folded(after = shard, folded)
+      live.compacted(after = shard, folded)
       if (length === 0) continue
       const { ids, snapshot } = viewIds(bytes)
       lists.named(shard, ids)

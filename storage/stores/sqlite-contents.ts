@@ -353,7 +353,7 @@ function write (
     }
     return note
   })
-  for (const [shard, upTo] of folded) live.folded(shard, upTo)
+  for (const [shard, upTo] of folded) live.compacted(shard, upTo)
   if (row !== undefined) live.found(row)
   live.deleted(dead)
   noteBlocks()

@@ -335,7 +335,7 @@ export class StoredDeltaLogs {
   /**
    * Notes a snapshot or a drop with this sequence number. The caller must also remove the chunks.
    */
-  folded (shard: number, upTo: number): void {
+  compacted (shard: number, upTo: number): void {
     this.#set(shard, SNAPSHOT_SEQ, upTo)
     this.#set(shard, LAST_SEQ, upTo)
   }
@@ -403,7 +403,7 @@ export class LiveDeltas {
 
   /** @param folded the snapshot's sequence number, for each shard that has or had a snapshot */
   constructor (folded: Iterable<{ readonly shard: number, readonly folded: number }>) {
-    for (const { shard, folded: upTo } of folded) this.#deltaLogs.folded(shard, upTo)
+    for (const { shard, folded: upTo } of folded) this.#deltaLogs.compacted(shard, upTo)
   }
 
   /** The sequence number of a shard's last delta or snapshot; 0 if there was none. */
@@ -482,10 +482,10 @@ export class LiveDeltas {
   /**
    * Notes a snapshot or a drop with this sequence number, which makes all deltas of the shard dead.
    */
-  folded (shard: number, upTo: number): void {
+  compacted (shard: number, upTo: number): void {
     if (upTo === 0) return
     this.#forget(shard, () => true)
-    this.#deltaLogs.folded(shard, upTo)
+    this.#deltaLogs.compacted(shard, upTo)
   }
 
   /** Marks the shard's deltas in the matching rows as dead. */

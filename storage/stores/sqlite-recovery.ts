@@ -107,7 +107,7 @@ interface TableInOrder<Id> {
   readonly isFound: (id: Id) => boolean
   readonly count: () => number
   /** The SQL that rewrites the table. */
-  readonly anew: string
+  readonly rewrite: string
   /** Whether a lost row means lost records, which nothing else would reveal. */
   readonly hasRecords?: boolean
 }
@@ -130,14 +130,14 @@ function* isInOrder<Id> (
 function numbered (
   ids: Statements['commitIds'],
   found: Statements['hasCommit'],
-  anew: string
+  rewrite: string
 ): TableInOrder<number> {
   return {
     ids: () => ids.iterate(),
     isAfter: (id, last) => id > last,
     isFound: id => id >= 0 && found.get(id) !== undefined,
     count: () => ids.all().length,
-    anew
+    rewrite
   }
 }
 
@@ -152,7 +152,7 @@ function cursorsOf ({ cursorIds, hasCursor }: Statements): TableInOrder<CursorId
     isFound: ({ shard, consumerGroup }) =>
       shard >= 0 && hasCursor.get(shard, consumerGroup) !== undefined,
     count: () => cursorIds.all().length,
-    anew: SQL.rewriteCursors
+    rewrite: SQL.rewriteCursors
   }
 }
 
@@ -184,7 +184,7 @@ function* repaired<Id> (
   if (yield* isInOrder(table)) return 0
   const before = table.count()
   inQuarantine(() => {
-    db.exec(table.anew)
+    db.exec(table.rewrite)
     if (table.hasRecords === true && table.count() < before) markDamaged(sql, ANY_SHARD)
   })
   return before - table.count()
@@ -531,7 +531,7 @@ export function quarantineDamage (
     if (!isWhole) folded = putSnapshot(contents, shard, snapshot)
     if (row !== undefined) sql.putCommit.run(row.id, row.places, row.data)
   })
-  if (!isWhole) live.folded(shard, folded)
+  if (!isWhole) live.compacted(shard, folded)
   if (row !== undefined) live.found(row)
   lists.done(plan, moved)
 }
@@ -596,7 +596,7 @@ export function* readShards (
     if (isGone === 0 || checksum === snapshotChecksum(NO_SNAPSHOT, shard, upTo)) continue
     // This row once had a snapshot. The deltas after it are lost with it.
     markDamaged(sql, shard)
-    live.folded(shard, putSnapshot(contents, shard, null))
+    live.compacted(shard, putSnapshot(contents, shard, null))
     deltaLogs.delete(shard)
     unattributed++
   }

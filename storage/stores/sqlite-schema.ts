@@ -81,21 +81,21 @@ export const SQL = {
   commitIds: 'SELECT id FROM commits',
   hasCommit: 'SELECT 1 FROM commits WHERE id = ?',
   rewriteCommits: `
-    CREATE TABLE anew ${COMMITS};
-    INSERT INTO anew (places, data)
+    CREATE TABLE rebuilt ${COMMITS};
+    INSERT INTO rebuilt (places, data)
       SELECT places, data FROM commits WHERE TYPEOF(places) = 'blob' AND TYPEOF(data) = 'blob';
     INSERT INTO quarantine (kind, seq, data)
       SELECT 'commit', id, data FROM commits
         WHERE TYPEOF(places) != 'blob' OR TYPEOF(data) != 'blob';
     DROP TABLE commits;
-    ALTER TABLE anew RENAME TO commits`,
+    ALTER TABLE rebuilt RENAME TO commits`,
   // A shard number that fails the row's checksum is returned as -1.
   snapshotIds:
     'SELECT IIF(is_placed(shard, folded, checksum, row_checksum), shard, -1) FROM snapshots',
   hasSnapshot: 'SELECT 1 FROM snapshots WHERE shard = ?',
   rewriteSnapshots: `
-    CREATE TABLE anew ${SNAPSHOTS};
-    INSERT OR IGNORE INTO anew SELECT shard, folded, checksum, row_checksum, data FROM snapshots
+    CREATE TABLE rebuilt ${SNAPSHOTS};
+    INSERT OR IGNORE INTO rebuilt SELECT shard, folded, checksum, row_checksum, data FROM snapshots
       WHERE is_placed(shard, folded, checksum, row_checksum) AND TYPEOF(data) IN ('blob', 'null');
     INSERT INTO quarantine (kind, shard, data, checksum)
       SELECT 'snapshot', shard, data, checksum FROM snapshots
@@ -103,33 +103,33 @@ export const SQL = {
           TYPEOF(data) NOT IN ('blob', 'null');
     INSERT INTO quarantine (kind, shard, seq, data, checksum)
       SELECT 'block', shard, id, data, checksum FROM blocks
-        WHERE shard NOT IN (SELECT shard FROM anew);
+        WHERE shard NOT IN (SELECT shard FROM rebuilt);
     DROP TABLE snapshots;
-    ALTER TABLE anew RENAME TO snapshots`,
+    ALTER TABLE rebuilt RENAME TO snapshots`,
 
   blockIds: 'SELECT id FROM blocks',
   blockBytes: 'SELECT IFNULL(LENGTH(data), 0) FROM blocks WHERE id = ?',
   rewriteBlocks: `
-    CREATE TABLE anew ${BLOCK_COLUMNS};
-    INSERT OR IGNORE INTO anew SELECT id, shard, checksum, data FROM blocks
+    CREATE TABLE rebuilt ${BLOCK_COLUMNS};
+    INSERT OR IGNORE INTO rebuilt SELECT id, shard, checksum, data FROM blocks
       WHERE is_block(id, shard, data, checksum);
     INSERT INTO quarantine (kind, shard, seq, data, checksum)
       SELECT 'block', shard, id, data, checksum FROM blocks
         WHERE NOT is_block(id, shard, data, checksum);
     DROP TABLE blocks;
-    ALTER TABLE anew RENAME TO blocks`,
+    ALTER TABLE rebuilt RENAME TO blocks`,
 
   cursorIds: 'SELECT shard, consumer_group AS consumerGroup FROM cursors',
   hasCursor: 'SELECT 1 FROM cursors WHERE shard = ? AND consumer_group = ?',
   rewriteCursors: `
-    CREATE TABLE anew ${CURSORS};
-    INSERT OR IGNORE INTO anew SELECT shard, consumer_group, data, checksum FROM cursors
+    CREATE TABLE rebuilt ${CURSORS};
+    INSERT OR IGNORE INTO rebuilt SELECT shard, consumer_group, data, checksum FROM cursors
       WHERE is_cursor(shard, consumer_group, data, checksum);
     INSERT INTO quarantine (kind, shard, consumer_group, data, checksum)
       SELECT 'cursor', shard, consumer_group, data, checksum FROM cursors
         WHERE NOT is_cursor(shard, consumer_group, data, checksum);
     DROP TABLE cursors;
-    ALTER TABLE anew RENAME TO cursors`,
+    ALTER TABLE rebuilt RENAME TO cursors`,
 
   // Without AS, a column is named as in the stored schema, where a flipped bit can change its case.
   folded: `

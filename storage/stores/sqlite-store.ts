@@ -415,7 +415,7 @@ class SqliteStore implements Store {
 
   /** @throws StoreError if the written data can no longer be found at the path */
   #assertThere (doing: string): void {
-    if (this.#parts.files.some(file => file.look() !== 'whole')) throw this.#lostError(doing)
+    if (this.#parts.files.some(file => file.check() !== 'whole')) throw this.#lostError(doing)
   }
 
   #lostError (doing: string): StoreError {
@@ -432,7 +432,7 @@ class SqliteStore implements Store {
     this.cold.stopReading()
     try {
       const [file, log] = this.#parts.files
-      const [ofFile, ofLog] = [file.look(), log.look()]
+      const [ofFile, ofLog] = [file.check(), log.check()]
       const lacksPages = ofFile === 'cut' || isLogAlone(this.#path)
       // On close, the driver checkpoints and removes the log. A truncated log would put half a
       // commit into the file. An intact log may have the pages that a truncated file has lost.

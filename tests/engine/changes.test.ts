@@ -188,7 +188,7 @@ for (const [limit, often] of [[16, 40], [2, 5]] as const) {
 }
 
 // Another replica had dropped the tombstone, and given nothing for it.
-test('a tombstone that was passed does not stand for the record written anew', t => {
+test('a tombstone that was passed does not stand for the record written again', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write(del('offer', 1))
   a.write(put('other', 2, { x: 1 }))
@@ -409,7 +409,7 @@ test('a delete is delivered to a consumer who was away', t => {
   t.deepEqual(consumer.records(), dump(shard))
 })
 
-test('when a shard is read to its end, seen and witness are the same', t => {
+test('at the end of a shard, the read dependency equals what was seen', t => {
   const shard = openShard(1)
   fill(shard, 5)
   const { cursor } = poll(t, shard, startOf(0))

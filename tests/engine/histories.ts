@@ -1,12 +1,12 @@
 /**
- * Histories as data: what some replicas write, flush, hear, repair, compact and restart, in an
+ * Histories as data: what some replicas write, flush, receive, repair, compact and restart, in an
  * order that fast-check draws and shrinks. To add a kind of write, add a line to OPERATIONS and say
  * in log-oracle.ts what its entry means; every property then covers it.
  *
- * Versions are few, so that they collide and lie behind what is there. A stamp belongs to one write
- * and its retries, unless a history is played with stamps that collide, as those of two writers
- * with the same clock may. Drawn stamps are multiples of ten and ends of fields lie between them,
- * because that is the stamp with which an expired field is unset.
+ * Versions are few, so that they collide and lie behind what is there. A write time belongs to one
+ * write and its retries, unless a history is played with write times that collide, as those of two
+ * writers with the same clock may. Drawn write times are multiples of ten and ends of fields lie
+ * between them, because that is the write time with which an expired field is unset.
  */
 import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
@@ -25,7 +25,7 @@ interface Stamped {
 }
 
 const REPLICAS = 3
-/** Where versions, stamps and the clock that all replicas read begin. */
+/** Where versions, write times and the clock that all replicas read begin. */
 const START = 100
 const names = fc.subarray(['a', 'b', 'c', 'd'], { minLength: 1 })
 const key = fc.constantFrom('k1', 'k2', 'k3', '__proto__', 't1')
@@ -175,9 +175,9 @@ const STEPS = {
   },
   flush: { weight: 3, step: fc.record({ at: replica }) },
   /** One of the deltas that were sent so far, whether it came before or is too early. */
-  hear: { weight: 8, step: fc.record({ at: replica, which: fc.nat(40) }) },
+  receive: { weight: 8, step: fc.record({ at: replica, which: fc.nat(40) }) },
   /** The part of the other replica that this one lacks. */
-  mend: { weight: 3, step: fc.record({ at: replica, from: replica }) },
+  repair: { weight: 3, step: fc.record({ at: replica, from: replica }) },
   /** The whole of the other replica. */
   copy: { weight: 1, step: fc.record({ at: replica, from: replica }) },
   compact: { weight: 1, step: fc.record({ at: replica }) },
@@ -278,15 +278,15 @@ export function play (steps: readonly Step[], stampsCollide = false): Outcome {
         shard.flush()
         settle(shard)
         break
-      case 'hear': {
+      case 'receive': {
         const delta = deltas[step.which % Math.max(1, deltas.length)]
         if (delta !== undefined) merge(shard, delta, ['merged', 'known', 'gap'])
         break
       }
-      case 'mend':
+      case 'repair':
       case 'copy': {
         const from = shardAt(step.from)
-        const update = from.encode(step.do === 'mend' ? shard.stateVector : undefined)
+        const update = from.encode(step.do === 'repair' ? shard.stateVector : undefined)
         settle(from)
         merge(shard, update, ['merged', 'known'])
         break

@@ -63,9 +63,9 @@ test('a replica reads as its entries define, and is whole (SPEC E1, E3, E4, E5, 
   )
 })
 
-// Two writes of equal version and stamp that meet in a write buffer have no dots yet, and only
+// Two writes of equal version and write time that meet in a write buffer have no dots yet, and only
 // those can order them.
-test('a replica reads as defined if writers share version and stamp (SPEC E2, E3)', async t => {
+test('reads are as defined if writers share version and write time (SPEC E2, E3)', async t => {
   await assertProperty(
     t,
     FILE,

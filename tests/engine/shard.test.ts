@@ -404,7 +404,7 @@ test('a record keeps one entry for each writer who still owns one of its fields 
   assertWhole(t, shard)
 })
 
-test('a merge tells how many entries were new, and the greatest version or stamp among them', t => {
+test('a merge reports its new entries, and their greatest version or write time', t => {
   const a = openShard(1)
   a.write(put('a', 5, { x: 1 }, 70))
   a.write(put('b', 60, { x: 1 }, 10))
@@ -473,7 +473,7 @@ test('a shard with more records than it should have says so once, and works on (
   t.deepEqual(shard.get(`k${warnRecordsPerShard + 5}`), { n: warnRecordsPerShard + 5 })
 })
 
-test('a large shard of which every other record was written anew is encoded whole (SPEC B1)', t => {
+test('a large shard with every other record rewritten is encoded whole (SPEC B1)', t => {
   const [shard, other] = [openShard(1), openShard(2)]
   const records = 140_000
   for (let i = 0; i < records; i++) shard.write(put(`k${i}`, i + 1, { i }))

@@ -61,7 +61,7 @@ function underFaults (): Promise<void> {
   }).finally(undo)
 }
 
-/** Tells of a commit that a node takes, though a request has shown it a later term. */
+/** Reports a commit that a node takes, though a request has shown it a later term. */
 function watchTerms (tell: (problem: string) => void): Undo {
   const latest = new WeakMap<RequestServer, Map<number, number>>()
   return patch(
@@ -129,7 +129,7 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
             jobs.map(job => ({ ...job, change: { ...job.change, key: apart(job.change.key) } }))
           )
         })],
-  'a holder that takes any term': [/stale term/, () =>
+  'a replica that takes any term': [/stale term/, () =>
     patch(
       CommittedCursors.prototype,
       'commit',

@@ -19,7 +19,8 @@ async function withDeletes (records: number, deletes: number) {
     } while (a.shards.isCompacting)
   }
   for (let i = 0; i < records; i++) a.put(`k${i}`, { text: 'x'.repeat(100) })
-  a.shards.reset(0, a.shards.open(0).encode(), NO_HORIZON) // a snapshot: the deletes start no fold
+  // This stores a snapshot, so the deletes start no compaction.
+  a.shards.reset(0, a.shards.open(0).encode(), NO_HORIZON)
   await store()
   for (let i = 0; i < deletes; i++) a.put(`k${i}`, null)
   await store()

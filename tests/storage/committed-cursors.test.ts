@@ -46,7 +46,7 @@ test('a later generation replaces an earlier one, and a late earlier one changes
   t.is(cursors.commit('g', at(1, { 5: 99 })), null)
 })
 
-test('replicas that hear the same commits in any order, any number of times, end up equal', t => {
+test('replicas with the same commits are equal, whatever their order or repetition', t => {
   const seed = pickSeed()
   t.log(describeSeed(seed))
   const random = seededRandom(seed)

@@ -1,4 +1,6 @@
-/** A real node on a real file is killed again and again, and each life checks the one before. */
+/**
+ * A real node on a real file is killed again and again, and each incarnation checks the one before.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -10,7 +12,7 @@ import { temporaryFolder } from './stores/temporary-folder.js'
 
 const CHILD = scriptOf('tests/storage/write-until-killed.js')
 const KILLS_PER_TEST = 10
-/** A life takes two or three seconds. After a change of the store, run it with 100. */
+/** A run takes two or three seconds. After a change of the store, run it with 100. */
 const KILLS = Number(process.env['MILLPOND_KILLS'] ?? KILLS_PER_TEST)
 
 for (let from = 1; from <= KILLS; from += KILLS_PER_TEST) {
@@ -38,6 +40,6 @@ async function killOften (t: ExecutionContext, mode: string): Promise<void> {
       printed = Number(line)
       if (printed === last) setTimeout(() => child.kill('SIGKILL'), random.int(0, 10))
     }
-    t.deepEqual(await exited, [null, 'SIGKILL'], `life ${incarnation}`)
+    t.deepEqual(await exited, [null, 'SIGKILL'], `incarnation ${incarnation}`)
   }
 }

@@ -75,7 +75,7 @@ test('a store written under larger bounds is refused by name, and stays as it is
   await again.close()
 })
 
-test('a start that is refused tells of the damage that was set aside before', async t => {
+test('a start that is refused reports the damage that was set aside before', async t => {
   const opened = openShardSet(1)
   const stored = (shard: number, damaged: number, deltas: Uint8Array[] = []) => ({
     shard,

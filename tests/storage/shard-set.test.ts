@@ -61,7 +61,7 @@ test('equal roots mean equal records, buffered writes included', t => {
   )
 })
 
-test('the root that a heartbeat tells flushes nothing', t => {
+test('the root that a heartbeat carries flushes nothing', t => {
   const a = open(1)
   a.put('k1', 1)
   const group = TOPOLOGY.groupOfKey('k1')
@@ -115,14 +115,14 @@ for (const [size, length, count, most] of [['large', 4000, 40, 9], ['tiny', 1, 4
     }
     const deltas = a.deltas.map(([, delta]) => delta)
     const again = openShardSet(2, { shards: 1, groups: 1 })
-    const merges = mock.method(Shard.prototype, 'merge').mock
+    let loaded = 0
     const stored = { shard: 0, snapshot: null, blocks: [], deltas, cursors: [], damaged: 0 }
     const merged = Array.from(again.shards.loading({ shards: () => [stored] }), () => {
-      const calls = merges.callCount()
-      merges.resetCalls()
-      return calls
+      const before = loaded
+      loaded = again.shards.withRecords(0)?.countRecords() ?? 0 // each delta has one record
+      return loaded - before
     })
-    merges.restore()
+    t.is(loaded, count)
     t.true(Math.max(...merged) <= most, `pieces of ${merged.join()} deltas`)
     t.is(again.shards.root(0), a.shards.root(0))
   })

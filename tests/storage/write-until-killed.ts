@@ -1,8 +1,8 @@
 /**
  * A node that writes numbered rounds until it is killed, and prints each number once its round is
- * durable. Arguments: its data directory, and the last round that an earlier life printed. It first
- * makes sure that nothing of that is missing. Blocks are small, so that it is mostly in a fold.
- * With `spilling` as a third argument it has memory for a tenth of its records.
+ * durable. Arguments: its data directory, and the last round that an earlier incarnation printed.
+ * It first makes sure that nothing of that is missing. Blocks are small, so that it is mostly in a
+ * compaction. With `spilling` as a third argument it has memory for a tenth of its records.
  */
 import assert from 'node:assert/strict'
 import { limitsWith, openNode } from '../../index.js'

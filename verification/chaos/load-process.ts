@@ -244,7 +244,7 @@ class LoadGeneratorMember {
       }]
       const found = records.get(chapter) ?? new Map<string, Fields>()
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
-        const problem = model.judge(place, key, found.get(key), true)
+        const problem = model.check(place, key, found.get(key), true)
         if (problem !== null) problems.push(problem) // it quotes the calls that prove it
       }
       await sleep(0)

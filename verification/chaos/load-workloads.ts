@@ -155,7 +155,7 @@ export class Chapter implements WorkloadEnvironment {
     return {
       cluster: this.#name,
       name: this.#name,
-      life: 1,
+      starts: 1,
       process: {
         sleep: async ms => {
           await sleep(ms)

@@ -547,7 +547,7 @@ export class Load {
     this.records = records.size
     const compared = await compareReplicas(this.#cluster, this.truth, records)
     this.pairs = compared.pairs
-    const atTheEnd = [...this.truth.judge(records), ...compared.problems]
+    const atTheEnd = [...this.truth.check(records), ...compared.problems]
     const unseen = (): string[] => this.#copy.wrong(this.truth.keys(), records)
     const isSeen = await waitFor(() => unseen().length === 0, 'the consumer', SEEN_MS)
       .then(() => true, () => false)

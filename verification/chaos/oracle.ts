@@ -95,7 +95,7 @@ export class CursorWatch {
   #least = new Map<string, CursorPlace>()
 
   /** @returns a message for each cursor that went back since the last check */
-  look (nodes: readonly NodeCursors[]): string[] {
+  check (nodes: readonly NodeCursors[]): string[] {
     const inOrder = (name: string): CursorPlace[] =>
       nodes.map(cursors => cursors[name]).filter(each => each !== undefined).sort(compare)
     const wentBack = [...this.#least].flatMap(([name, before]) => {
@@ -489,7 +489,7 @@ export class LoadOracle {
   }
 
   /** Returns a message for each violation in the final records. */
-  judge (records: ReadonlyMap<string, Fields>): string[] {
+  check (records: ReadonlyMap<string, Fields>): string[] {
     const problems: string[] = []
     for (const [key, range] of this.counters) {
       const n = (records.get(key)?.['n'] ?? 0) as number

@@ -223,7 +223,7 @@ async function checkCursors (
     const reported = await Promise.all(
       [...cluster.nodes.values()].map(node => answerOf(node, 'cursors'))
     )
-    const back = truth.cursors.look(reported as NodeCursors[])
+    const back = truth.cursors.check(reported as NodeCursors[])
     expect(
       back.length === 0,
       `no committed cursor goes back ${when}; ${back.length} did: ${back[0]}`

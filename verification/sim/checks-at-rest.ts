@@ -103,7 +103,7 @@ function sizeOf ({ snapshot, blocks }: CompactedShard): number {
  *   of late blocks are counted as new (SPEC S24)
  */
 export function shardOfCompaction (
-  folded: CompactedShard,
+  compacted: CompactedShard,
   limits: Limits,
   now = 0,
   mayBeCold = false
@@ -116,13 +116,13 @@ export function shardOfCompaction (
     now: () => now,
     ...noListeners
   })
-  const snapshot = decodeSnapshot(folded.snapshot, limits)
+  const snapshot = decodeSnapshot(compacted.snapshot, limits)
   if (snapshot === null) return null
-  for (const [index, block] of folded.blocks.entries()) {
+  for (const [index, block] of compacted.blocks.entries()) {
     if (isPage(snapshot, index)) continue
     if (shard.merge(decodeBlock(block).update, true).outcome === 'refused') return null
   }
-  shard.restoreHorizon(horizonWithBlocks(snapshot, folded.blocks))
+  shard.restoreHorizon(horizonWithBlocks(snapshot, compacted.blocks))
   const { facts, checksums } = snapshot
   const areBounds = mayBeCold && !facts.isExact && checksums.length > firstLateBlock(snapshot)
   const surpluses = [facts.liveEntries - shard.liveEntries, facts.keys - shard.index.size]
@@ -134,11 +134,11 @@ export function shardOfCompaction (
 /** Compares the size of a snapshot with that of a rewritten copy, which has only live entries. */
 function checkSnapshot (
   where: string,
-  folded: CompactedShard,
+  compacted: CompactedShard,
   limits: Limits,
   mayBeCold: boolean
 ): void {
-  const shard = shardOfCompaction(folded, limits, 0, mayBeCold)
+  const shard = shardOfCompaction(compacted, limits, 0, mayBeCold)
   if (shard === null) {
     throw new Violation(
       'a store follows the live records',
@@ -146,10 +146,10 @@ function checkSnapshot (
     )
   }
   const slim = sizeOf(compactWhole(shard, limits))
-  if (sizeOf(folded) > slim * 2 + limits.minStoredDeltaBytes) {
+  if (sizeOf(compacted) > slim * 2 + limits.minStoredDeltaBytes) {
     throw new Violation(
       'a store follows the live records',
-      `${where} has a snapshot of ${sizeOf(folded)} bytes, its live records take ${slim}`
+      `${where} has a snapshot of ${sizeOf(compacted)} bytes, its live records take ${slim}`
     )
   }
 }
@@ -252,7 +252,7 @@ export async function checkReads (
   }
   if (problem !== undefined) {
     throw new Violation(
-      'every way to read tells the same',
+      'every way to read returns the same',
       `${machine.name}: ${
         problem instanceof Error ? problem.stack ?? problem.message : String(problem)
       }`

@@ -84,7 +84,7 @@ class CursorWatch {
           ) continue
           throw new Violation(
             'a committed cursor never goes back',
-            `${process?.label} ${cache} ${name}, in its heir ${child}`
+            `${process?.label} ${cache} ${name}, in its child ${child}`
           )
         }
       }
@@ -153,7 +153,7 @@ class LossWatch {
   }
 
   /** Adds the time since the last sample to each pair of nodes of which one misses the other. */
-  look (all: readonly Host[], sinceLastMs: number): void {
+  check (all: readonly Host[], sinceLastMs: number): void {
     const nodes = all.filter(host => host instanceof NodeMachine)
     for (const { name, process, inside } of nodes) {
       if (process === undefined) continue
@@ -170,7 +170,7 @@ class LossWatch {
   /** @returns a description of the first loss that was declared too early */
   prematureLoss (machines: Machines, lost: readonly string[]): string | undefined {
     for (const name of lost) {
-      if (machines.byName.get(name)?.life !== 1 || machines.doubled.has(name)) continue
+      if (machines.byName.get(name)?.starts !== 1 || machines.doubled.has(name)) continue
       const ms = this.#longestMs.get(name) ?? 0
       if (ms >= this.#lostAfterMs * SEEN_SHARE) continue
       return `the store of ${name}, which no node has missed for more than about ${ms} ms`
@@ -239,7 +239,7 @@ export class Monitor {
         this.#passed.clear()
       }
       for (const { name, caches } of this.#clusters) {
-        this.#losses.look(this.#world.hostsOf(name), CHECK_EVERY_MS)
+        this.#losses.check(this.#world.hostsOf(name), CHECK_EVERY_MS)
         for (const cache of Object.keys(caches)) this.#checkCache(name, cache)
       }
       this.scheduleChecks()
@@ -344,8 +344,8 @@ export class Monitor {
   }
 }
 
-function idOf ({ name, life }: Host, cache: string, group: number): string {
-  return `${name} ${life} ${cache} ${group}`
+function idOf ({ name, starts }: Host, cache: string, group: number): string {
+  return `${name} ${starts} ${cache} ${group}`
 }
 
 /** Returns the invariant that is broken if this event occurs at all, or null. */
@@ -372,7 +372,7 @@ function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail
         return { invariant: 'only a disk makes a scrub fail', detail: stackOf(event.error) }
       }
       return event.error instanceof RemoteError && event.error.code === 'ENVELOPE_REFUSED'
-        ? { invariant: 'upkeep asks only what a peer can read', detail: stackOf(event.error) }
+        ? { invariant: 'maintenance asks only what a peer can read', detail: stackOf(event.error) }
         : null
     case 'own-incarnation':
       return {

@@ -54,7 +54,7 @@ export function finalRecords (
     }
   }
   for (const key of new Set([...model.keys(place), ...records.keys(), ...tombstones])) {
-    const problem = model.judge(place, key, records.get(key), true)
+    const problem = model.check(place, key, records.get(key), true)
     if (problem !== null) {
       throw new Violation('no acknowledged write is lost and no stale one wins', problem)
     }
@@ -78,7 +78,7 @@ export function checkOrigins (
     const state = shard.pendingEntries > 0 ? null : `${place} ${shard.shard} ${shard.digest}`
     if (state !== null && passed.has(state)) continue
     for (const [key, head] of shard.index) {
-      const problem = model.judge(place, key, fieldsOf(head), false)
+      const problem = model.check(place, key, fieldsOf(head), false)
       if (problem !== null) {
         throw new Violation('what is held was written there', `${machine.name}: ${problem}`)
       }
@@ -487,7 +487,7 @@ export function checkReady (world: Environment, machine: NodeMachine): void {
       const shard = topology.shardOf(op.key)
       const isOwner = held.owners(topology.groupOf(shard)).includes(nodeName)
       if (!isOwner || heldShardOf(shards, op.key)?.get(op.key) !== undefined) continue
-      if (!world.model.isGuaranteed(op) || world.isBegunAnew(cluster, cache, op)) continue
+      if (!world.model.isGuaranteed(op) || world.mayHaveStartedEmpty(cluster, cache, op)) continue
       world.fail(
         READY_INVARIANT,
         `${name} said so and lacks ${op.key}: ${describe(op)}`
@@ -516,10 +516,10 @@ export function missingAfterFetch (
   const isKnown = (replica: HeldRecord): boolean => replica.isKnown
   // A node that started a new cluster knows nothing of the old one until that returns and the two
   // merge.
-  const { anewSinceMs = 0 } = host
-  const kept = world.model.kept(place).filter(({ ackedMs = 0 }) => ackedMs >= anewSinceMs)
+  const { newClusterSinceMs = 0 } = host
+  const kept = world.model.kept(place).filter(({ ackedMs = 0 }) => ackedMs >= newClusterSinceMs)
   const keys = [...kept.map(({ key }) => key),
-    ...anewSinceMs > 0 ? [] : world.model.fields.ended(place)]
+    ...newClusterSinceMs > 0 ? [] : world.model.fields.ended(place)]
   for (const key of keys) {
     const shard = topology.shardOf(key)
     // A tombstone that was purged here may still exist elsewhere, and that is not missing data.

@@ -42,7 +42,7 @@ export function flipValue (entry: Entry): void {
   entry.row = flipped(entry)
 }
 
-const REPAIRED = 'silent damage is told, and is mended from the majority alone'
+const REPAIRED = 'silent damage is reported, and is repaired from the majority alone'
 /** A round takes longer than its period if answers are slow. */
 const MAX_WAIT_MS = 60_000
 
@@ -69,7 +69,7 @@ export async function damageSilently (world: World, plan: Plan): Promise<void> {
   pauseScrubs(world, plan, false)
   await until(world, 'stores to be given up', () => all.every(it => it.roster.absent.length === 0))
   // A writer compaction would publish the damaged value, and no scrub can undo that (SPEC R38).
-  const undos = all.map(({ shards }) => patch(shards, 'takeOver', () => function* () {}))
+  const undos = all.map(({ shards }) => patch(shards, 'compactWriters', () => function* () {}))
   await rounds(world, all) // copies count as one vote until all replicas have agreed
   const damaged = pickValue(world, plan)
   if (damaged !== undefined) await damageAndCheck(world, all, damaged)
@@ -105,11 +105,11 @@ async function damageAndCheck (
     const [now, wanted] = [records(), expected].map(each => JSON.stringify(each))
     throw new Violation(
       REPAIRED,
-      `${key} was damaged on ${machine.name}; its holders have ${now}, and should have ${wanted} ` +
+      `${key} was damaged on ${machine.name}; its replicas have ${now} instead of ${wanted} ` +
         `and have said ${expectedEvent}`
     )
   }
-  world.coverage.hit(`silent damage ${isRepaired ? 'mended' : 'kept'}`)
+  world.coverage.hit(`silent damage ${isRepaired ? 'repaired' : 'kept'}`)
   if (isRepaired) {
     machine.crash()
     machine.start()

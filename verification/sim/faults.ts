@@ -166,9 +166,9 @@ export function applyFault (
     }
     case 'busy': {
       const machine = machineOf(world, fault.machine)
-      machine.lookMs = fault.lookMs
+      machine.clockReadMs = fault.clockReadMs
       return () => {
-        machine.lookMs = 0
+        machine.clockReadMs = 0
       }
     }
     case 'flap':

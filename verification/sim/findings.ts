@@ -182,7 +182,7 @@ export class Resends {
     this.#limits = limits
   }
 
-  look ({ subject, bytes, from }: SentMessage): void {
+  check ({ subject, bytes, from }: SentMessage): void {
     // Bytes 14 and 15 of an envelope hold the number of parts.
     if (bytes.length > 16 && (bytes[14] !== 0 || bytes[15] !== 1)) this.#coverage.hit('parts')
     const [, , kind, to = ''] = subject.split('.')

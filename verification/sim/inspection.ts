@@ -24,15 +24,15 @@ interface WatchedDisk {
   /** The shards that were last rebuilt from this disk. */
   readonly made: Map<number, { readonly found: Shard, readonly horizonDigest: string }>
   /** The last compaction of each shard. That of a cold shard may not be on the disk yet. */
-  readonly folded: Map<number, CompactedShard>
+  readonly compacted: Map<number, CompactedShard>
 }
 
 const disks = new WeakMap<ShardSet, WatchedDisk>()
 
 export function noteDisk (shards: ShardSet, disk: SimDisk): void {
   if (disks.has(shards)) return
-  const folded = new Map<number, CompactedShard>()
-  disks.set(shards, { disk, made: new Map(), folded })
+  const compacted = new Map<number, CompactedShard>()
+  disks.set(shards, { disk, made: new Map(), compacted })
   if (shards.cold === undefined) return
   const { persister } = shards.context
   const [block, snapshot] = [persister.block.bind(persister), persister.snapshot.bind(persister)]
@@ -42,7 +42,7 @@ export function noteDisk (shards: ShardSet, disk: SimDisk): void {
     block(shard, index, bytes)
   }
   persister.snapshot = (shard, bytes) => {
-    folded.set(shard, { snapshot: bytes, blocks: given.get(shard) ?? [] })
+    compacted.set(shard, { snapshot: bytes, blocks: given.get(shard) ?? [] })
     snapshot(shard, bytes)
   }
 }
@@ -58,14 +58,14 @@ export function forgetContents (shards: ShardSet, shard: number): void {
 /** Rebuilds a cold shard outside the node, because a checker must not hydrate anything. */
 function fromDisk (shards: ShardSet, { shard, horizon, stateVector }: ColdShard): Shard {
   const { limits, clock, persister } = shards.context
-  const { disk, made, folded } = disks.get(shards) ?? {}
+  const { disk, made, compacted } = disks.get(shards) ?? {}
   if (disk === undefined) throw new Error('the disk of a node is not known')
   const last = made?.get(shard)
   const horizonDigest = digest64(encodeHorizon({ ...NO_HORIZON, ...horizonBoundsOf(horizon) }))
   if (last?.horizonDigest === horizonDigest && sameVector(last.found.stateVector, stateVector)) {
     return last.found
   }
-  const unstored = persister.isReplacing(shard) ? folded?.get(shard) : undefined
+  const unstored = persister.isReplacing(shard) ? compacted?.get(shard) : undefined
   const blobs = unstored === undefined ? disk.written(shard) : { ...unstored, shard, deltas: [] }
   const deltas = [...blobs.deltas, ...persister.unstoredDeltas(shard)]
   const found = shardOfBlobs({ ...blobs, deltas }, limits, () => clock.now()).shard

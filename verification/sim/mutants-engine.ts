@@ -29,7 +29,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     plant: () =>
       patch(
         Shard.prototype,
-        'standingAbove',
+        'newerVersionFor',
         original =>
           function (this: Shard, write: Write): number {
             const above = original.call(this, write)
@@ -63,7 +63,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
       return undoAll(
         patch(
           ShardLog.prototype,
-          'bury',
+          'supersede',
           original =>
             function (this: ShardLog, incarnation, clock): number {
               const taken = original.call(this, incarnation, clock)
@@ -269,7 +269,7 @@ export const ENCODING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'late-blocks-empty',
-    breaks: 'a fold leaves out the entries that were logged while it was under way',
+    breaks: 'a compaction leaves out the entries that were logged while it was under way',
     seeds: 40,
     from: 8,
     plant: () => {
@@ -294,9 +294,13 @@ export const ENCODING_MUTANTS: readonly Mutant[] = [
           'eachLive',
           original =>
             function (this: ShardLog, incarnation, clock, visit): void {
-              const [fold] = stepping
-              if (fold !== undefined && !began.has(fold)) began.set(fold, new Map(this.stateVector))
-              const end = fold === undefined ? Infinity : began.get(fold)?.get(incarnation) ?? 0
+              const [compaction] = stepping
+              if (compaction !== undefined && !began.has(compaction)) {
+                began.set(compaction, new Map(this.stateVector))
+              }
+              const end = compaction === undefined
+                ? Infinity
+                : began.get(compaction)?.get(incarnation) ?? 0
               if (clock < end) original.call(this, incarnation, clock, visit)
             }
         )
@@ -395,7 +399,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'reset-forgotten',
-    breaks: 'a counter that was deleted is not begun anew: what its holder added before counts on',
+    breaks: 'a deleted counter does not restart at zero, so earlier increments still count',
     seeds: 40,
     from: 2,
     plant: () => {
@@ -463,7 +467,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'operation-without-identity',
-    breaks: 'a holder tells the adds that it takes by itself: copies at two holders are two adds',
+    breaks: 'a replica gives each add its own identity, so copies at two replicas count twice',
     seeds: 60,
     from: 2,
     plant: () =>
@@ -478,13 +482,13 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'expired-not-unset',
-    breaks: 'fields that have expired are never unset, so consumers do not hear of their end',
+    breaks: 'fields that have expired are never unset, so consumers never see them expire',
     seeds: 20,
     plant: () => patch(Shard.prototype, 'expire', () => () => 0)
   },
   {
     name: 'index-forgets',
-    breaks: 'an index hears of each record once: a later value is looked up by the first one',
+    breaks: 'an index is never updated, so a record is found by its first value',
     seeds: 20,
     from: 10,
     plant: () => {

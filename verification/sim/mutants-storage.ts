@@ -42,11 +42,11 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     plant: () => patch(Persister.prototype, 'synced', () => async () => {})
   },
   {
-    name: 'fold-loses-tail',
+    name: 'compaction-loses-delta',
     breaks: 'the first delta behind a new snapshot of a shard is not stored',
     seeds: 40,
     plant: () => {
-      const folded = new WeakMap<Persister, Set<number>>()
+      const compacted = new WeakMap<Persister, Set<number>>()
       return undoAll(
         patch(
           Persister.prototype,
@@ -54,7 +54,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
           original =>
             function (this: Persister, shard, snapshot): void {
               original.call(this, shard, snapshot)
-              folded.set(this, (folded.get(this) ?? new Set()).add(shard))
+              compacted.set(this, (compacted.get(this) ?? new Set()).add(shard))
             }
         ),
         patch(
@@ -62,15 +62,15 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
           'delta',
           original =>
             function (this: Persister, shard, delta): void {
-              if (folded.get(this)?.delete(shard) !== true) original.call(this, shard, delta)
+              if (compacted.get(this)?.delete(shard) !== true) original.call(this, shard, delta)
             }
         )
       )
     }
   },
   {
-    name: 'merges-never-folded',
-    breaks: 'a node folds its deltas into a snapshot only when it takes a write itself',
+    name: 'merges-never-compacted',
+    breaks: 'a node compacts a delta log only when it takes a write itself',
     seeds: 40,
     plant: () => {
       let merging = false
@@ -107,8 +107,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'incarnation-reused',
-    breaks:
-      'a node whose disk lost its tail starts again under the incarnation id of its last life',
+    breaks: 'a node whose disk lost its last commits restarts under its previous incarnation id',
     seeds: 40,
     plant: () => {
       const lost = new Set<string>()
@@ -163,8 +162,8 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
       )
   },
   {
-    name: 'tail-folded-meanwhile',
-    breaks: 'a delta that goes into a tail while the shard is read for its fold is left out',
+    name: 'delta-during-read-lost',
+    breaks: 'a delta that is stored while its shard is read for a compaction is left out',
     plant: () => patch(StoredShardReads.prototype, 'appended', () => () => {})
   },
   {
@@ -181,7 +180,7 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
             const found = onlyIfResident(this.at(shard))
             const mayLeave = found !== undefined && account.temporaryShards.has(shard) &&
               persister.unstoredBytes === 0 &&
-              !compactions.isPending(shard) && persister.tails.isPlain(shard) &&
+              !compactions.isPending(shard) && persister.deltaLogs.isPlain(shard) &&
               !this.cold.coldReads.isPinned(shard)
             const row = mayLeave ? finish(metadataOfShard(found, limits)) : undefined
             original.call(this, shard, write, keepLoser)
@@ -215,11 +214,11 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
   },
   {
     name: 'poll-shows-replaced',
-    breaks: 'a poll shows the entry of a block although the tail has replaced it',
+    breaks: 'a poll shows the entry of a block although a delta has replaced it',
     plant: () =>
       patch(
         SnapshotReader.prototype,
-        'makeExcerpt',
+        'fillPartialShard',
         original =>
           function (this: SnapshotReader, empty, selection, horizon) {
             // Under another key, no entry of the delta log masks the stored entries.
@@ -238,8 +237,8 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
       )
   },
   {
-    name: 'cold-fold-drops-late',
-    breaks: 'a cold fold leaves out the entries of the deltas that come during it',
+    name: 'cold-compaction-drops-late',
+    breaks: 'the compaction of a cold shard leaves out the deltas that arrive during it',
     plant: () =>
       patch(
         ColdCompactionSource.prototype,
@@ -284,7 +283,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
     plant: () =>
       patch(
         CommittedCursors.prototype,
-        'bequeath',
+        'passToChildren',
         original =>
           function (this: CommittedCursors, parent: number): number {
             const undo = patch(
@@ -319,7 +318,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'future-believed-early',
-    breaks: 'a node that has heard of a split takes the children for made, before they are',
+    breaks: 'after a split, a node treats the child shards as materialized before they are',
     seeds: 40,
     from: FIRST_SPLIT_SEED,
     plant: () => patch(ShardLineage.prototype, 'at', () => () => undefined)

@@ -653,7 +653,7 @@ export class FieldsModel {
    * Describes what is wrong with a record, or returns null.
    * @param final whether no message is in flight any more
    */
-  judge (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
+  check (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
     const ops = this.of(place, key)
     const oracle = ORACLES[kindOfKey(key) as FieldKey] as FieldOracle<FieldKey> | undefined
     if (ops.length === 0 || oracle === undefined) {

@@ -159,8 +159,8 @@ export class Model {
    * Describes what is wrong with a record, or returns null.
    * @param final whether no message is in flight any more
    */
-  judge (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
-    if (kindOfKey(key) !== undefined) return this.fields.judge(place, key, fields, final)
+  check (place: string, key: string, fields: Fields | undefined, final: boolean): string | null {
+    if (kindOfKey(key) !== undefined) return this.fields.check(place, key, fields, final)
     const ops = this.of(place, key)
     if (ops.length === 0) return `${place} has a key ${key} that was never written there`
     const shown = new Map<string, Op>()

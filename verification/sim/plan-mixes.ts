@@ -29,13 +29,13 @@ function busyJoins (
 ): Partial<Mix> {
   if (!random.chance(0.15)) return {}
   const cache = random.pick(Object.keys(caches))
-  const lookMs = random.pick([1, 3, 10])
+  const clockReadMs = random.pick([1, 3, 10])
   const busy = [...nodes, ...BUSY_JOINERS].map((machine): Fault => ({
     kind: 'busy',
     atMs: 1000,
     forMs: safetyMs - 1000,
     machine,
-    lookMs
+    clockReadMs
   }))
   const joins: Fault[] = []
   for (let atMs = random.between(2000, 3000); atMs < safetyMs - JOINS_EVERY_MS;) {
@@ -222,7 +222,7 @@ function rift (
       group: `${name}-rift`,
       ratePerSecond: random.pick([200, 5000]),
       batchSize: random.pick([1, 10]),
-      lifeMs: random.pick([200, 600]),
+      runsForMs: random.pick([200, 600]),
       commitChance: 1
     }],
     faults: Array.from(

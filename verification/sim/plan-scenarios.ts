@@ -70,7 +70,7 @@ export function planFor (scenario: Scenario): Plan {
       group: `g${i}`,
       ratePerSecond: 5000,
       batchSize: 100,
-      lifeMs: 60_000,
+      runsForMs: 60_000,
       commitChance: 0.5,
       ...plan
     })),
@@ -131,7 +131,7 @@ export function newcomersPlanOf (seed: number): Plan {
     if (!isShort) return outageOf(random, machine, atMs, forMs)
     // On a busy machine, heartbeats wait for their time slice, but batches from unknown nodes do
     // not.
-    const busy: Fault = { kind: 'busy', atMs: backMs - 10, forMs: 300, machine, lookMs: 1 }
+    const busy: Fault = { kind: 'busy', atMs: backMs - 10, forMs: 300, machine, clockReadMs: 1 }
     return [{ kind: 'pause', atMs, forMs, machine }, busy]
   })
   const joins = spares.map((machine): Fault => {

@@ -65,13 +65,13 @@ export const REGRESSIONS: readonly Regression[] = [
   {
     seed: 61,
     what:
-      'A write was refused at its second holder, and its writer told that nothing had changed, ' +
+      'A write was refused at its second replica, and its writer told that nothing had changed, ' +
       'though the first one had taken it.'
   },
   {
     seed: 77,
     what:
-      'Of two holders that were both behind, a consumer asked each for one half of the shards, ' +
+      'Of two replicas that were both behind, a consumer asked each for one half of the shards, ' +
       'and started none of them over.'
   },
   {
@@ -82,7 +82,7 @@ export const REGRESSIONS: readonly Regression[] = [
     seed: 567,
     what:
       'A deleted counter went on from its old total, because a tombstone of another record was ' +
-      'dated ahead.'
+      'timestamped ahead.'
   },
   {
     seed: 558,
@@ -98,7 +98,7 @@ export const REGRESSIONS: readonly Regression[] = [
   },
   {
     seed: 726,
-    what: 'A node stood still with a copy of an add until all had dropped its removal.'
+    what: 'A node stalled with a copy of an add until all had dropped its removal.'
   },
   {
     seed: 750,
@@ -112,7 +112,8 @@ export const REGRESSIONS: readonly Regression[] = [
   },
   {
     seed: 967,
-    what: 'A write was refused as dated too far ahead, and taken all the same when the network ' +
+    what:
+      'A write was refused as timestamped too far ahead, and taken all the same when the network ' +
       'delivered it again after the clock had caught up.'
   }
 ]
@@ -524,7 +525,7 @@ function consumersOf (random: SimRandom, cluster: ClusterPlan): ConsumerPlan[] {
     group: `${cluster.name}-g${i}`,
     ratePerSecond: random.pick([20, 200, 5000]),
     batchSize: random.pick([1, 10, 500]),
-    lifeMs: random.pick([1000, 5000, 60_000]),
+    runsForMs: random.pick([1000, 5000, 60_000]),
     commitChance: random.pick([0.1, 0.5, 1])
   }))
 }

@@ -207,8 +207,8 @@ export type Fault =
     /** A suspension also stops the monotonic clock and the timers of the machine. */
     | { readonly kind: 'pause', readonly machine: string, readonly isSuspension?: boolean }
     | { readonly kind: 'stall', readonly machine: string }
-    /** Makes work take time: each read of the clock advances it by `lookMs`. */
-    | { readonly kind: 'busy', readonly machine: string, readonly lookMs: number }
+    /** Makes work take time: each read of the clock advances it by `clockReadMs`. */
+    | { readonly kind: 'busy', readonly machine: string, readonly clockReadMs: number }
     | { readonly kind: 'flap', readonly machine: string }
     | { readonly kind: 'slow-disk', readonly machine: string }
     | { readonly kind: 'full-disk' | 'unreadable-disk' | 'rotting-disk', readonly machine: string }

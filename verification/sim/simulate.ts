@@ -329,8 +329,8 @@ export async function simulate (options: SimulationOptions): Promise<void> {
         if (program === undefined || process === undefined || cacheOf === undefined) return
         const given: SimulatedProcess = {
           cache: watch.watched(cacheOf(CACHE), host.name, world),
-          random: world.random.fork(`program ${host.name} ${host.life}`),
-          life: host.life,
+          random: world.random.fork(`program ${host.name} ${host.starts}`),
+          life: host.starts,
           sleep: ms => {
             watch.note('work', `${host.name} is still running`)
             return process.sleep(ms)

@@ -115,7 +115,7 @@ export class Deliveries {
           : regressionOf(key, before, change)
         if (back !== null) return `group ${this.group} was shown ${key} in ${back}`
         versions.set(key, { shard, version, fields })
-        const problem = model.judge(
+        const problem = model.check(
           this.place,
           key,
           change.deleted ? undefined : change.fields,
@@ -188,7 +188,7 @@ export interface ConsumerPlan {
   readonly ratePerSecond: number
   readonly batchSize: number
   /** The typical lifetime of one consumer. */
-  readonly lifeMs: number
+  readonly runsForMs: number
   readonly commitChance: number
   /** Whether its consumers call `watch`, and so have no group in the cache. Default: false. */
   readonly isWatch?: boolean
@@ -210,7 +210,7 @@ export class ConsumerGroup {
   readonly #hosts: () => readonly Host[]
   readonly #commits = new CommitWatch()
   #running: AbortController | undefined
-  #lifeTimer: Timer | undefined
+  #stopTimer: Timer | undefined
   #incarnations = 0
 
   constructor (
@@ -258,10 +258,10 @@ export class ConsumerGroup {
       this.#startSoon()
     }
     process.onEnd(next)
-    this.#lifeTimer = this.#world.winding
+    this.#stopTimer = this.#world.winding
       ? undefined
       : process.ports.timers.after(
-        this.#random.between(this.#plan.lifeMs * 0.2, this.#plan.lifeMs * 2),
+        this.#random.between(this.#plan.runsForMs * 0.2, this.#plan.runsForMs * 2),
         () => stop.abort()
       )
     process.enter(() => {
@@ -317,7 +317,7 @@ export class ConsumerGroup {
    * successor would disturb a cluster at rest.
    */
   speedUp (): void {
-    this.#lifeTimer?.cancel()
+    this.#stopTimer?.cancel()
     if (this.#plan.ratePerSecond < FAST_RATE) this.#running?.abort()
   }
 }

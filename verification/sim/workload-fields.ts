@@ -53,7 +53,7 @@ export async function counters (writer: Writer, { pauseMs, keys }: LoopPlan): Pr
  */
 async function repeated (writer: Writer, call: (id: string) => Promise<void>): Promise<void> {
   const { world: { model }, host, place } = writer
-  const id = `${host.life} ${model.fields.ops.length}`
+  const id = `${host.starts} ${model.fields.ops.length}`
   const random = writer.random.fork(`${place} ${id}`)
   /**
    * The error of an attempt that may have been applied. A later rejection does not undo that
@@ -80,7 +80,7 @@ async function repeated (writer: Writer, call: (id: string) => Promise<void>): P
 
 export async function ownCounter (writer: Writer, { id, pauseMs }: LoopPlan): Promise<void> {
   const { random, host } = writer
-  const key = fieldKey(writer, 'own', `${id}.${host.life}`)
+  const key = fieldKey(writer, 'own', `${id}.${host.starts}`)
   while (writer.going) {
     const resets = random.chance(0.1)
     const body = {
@@ -113,8 +113,8 @@ export async function sets (writer: Writer, { id, pauseMs, keys }: LoopPlan): Pr
       { length: random.pick([1, 1, 3]) },
       (_, n) =>
         random.chance(0.2)
-          ? ((id * 100 + host.life) * 10_000 + i) * 3 + n
-          : `${id}.${host.life}.${i}.${n}`
+          ? ((id * 100 + host.starts) * 10_000 + i) * 3 + n
+          : `${id}.${host.starts}.${i}.${n}`
     )
     void cycleElements(writer, key, elements, pauseMs)
     await writer.sleep(random.between(0, pauseMs * 3))
@@ -264,7 +264,7 @@ export const COUNTRIES = ['France', 'Spain', 'Italy', 'Chile']
 export async function expiring (writer: Writer, { id, pauseMs }: LoopPlan): Promise<void> {
   const { random, host } = writer
   for (let i = 0; writer.going; i++) {
-    const key = fieldKey(writer, 'dated', `x.${id}.${host.life}.${i}`)
+    const key = fieldKey(writer, 'dated', `x.${id}.${host.starts}.${i}`)
     void writeAndRevisit(writer, key)
     await writer.sleep(random.between(0, pauseMs * 3))
   }
@@ -358,7 +358,7 @@ async function writeTimed (
 function assertRead (writer: Writer, key: string, fields: Fields | undefined): void {
   const problem = fields === undefined
     ? null
-    : writer.world.model.judge(writer.place, key, fields, false)
+    : writer.world.model.check(writer.place, key, fields, false)
   if (problem !== null) {
     writer.world.fail('what is read was written there', `${writer.host.name} read that ${problem}`)
   }
@@ -398,7 +398,7 @@ const ALL: readonly WriteConcern[] = ['all']
 export async function ended (writer: Writer, { id, pauseMs, keys }: LoopPlan): Promise<void> {
   const { random, host, world: { model }, place } = writer
   for (let i = 0; i < keys && writer.going; i++) {
-    const key = fieldKey(writer, 'ended', `${id}.${host.life}.${i}`)
+    const key = fieldKey(writer, 'ended', `${id}.${host.starts}.${i}`)
     const begun = await increment(writer, key, 5)
     if (begun?.outcome === 'acked') await deleteEverywhere(writer, key)
   }
@@ -552,7 +552,7 @@ export async function documents (writer: Writer, { id, pauseMs, keys }: LoopPlan
     if (random.chance(0.03)) {
       await acrossDelete(
         writer,
-        fieldKey(writer, 'document', `deleted.${id}.${host.life}.${round}`)
+        fieldKey(writer, 'document', `deleted.${id}.${host.starts}.${round}`)
       )
     }
     const done = edit(writer, fieldKey(writer, 'document', String(random.int(0, keys - 1))))

@@ -14,7 +14,7 @@ export interface CustomPrograms {
 
 /** Accepts every record, because the model does not know what custom programs write. */
 export class PermissiveModel extends Model {
-  override judge (): null {
+  override check (): null {
     return null
   }
 }

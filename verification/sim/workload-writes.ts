@@ -29,7 +29,7 @@ export interface KeptPlan {
 }
 
 function kept (writer: Writer, plan: KeptPlan): Promise<void> {
-  return writePermanent(writer, plan, 'every holder')
+  return writePermanent(writer, plan, 'every replica')
 }
 
 /**
@@ -44,17 +44,17 @@ function stored (writer: Writer, plan: KeptPlan): Promise<void> {
 async function writePermanent (
   writer: Writer,
   { id, pauseMs }: KeptPlan,
-  by: 'every holder' | 'two stores'
+  by: 'every replica' | 'two stores'
 ): Promise<void> {
   const { random, host, world, place, options: { cache, replicas } } = writer
-  const concern = by === 'every holder' ? 'all' : { durable: Math.min(2, replicas) }
+  const concern = by === 'every replica' ? 'all' : { durable: Math.min(2, replicas) }
   for (let i = 0; writer.going; i++) {
-    const key = `${host.cluster}.${cache}.k.${id}.${host.life}.${i}`
+    const key = `${host.cluster}.${cache}.k.${id}.${host.starts}.${i}`
     const done = writer.write({ key, fields: ['a'], order: 0, concern }).then(async op => {
       const isThere = ({ fields }: HeldRecord): boolean => fields !== undefined
       if (op?.outcome !== 'acked') return
       const isLacking = (): boolean =>
-        by === 'every holder' && !isEverywhere(world.replicasOf(host.cluster, cache, key), isThere)
+        by === 'every replica' && !isEverywhere(world.replicasOf(host.cluster, cache, key), isThere)
       if (isLacking()) return
       const wasCut = world.hasCuts === true
       await writer.sleep(world.lagMs)
@@ -101,9 +101,9 @@ async function readPermanent (writer: Writer, all: readonly Op[]): Promise<void>
   try {
     for (const [op, isThere] of await read(cache, ops)) {
       if (isThere || !world.model.isGuaranteed(op)) continue
-      if (world.isBegunAnew?.(host.cluster, options.cache, op) === true) continue
+      if (world.mayHaveStartedEmpty?.(host.cluster, options.cache, op) === true) continue
       world.fail(
-        'what every holder had is never "not found"',
+        'what every replica had is never "not found"',
         `${host.name} asked at ${askedMs.toFixed(1)} for ${op.key}, and it was not found: ${
           describe(op)
         }`
@@ -211,7 +211,7 @@ const inserts: Loop = async (writer, { id, pauseMs, cache }) => {
   for (let i = 0; writer.going; i++) {
     const padding = writer.random.chance(0.1) ? writer.random.int(10, 600) : 0
     const done = writer.write({
-      key: `${writer.host.cluster}.${cache}.u.${id}.${writer.host.life}.${i}`,
+      key: `${writer.host.cluster}.${cache}.u.${id}.${writer.host.starts}.${i}`,
       fields: ['a', 'b'],
       order: 0,
       padding
@@ -263,7 +263,7 @@ const revive: Loop = async (writer, { pauseMs, keys, cache }) => {
  */
 const hot: Loop = async (writer, { pauseMs, id, cache }) => {
   for (let i = 0; writer.going;) {
-    const key = `${writer.host.cluster}.${cache}.h.${id}.${writer.host.life}`
+    const key = `${writer.host.cluster}.${cache}.h.${id}.${writer.host.starts}`
     for (let burst = writer.random.int(1, 20); burst > 0; burst--) {
       void writer.write({
         key,
@@ -282,7 +282,7 @@ const bulk: Loop = async (writer, { id, keys, cache }) => {
     for (let i = 0; i < keys * 4 && writer.going; i++) {
       batch.push(
         writer.write({
-          key: `${writer.host.cluster}.${cache}.b.${id}.${writer.host.life}.${i}`,
+          key: `${writer.host.cluster}.${cache}.b.${id}.${writer.host.starts}.${i}`,
           fields: ['a'],
           order: round,
           padding: writer.random.chance(0.2) ? writer.random.int(0, 3000) : 20
@@ -323,7 +323,7 @@ const oversize: Loop = async (writer, { id, pauseMs, cache }) => {
     const ops = await Promise.all(
       Array.from({ length: 7 }, (_, n) =>
         writer.write({
-          key: `${writer.host.cluster}.${cache}.o.${id}.${writer.host.life}.${i}.${n}`,
+          key: `${writer.host.cluster}.${cache}.o.${id}.${writer.host.starts}.${i}.${n}`,
           fields: ['a'],
           order: 0,
           oversize: n === 3

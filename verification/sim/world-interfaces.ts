@@ -17,7 +17,7 @@ import type { SimRandom } from './random.js'
 export interface WorkHost {
   readonly cluster: string
   readonly name: string
-  readonly life: number
+  readonly starts: number
   readonly process: Pick<SimProcess, 'sleep' | 'enter'> | undefined
   /** Set while a node or client is open on it. */
   readonly cacheOf: ((name: string) => Cache) | undefined
@@ -29,7 +29,7 @@ export interface WorkHost {
 export interface Host extends WorkHost {
   readonly process: SimProcess | undefined
   /** When this node started as part of a new, empty cluster, or -1 if it knew of an older one. */
-  readonly anewSinceMs?: number
+  readonly newClusterSinceMs?: number
   /** Checks the machine after each step of its process. */
   afterRun(): void
 }
@@ -68,7 +68,7 @@ export interface WorkloadEnvironment {
    * empty disks, while all nodes that had it were down. Those nodes form a new cluster. Default:
    * never.
    */
-  isBegunAnew?(cluster: string, cache: string, op: Op): boolean
+  mayHaveStartedEmpty?(cluster: string, cache: string, op: Op): boolean
   /**
    * Whether the record belongs to another writer, whose writes the model does not know. Default:
    * never.
@@ -92,5 +92,5 @@ export interface Environment extends WorkloadEnvironment {
   gone(host: Host): void
   reported(host: Host, event: MillpondEvent): void
   hostsOf(cluster: string): readonly Host[]
-  isBegunAnew(cluster: string, cache: string, op: Op): boolean
+  mayHaveStartedEmpty(cluster: string, cache: string, op: Op): boolean
 }

@@ -43,28 +43,28 @@ export abstract class Machine implements Host {
   get up (): boolean {
     return this.cacheOf !== undefined && this.process?.alive === true
   }
-  get life (): number {
+  get starts (): number {
     return this.#incarnations
   }
 
   /**
    * The work that each read of the clock represents, in milliseconds. Above 0 on a busy machine.
    */
-  lookMs = 0
+  clockReadMs = 0
 
   /** Set on a machine that is gone for good. */
   retired = false
 
   start (): void {
     if (this.retired || this.process?.alive === true) return
-    const life = ++this.#incarnations
+    const starts = ++this.#incarnations
     const process = new SimProcess({
       machine: this.name,
-      life,
+      starts,
       scheduler: this.world.scheduler,
       clock: this.clock,
-      random: this.world.random.fork(`process ${this.name} ${life}`),
-      lookMs: () => this.lookMs,
+      random: this.world.random.fork(`process ${this.name} ${starts}`),
+      clockReadMs: () => this.clockReadMs,
       onRun: () => this.world.ran(this)
     })
     this.process = process
@@ -170,7 +170,7 @@ const MAX_REFUSALS = 8
 export class NodeMachine extends Machine {
   node: MillpondNode | undefined
   readonly disks: ReadonlyMap<string, SimDisk>
-  anewSinceMs = -1
+  newClusterSinceMs = -1
   /** Whether the node should run in the end; others are gone for good. */
   wanted = true
   readonly #config: NodeConfig
@@ -229,7 +229,7 @@ export class NodeMachine extends Machine {
     return [...this.disks.values()].every(disk => disk.isEmpty) &&
       this.world.hostsOf(this.cluster).every(host =>
         !(host instanceof NodeMachine) || host === this || host.process?.alive !== true ||
-        host.anewSinceMs >= 0
+        host.newClusterSinceMs >= 0
       )
   }
 
@@ -241,8 +241,8 @@ export class NodeMachine extends Machine {
     this.#isClosed = false
     this.#givesUpDisks = false
     this.#beganWallMs = this.clock.wallMs()
-    this.anewSinceMs = this.#startsNewCluster ? world.scheduler.nowMs : -1
-    if (this.anewSinceMs >= 0) world.model.fields.noteNewCluster(this.cluster)
+    this.newClusterSinceMs = this.#startsNewCluster ? world.scheduler.nowMs : -1
+    if (this.newClusterSinceMs >= 0) world.model.fields.noteNewCluster(this.cluster)
     for (let refusals = 0;;) {
       try {
         const node = await openNode(this.#config, {
@@ -372,9 +372,9 @@ export class NodeMachine extends Machine {
    * whatever the node expires stays expired.
    */
   #noteIsolatedClock (): void {
-    const { inside, life, clock, world, cluster } = this
-    if (inside === undefined || this.#sawPeerInIncarnation === life) return
-    if (inside.membership.members.size > 0) this.#sawPeerInIncarnation = life
+    const { inside, starts, clock, world, cluster } = this
+    if (inside === undefined || this.#sawPeerInIncarnation === starts) return
+    if (inside.membership.members.size > 0) this.#sawPeerInIncarnation = starts
     else if (clock.aheadMs > FAR_AHEAD_MS) {
       for (const [cache, { replicator: { held } }] of inside.replicas) {
         const place = `${cluster}/${cache}`

@@ -276,17 +276,17 @@ export class SimProcess {
   constructor (
     options: {
       machine: string,
-      life: number,
+      starts: number,
       scheduler: Scheduler,
       clock: Clock,
       random: SimRandom,
       /** The work that each read of the monotonic clock represents, in milliseconds. */
-      lookMs: () => number,
+      clockReadMs: () => number,
       onRun: (process: SimProcess) => void
     }
   ) {
-    const { machine, life, scheduler, clock, random, lookMs, onRun } = options
-    this.label = `${machine}#${life}`
+    const { machine, starts, scheduler, clock, random, clockReadMs, onRun } = options
+    this.label = `${machine}#${starts}`
     this.#scheduler = scheduler
     this.#onRun = onRun
     const label = `timer ${this.label}`
@@ -294,7 +294,7 @@ export class SimProcess {
       clock: {
         wallMs: () => clock.wallMs(),
         monotonicMs: () => {
-          this.#shownMs = Math.max(this.#shownMs, clock.monotonicMs() + this.#worked(lookMs()))
+          this.#shownMs = Math.max(this.#shownMs, clock.monotonicMs() + this.#worked(clockReadMs()))
           return this.#shownMs - this.#clockStoppedMs
         },
         suspendedMs: () => this.#clockStoppedMs

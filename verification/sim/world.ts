@@ -146,7 +146,7 @@ export class World implements FaultTarget, MonitoredWorld {
       if (plan.host !== host.name) continue
       const cluster = this.#plan.clusters.find(({ name }) => name === plan.cluster)
       const replicas = cluster?.caches[plan.cache]?.replicas ?? 1
-      const writer = new Writer(this, host, this.random.fork(`writes ${i} ${host.life}`), {
+      const writer = new Writer(this, host, this.random.fork(`writes ${i} ${host.starts}`), {
         cache: plan.cache,
         replicas,
         concerns: plan.concerns ?? this.#plan.concerns,
@@ -203,9 +203,10 @@ export class World implements FaultTarget, MonitoredWorld {
     return replicasOf(this.machines.of(cluster), cache, key)
   }
 
-  isBegunAnew (cluster: string, cache: string, { key, ackedMs = Infinity }: Op): boolean {
+  mayHaveStartedEmpty (cluster: string, cache: string, { key, ackedMs = Infinity }: Op): boolean {
     return this.nodesOf(cluster).every(node =>
-      node.anewSinceMs > ackedMs || !replicasOf([node], cache, key).some(({ answers }) => answers)
+      node.newClusterSinceMs > ackedMs ||
+      !replicasOf([node], cache, key).some(({ answers }) => answers)
     )
   }
 
@@ -235,7 +236,7 @@ export class World implements FaultTarget, MonitoredWorld {
   #sent (message: SentMessage): void {
     if (!isMemberHeartbeat(message)) this.#subjects.add(message.subject)
     this.hostile.record(message)
-    this.#resends.look(message)
+    this.#resends.check(message)
   }
 
   takeSubjects (): Set<string> {

@@ -381,18 +381,18 @@ export function transportContract ({ test, name, open }: TransportContractOption
   check(
     'closing a connection does not call its listeners',
     async ({ harness, at }) => {
-      const told: boolean[] = []
+      const reported: boolean[] = []
       const closing = await harness.connect(`closing-${at}`)
       closing.onConnection(connected => {
-        told.push(connected)
+        reported.push(connected)
       })
       await flushed(closing)
       await closed(closing.close())
       closing.onConnection(connected => {
-        told.push(connected)
+        reported.push(connected)
       })
       await sleep(LATE_MS)
-      assert.deepEqual(told, [])
+      assert.deepEqual(reported, [])
     }
   )
 }

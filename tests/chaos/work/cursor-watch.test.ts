@@ -4,11 +4,11 @@ import { CursorWatch, type NodeCursors } from '../../../verification/chaos/oracl
 
 function after (...nodes: readonly NodeCursors[]): string {
   const watch = new CursorWatch()
-  watch.look([{ g: [1, 7] }, { g: [1, 5] }, {}])
-  return watch.look(nodes).join()
+  watch.check([{ g: [1, 7] }, { g: [1, 5] }, {}])
+  return watch.check(nodes).join()
 }
 
-test('a cursor that every holder had goes neither back nor away (SPEC C8)', t => {
+test('a cursor that every replica had goes neither back nor away (SPEC C8)', t => {
   t.regex(after({ g: [1, 4] }), /^g was at entry 5 of generation 1, and is at entry 4 /)
   t.regex(after({ g: [0, 9] }), /generation 0$/)
   t.regex(after({}), /is gone$/)

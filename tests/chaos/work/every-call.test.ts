@@ -15,7 +15,7 @@ async function mistakesWith (replaced: Partial<Cache>): Promise<string> {
     const cache = node.cache('offers')
     const truth = new LoadOracle()
     await makeEveryCall([Object.assign(cache, replaced)], truth)
-    return [...truth.wrong, ...truth.judge(await scanned(cache, truth.wrong))].join('\n')
+    return [...truth.wrong, ...truth.check(await scanned(cache, truth.wrong))].join('\n')
   } finally {
     await node.close()
   }

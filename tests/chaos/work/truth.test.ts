@@ -4,7 +4,7 @@ import type { Fields } from '../../../engine/base/values.js'
 import { LoadOracle } from '../../../verification/chaos/oracle.js'
 
 const judge = (truth: LoadOracle, records: Readonly<Record<string, Fields>>): string[] =>
-  truth.judge(new Map(Object.entries(records)))
+  truth.check(new Map(Object.entries(records)))
 
 test('a counter has every increment that was done, and none twice', t => {
   const truth = new LoadOracle()

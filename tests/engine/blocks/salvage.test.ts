@@ -38,7 +38,7 @@ test('a missing block costs its own entries, and no other record (SPEC S11)', as
   await assertProperty(t, FILE, property, 200)
 })
 
-test('a block of an earlier fold brings nothing back that a later one lacks (SPEC S11)', t => {
+test('a block of an earlier compaction revives nothing that a later one lacks (SPEC S11)', t => {
   const whole = openShard(1)
   for (const key of 'ab') whole.write(put(key, 1, { n: 1 }))
   const earlier = compactWhole(whole, TINY).blocks
@@ -47,7 +47,7 @@ test('a block of an earlier fold brings nothing back that a later one lacks (SPE
   t.deepEqual([...salvaged([...earlier, ...compactWhole(whole, TINY).blocks]).index.keys()], ['b'])
 })
 
-test('nor does it where the life that wrote it was retired since (SPEC S11)', t => {
+test('nor does it where the incarnation that wrote it was retired since (SPEC S11)', t => {
   const [first, whole] = [openShard(3), openShard(1)]
   first.write(put('a', 1, { n: 1 }))
   whole.merge(first.encode())

@@ -71,7 +71,7 @@ test('the blocks merge to the sender as it is at its last answer (SPEC R28)', as
 
 for (const isReset of [false, true]) {
   const kind = isReset ? 'a reset' : 'a diff'
-  test(`${kind} begins anew where the delete of a sent record was dropped (SPEC R28)`, t => {
+  test(`${kind} starts over where the delete of a sent record was dropped (SPEC R28)`, t => {
     const [from, to] = [shardWith(1, 'abc'), openShard(2)]
     if (isReset) from.write(del('old', 1))
     tidy(from)
@@ -81,7 +81,7 @@ for (const isReset of [false, true]) {
   })
 }
 
-test('a reset goes on beside old deletes that are dropped, and lives that retire', t => {
+test('a reset goes on beside old deletes that are dropped, and incarnations that retire', t => {
   const [gone, from, to] = [shardWith(9, 'abc'), shardWith(1, 'z'), openShard(2)]
   for (const shard of [from, to]) shard.merge(gone.encode())
   from.write(del('old', 1))
@@ -120,7 +120,7 @@ test('blocks of another replica, and a block that comes twice, are not kept', t 
   })
 })
 
-test('another sender continues a reset only with the same graves (SPEC R31)', t => {
+test('another sender continues a reset only with the same compacted tombstones (SPEC R31)', t => {
   const [from, other] = [shardWith(1, 'abc'), openShard(2)]
   from.write(del('c', 2))
   other.merge(from.encode())

@@ -107,7 +107,7 @@ function writeOf (event: Event, offset: number, now: number): Write {
       // The numbers do not follow the times. A fifth of them remove the field.
       return operate({ kind, field: 'stock', sequence: value + 9, ...value % 5 !== 0 && { value } })
     case 'put':
-      // Version and stamp must differ, so the offsets begin above all event times.
+      // Version and write time must differ, so the offsets begin above all event times.
       return {
         key,
         version: at,
@@ -175,7 +175,7 @@ function stableAt (shard: TestShard, shards: TestShard[]) {
 }
 
 for (
-  const [title, replayWindow] of [['with deletes', FOR_EVER], ['folded into spans', 0]] as const
+  const [title, replayWindow] of [['with deletes', FOR_EVER], ['compacted into spans', 0]] as const
 ) {
   test(`any order and replay of an event log gives one result: ${title}`, async t => {
     await assertProperty(
@@ -206,7 +206,7 @@ for (
             const stable = stableAt(shard, shards)
             shard.collect({ stable, before: now, forcedBefore: 0 })
           } else if (does === 'compact') {
-            // Two replicas at once, each before it has heard of the summaries of the other.
+            // Two replicas at once, each before it has seen the summaries of the other.
             const both = [shard, other].map(each => [each, stableAt(each, shards)] as const)
             for (const [each, stable] of both) {
               // Without a window, nothing would wait for the other replicas.

@@ -34,7 +34,7 @@ export function cells (): void {
     | 'sizeOf'
   >(true)
   whole(counter)
-  // @ts-expect-error without codes its claims have no form in bytes
+  // @ts-expect-error without codes its field states have no form in bytes
   whole(without('codes'))
   // @ts-expect-error without operations nothing can be done to it
   whole(without('operations'))
@@ -42,7 +42,7 @@ export function cells (): void {
   whole(without('meet'))
   // @ts-expect-error without encode it does not travel
   whole(without('encode'))
-  // @ts-expect-error a claim of three parts is one that no release writes (SPEC E26)
+  // @ts-expect-error a field state of three parts is one that no release writes (SPEC E26)
   whole({ ...counter, encode: () => [] })
   // @ts-expect-error without decode it stops the replication of its shard
   whole(without('decode'))
@@ -52,19 +52,19 @@ export function cells (): void {
   whole(without('make'))
   // @ts-expect-error without read it has no value
   whole(without('read'))
-  // @ts-expect-error without isMute it cannot be told when its claims may be dropped
+  // @ts-expect-error without isMute it cannot be told when its field states may be dropped
   whole(without('isMute'))
-  // @ts-expect-error without staysUntil a claim may be dropped that is still needed
+  // @ts-expect-error without staysUntil a field state may be dropped that is still needed
   whole(without('staysUntil'))
   // @ts-expect-error without isThere each write would have to read the field
   whole(without('isThere'))
   // @ts-expect-error without partOf an operation on a large field would look at all of it
   whole(without('partOf'))
-  // @ts-expect-error without nameOf a reset cannot tell its claims apart
+  // @ts-expect-error without nameOf a reset cannot tell its field states apart
   whole(without('nameOf'))
   // @ts-expect-error without sizeOf an entry can outgrow its bound
   whole(without('sizeOf'))
-  // @ts-expect-error a kind of claim without a code
+  // @ts-expect-error a kind of field state without a code
   whole({ ...counter, codes: {} })
   // @ts-expect-error an operation of another kind
   whole({ ...counter, operations: ['add'] })

@@ -95,7 +95,7 @@ for (const [fieldState, code, bytes] of FIELD_STATES) {
   })
 }
 
-test('every kind of claim of the registry is among those whose bytes are pinned', t => {
+test('every kind of field state of the registry is among those whose bytes are pinned', t => {
   const pinned = new Set(FIELD_STATES.map(([{ kind }]) => kind))
   const known = Object.values(KINDS).flatMap(({ codes }) => Object.keys(codes))
   t.deepEqual(known.filter(kind => !pinned.has(kind as FieldState['kind'])), [])
@@ -121,7 +121,7 @@ test('a schema may declare registers and every kind of the registry', t => {
   t.deepEqual([...FIELD_KINDS].sort(), ['register', ...Object.keys(KINDS)].sort())
 })
 
-test('claims and operations find their kind; names that only look like one find none', t => {
+test('field states and operations find their kind; names that only look like one find none', t => {
   t.deepEqual(FIELD_STATES.map(([fieldState]) => kindOf(fieldState).name), ['counter', 'counter',
     'set', 'set', 'max', 'min', 'sequenced', 'sequenced', 'document', 'document', 'document'])
   t.is(kindOfOperation('increment').name, 'counter')

@@ -44,7 +44,7 @@ test('replicas agree on a set, whenever each of them purges a removal (SPEC E2, 
       const operations = [{ kind, field: 'tags', element: 'x' }]
       const write = { key: 'k', version: ++now, stamp: now, row: NO_ROW, operations, entered }
       for (const shard of takers) {
-        if (shard.standingAbove(write) > 0) continue
+        if (shard.newerVersionFor(write) > 0) continue
         if (kind === 'add') added.set(entered.writer, entered.sequence)
         for (
           const fieldState of kind === 'add'

@@ -133,7 +133,7 @@ test('a peer that missed a dropped tombstone is reset, so what it hid stays gone
   t.is(tell(a, b), 'patched', 'it is not reset twice')
 })
 
-test('a new peer takes over the floor with the state, and passes it on (SPEC E21)', t => {
+test('a new peer takes over the GC horizon with the state, and passes it on (SPEC E21)', t => {
   const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
   a.write(put('k', 10, { n: 1 }))
   a.flush()
@@ -210,7 +210,7 @@ test('an incarnation owning nothing live is retired, and returns whole if alive 
   t.deepEqual(late.encode(), a.encode())
 })
 
-test('a floor is the same after a journey as bytes', t => {
+test('a GC horizon is the same after a journey as bytes', t => {
   const eras = [writerSummaryOf(new Map([[5, 1], [9, 2 ** 40]]))]
   const horizons = [NO_HORIZON, { ...NO_HORIZON, eras }, {
     eras,
@@ -236,7 +236,7 @@ test('a floor is the same after a journey as bytes', t => {
   ) t.throws(() => decodeHorizon(bytes, limits), { instanceOf: RangeError })
 })
 
-test('a life that was retired while a replica was away is forgotten there (SPEC E22)', t => {
+test('a replica that returns forgets an incarnation retired meanwhile (SPEC E22)', t => {
   const [writer, stayed, away] = [openShard(5), openShard(1), openShard(2)]
   writer.write(put('k', 10, { x: 1 }))
   tell(writer, stayed)
@@ -285,8 +285,8 @@ test('a tombstone logged again for a late event shows no reader an older version
   )
 })
 
-// The tombstone was once logged with a later stamp, and so hid a write of the same event time that
-// came right after it.
+// The tombstone was once logged with a later write time, and so hid a write of the same event time
+// that came right after it.
 test('a tombstone logged again for a late event hides nothing written later (SPEC E3, E21)', t => {
   const [a, b] = [openShard(9), openShard(1)]
   a.write(put('k', 10, { x: 1 }))
@@ -425,7 +425,7 @@ test('an add below an unseen tombstone is unset by replicas that dropped it (SPE
   outsider.write(put('k', 55, { c: 3 }, 61))
   outsider.write({
     key: 'l',
-    version: 42, // one that is dated after the delete is taken again (SPEC E18)
+    version: 42, // one that is timestamped after the delete is taken again (SPEC E18)
     stamp: 42,
     row: NO_ROW,
     operations: [{ kind: 'increment', field: 'n', by: 1 }]
@@ -584,7 +584,7 @@ const increment = (key: string, version: number, by = 1) => ({
 })
 
 // Each increment that came after the delete of another record had ended the whole count.
-test('the grave of one name takes nothing from a counter of another (SPEC E15)', t => {
+test('a compacted tombstone takes nothing from a counter of another name (SPEC E15)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write(increment('a', 10, 5))
   a.write(put('a\0b', 11, { n: 1 }))
@@ -596,7 +596,7 @@ test('the grave of one name takes nothing from a counter of another (SPEC E15)',
   for (const shard of [a, b]) t.deepEqual(dump(shard), { a: { b: 6 } })
 })
 
-test('a claim that stands proves that an equal hash is that of another name (SPEC E15)', t => {
+test('a live field state proves that an equal hash belongs to another name (SPEC E15)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write(increment('a', 10, 5))
   a.write(put('x', 11, { n: 1 }))
@@ -622,7 +622,7 @@ test('a claim that stands proves that an equal hash is that of another name (SPE
   for (const shard of [a, b]) t.deepEqual(dump(shard), { a: { b: 6 } })
 })
 
-test('a removal that stands proves nothing about a grave (SPEC E16)', t => {
+test('a removal that stands proves nothing about a compacted tombstone (SPEC E16)', t => {
   const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
   const change = (kind: 'add' | 'remove', element: string, version: number) => ({
     ...put('k', version, {}),
@@ -650,7 +650,7 @@ test('a removal that stands proves nothing about a grave (SPEC E16)', t => {
 })
 
 // Nothing had told such a reader of the delete before the shard changed again.
-test('a reader that missed a life which was retired since finds a difference (SPEC C6, C11)', t => {
+test('a reader that missed a retired incarnation finds a difference (SPEC C6, C11)', t => {
   const [a, j] = [openShard(1), openShard(2)]
   a.write(put('k', 10, { n: 1 }))
   a.write(put('other', 11, { n: 1 }))
@@ -668,14 +668,14 @@ test('a reader that missed a life which was retired since finds a difference (SP
   t.is(a.digest, digestOf(join(end.seen, end.retired)))
 })
 
-test('a shard that more lives wrote to than it may list is stored and read back (SPEC E22)', t => {
+test('a shard with more writers than it may list is stored and read back (SPEC E22)', t => {
   const narrow = limitsWith({ maxIncarnationsPerShard: 16 })
   const shard = openShardWithClock(1, () => 0, narrow)
-  for (let life = 2; life < 40; life++) {
-    const writer = openShard(life)
-    writer.write(put('k', life * 10, { life }))
+  for (let incarnation = 2; incarnation < 40; incarnation++) {
+    const writer = openShard(incarnation)
+    writer.write(put('k', incarnation * 10, { incarnation }))
     t.is(shard.merge(writer.encode()).outcome, 'merged')
-    shard.write(put('k', life * 10 + 1, { life }))
+    shard.write(put('k', incarnation * 10 + 1, { incarnation }))
     shard.retire(shard.known, new Set([1]))
   }
   t.is(shard.stateVector.size, 1)

@@ -30,7 +30,7 @@ export interface LoggedFieldState {
   readonly value: unknown
   /** Of an increment with an id: what tells it from others. */
   readonly id?: string
-  /** Its own dot; of sets the writer and stamp of the add that is made or taken back. */
+  /** Its own dot; of sets the writer and write time of the add that is made or taken back. */
   readonly of: number
   readonly clock: number
 }
@@ -193,7 +193,7 @@ function latest (entries: readonly LoggedEntry[]): LoggedEntry | undefined {
   return [...entries].sort(compare).at(-1)
 }
 
-/** By version, stamp, incarnation, clock (SPEC E3). */
+/** By version, write time, incarnation, clock (SPEC E3). */
 function compare (a: LoggedEntry, b: LoggedEntry): number {
   return a.version - b.version || a.stamp - b.stamp || a.incarnation - b.incarnation ||
     a.clock - b.clock

@@ -54,7 +54,7 @@ test('a superseded entry leaves a hole that is passed over', t => {
   const log = newLog()
   const live = entriesAt(7, 0, 1, 2)
   add(log, runsOf(7, 0, 3, live))
-  log.bury(7, 1)
+  log.supersede(7, 1)
   t.deepEqual(log.live(7, 0).map(entry => entry.clock), [0, 2])
 })
 
@@ -69,7 +69,7 @@ test('a walk stops when it is told to', t => {
 test('an entry can be put back at any clock that has none', t => {
   const log = newLog()
   add(log, runsOf(7, 0, 20, entriesAt(7, 3, 4, 8, 9, 12)))
-  log.bury(7, 8)
+  log.supersede(7, 8)
   for (const entry of entriesAt(7, 8, 1, 19, 5)) log.insert(entry)
   t.deepEqual(log.live(7, 0).map(({ clock }) => clock), [1, 3, 4, 5, 8, 9, 12, 19])
   t.is(log.holes, 0)

@@ -77,7 +77,7 @@ function run (
 
   const draw = (): Write => {
     const key = `k${below(keys)}`
-    // Versions collide all the time; stamps are a writer's own clock and do not.
+    // Versions collide all the time; write times are a writer's own clock and do not.
     const version = Math.max(0, 1000 + (count >> 2) - below(lateness + 1))
     const stamp = ++count
     const kind = below(12)

@@ -34,7 +34,7 @@ function sequenced (shard: TestShard, key: string, version: number, sequence = v
   })
 }
 
-test('a claim of an unknown kind is told from bytes no writer makes, by name (SPEC E26)', t => {
+test('a field state of an unknown kind is named, and not taken for damage (SPEC E26)', t => {
   const error = t.throws(() => decode(claimed([UNKNOWN_CODE, 'price', 5, { any: ['thing'] }])), {
     instanceOf: NewerReleaseError,
     message: /record "k": field "price" is of kind 4711.*newer release wrote it\. Upgrade this node/
@@ -63,7 +63,7 @@ test('an entry of more parts than this release knows is of a newer one (SPEC E26
   }
 })
 
-test('a claim that begins as no claim of any release begins is no entry at all', t => {
+test('a field state that begins as no field state of any release begins is no entry at all', t => {
   for (
     const fieldState of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711,
       7, 0, 1], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price',
@@ -109,7 +109,7 @@ test('a shard that cannot follow still takes writes, and others take them from i
   assertWhole(t, older)
 })
 
-test('refusals are told at once, and then once a minute for each code (SPEC E26)', t => {
+test('refusals are reported at once, and then once a minute for each code (SPEC E26)', t => {
   let now = 5 * MINUTE
   const [newer, older] = [openShard(1), openShardWithClock(2, () => now)]
   for (let i = 1; i <= 100; i++) {

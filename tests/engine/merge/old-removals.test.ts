@@ -67,7 +67,7 @@ const MEETINGS: Record<string, (shards: ReturnType<typeof afterCut>) => void> = 
 
 for (const [how, meet] of Object.entries(MEETINGS)) {
   test(`a removal reaches a replica that had dropped it, where ${how} (SPEC E2, E21)`, t => {
-    // A copy that is dated after the removal is only hidden by it, and both live.
+    // A copy that is timestamped after the removal is only hidden by it, and both live.
     for (const version of [1, MIN_AGE_MS * VERSION_UNITS_PER_MS]) {
       const shards = afterCut(MIN_AGE_MS, version)
       meet(shards)
@@ -113,17 +113,17 @@ test('replicas do not answer each other with a removal that is old on arrival (S
   t.is(a.digest, b.digest)
 })
 
-const AT_THE_GRAVE: typeof MEETINGS = {
-  'the add comes to the grave': ({ apart, dropped }) => patch(apart, dropped),
+const AFTER_PURGE: typeof MEETINGS = {
+  'the add comes to the compacted tombstone': ({ apart, dropped }) => patch(apart, dropped),
   'the add comes in a whole state': ({ apart, dropped }) => {
     dropped.reset(apart.encode(), apart.horizon)
   },
-  'the grave comes to the add': ({ apart, dropped }) => {
+  'the compacted tombstone comes to the add': ({ apart, dropped }) => {
     apart.reset(dropped.encode(), decodeHorizon(encodeHorizon(dropped.horizon), limits))
   }
 }
 
-for (const [how, meet] of Object.entries(AT_THE_GRAVE)) {
+for (const [how, meet] of Object.entries(AFTER_PURGE)) {
   test(`a removal that all have dropped takes a copy back, where ${how} (SPEC E9, E21)`, t => {
     for (const version of [1, MIN_AGE_MS * VERSION_UNITS_PER_MS]) {
       const shards = afterCut(MIN_AGE_MS, version)
@@ -139,7 +139,7 @@ for (const [how, meet] of Object.entries(AT_THE_GRAVE)) {
   })
 }
 
-test('a grave leaves adds that its removal had not seen (SPEC E16)', t => {
+test('a compacted tombstone leaves adds that its removal had not seen (SPEC E16)', t => {
   const ofOther = { ...change('add', 1), entered: { writer: 8, sequence: 1 } }
   for (const add of [change('add', 3), ofOther, { ...change('add', 1), key: 'other' }]) {
     const { apart, dropped } = afterCut(MIN_AGE_MS)

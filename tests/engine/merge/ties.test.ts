@@ -1,5 +1,5 @@
 /**
- * Writes of two writers with the same version and stamp: only their dots can order them, and a
+ * Writes of two writers with the same version and write time: only their dots can order them, and a
  * buffered write has none yet.
  */
 import test from 'ava'
@@ -60,9 +60,9 @@ test('a delete that ties with an increment is buffered, since no dot decides it 
     const shard = having(incarnation, increment)
     t.true(shard.write(del('k', 10)))
     t.is(shard.pendingEntries, 1)
-    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is dated before it')
+    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is timestamped before it')
     assertWhole(t, shard)
-    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is dated before it')
+    t.deepEqual(shard.get('k'), { n: 1 }, 'it ends only what is timestamped before it')
   }
 })
 

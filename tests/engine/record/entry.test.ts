@@ -48,7 +48,7 @@ test('a forged __proto__ reaches no prototype', t => {
   t.is(({} as Record<string, unknown>)['x'], undefined)
 })
 
-test('writes are ordered by version, then stamp, then incarnation, then clock', t => {
+test('writes are ordered by version, then write time, then incarnation, then clock', t => {
   const at = (version: number, stamp: number, incarnation: number, clock: number): Entry =>
     new Entry('k', version, stamp, rowOf({ a: 1 }), false, incarnation, clock)
   const ascending = [at(1, 9, 9, 9), at(2, 0, 0, 0), at(2, 0, 0, 1), at(2, 0, 1, 0), at(2, 1, 0, 0),
@@ -73,12 +73,14 @@ test('the deepest value that can be written can be decoded', t => {
   t.deepEqual(decoded(encodeEntry(entry), 0, 0), entry)
 })
 
-/** Around every power of two, and around the distances at which a stamp is kept in another way. */
+/**
+ * Around every power of two, and around the distances at which a write time is kept in another way.
+ */
 const EDGES = [0, 1, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 30 * 2 ** 32, 31 * 2 ** 32,
   2 ** 37 - 1, 2 ** 37, 33 * 2 ** 32, 62 * 2 ** 32, 63 * 2 ** 32, 2 ** 38 - 1, 2 ** 38,
   65 * 2 ** 32, 128 * 2 ** 32, 2 ** 51, 2 ** 52 - 1, 2 ** 52, Number.MAX_SAFE_INTEGER]
 
-test('entries of any version and stamp are told apart, and keep both through every change', t => {
+test('entries keep any version and write time through every change', t => {
   const extra = { expires: 5, late: 0, fieldStates: [] }
   const other = new Entry('k', 1, 1, rowOf({ b: 1 }), false)
   for (const version of EDGES) {
@@ -124,7 +126,7 @@ test('entries of any version and stamp are told apart, and keep both through eve
   }
 })
 
-test('versions and stamps of any size are ordered', t => {
+test('versions and write times of any size are ordered', t => {
   const entries = EDGES.flatMap(version =>
     EDGES.map(stamp => new Entry('k', version, stamp, rowOf({ a: 1 }), false, 1, 0))
   )

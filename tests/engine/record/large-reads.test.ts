@@ -25,7 +25,7 @@ test('one element of a large set is found without the others (SPEC B9)', async t
   await t.throwsAsync(time.wait(cache.hasElement('k', 'n', 1)), { message: /is not a set/ })
 })
 
-test('a loop of reads of a large set gives way once the turn is over (SPEC B6)', async t => {
+test('a loop of reads of a large set gives way once the time slice is over (SPEC B6)', async t => {
   const { time, cache } = await withLargeSet(t)
   const isOver = Object.getOwnPropertyDescriptor(
     TimeSlicer.prototype,

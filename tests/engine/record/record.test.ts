@@ -1,6 +1,6 @@
 /**
  * A record's outcome depends on the set of writes admitted and never on their order: every order of
- * small sets is tried, with versions and stamps drawn so close together that most of them tie.
+ * small sets is tried, with versions and write times drawn so close together that most of them tie.
  */
 import test, { type ExecutionContext } from 'ava'
 import { Entry } from '../../../engine/record/entry.js'
@@ -132,7 +132,7 @@ test('random small sets of writes give the same record in every order (SPEC E1, 
   }
 })
 
-test('random writes and claims give the same record in every order (SPEC E1, E15, E16, E17)', t => {
+test('random writes and operations give one record in every order (SPEC E1, E15, E16, E17)', t => {
   const seed = pickSeed()
   t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/record.test.ts')
   const random = seededRandom(seed)

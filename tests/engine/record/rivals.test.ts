@@ -20,7 +20,7 @@ const fieldState: fc.Arbitrary<FieldState> = fc.oneof(
   fc.record({ ...base, id: small, clock: small }).map(it => batchOf('counter', it, 1, it))
 )
 
-test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', async t => {
+test('the rivals of a field state are all that it conflicts with (SPEC E1, E19)', async t => {
   const property = fc.property(fieldState, fc.array(fieldState, { minLength: 9 }), (one, among) => {
     const matters = (other: FieldState): boolean =>
       other.field === one.field &&

@@ -56,7 +56,7 @@ test('changes that would cancel each other in a plain sum are found (SPEC R32)',
   t.deepEqual(peel(differenceOf(theirs, ours), isItem)?.sort(), [0, 2])
 })
 
-test('a sketch that follows each change is the one that is made anew (SPEC R32)', t => {
+test('a sketch that follows each change is the one that is rebuilt (SPEC R32)', t => {
   const random = new SimRandom(1)
   const seen = SHARDS.map(() => 0)
   const kept = sketchOf(seen)

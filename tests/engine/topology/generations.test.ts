@@ -47,7 +47,7 @@ test('the cursors of siblings stand side by side, and a start takes both (SPEC R
   t.deepEqual(merged(forgottenAt(1, 8e14), forgottenAt(2, 8e14)), forgottenAt(3, 8e14))
 })
 
-test('a shifted floor still tells the members of its eras (SPEC R60)', t => {
+test('a shifted GC horizon still tells the members of its writer summaries (SPEC R60)', t => {
   const writerSummary = writerSummaryOf(new Map([[70, 5], [90, 2]]))
   const horizon = {
     ...NO_HORIZON,

@@ -41,7 +41,7 @@ test('numbers that name no shard or placement group are in none', t => {
   }
 })
 
-test('a split keeps a key among the heirs of its shard, in its group and slice (SPEC R60)', t => {
+test('a split keeps a key in a child of its shard, in its group and slice (SPEC R60)', t => {
   for (const [first, groups] of [[1, 1], [10, 4], [30_000, 64]] as const) {
     const all = [0, 1, 2].map(splits =>
       new Topology({ shards: first << splits, groups, history: 's'.repeat(splits) })

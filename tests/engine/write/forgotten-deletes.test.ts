@@ -13,7 +13,7 @@ import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
 import { finish } from '../../../engine/time-slices.js'
-import { forgetIntoSketch } from '../legacy-floors.js'
+import { forgetIntoSketch } from '../legacy-horizons.js'
 import { del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
 

@@ -29,7 +29,7 @@ function exchange (...shards: TestShard[]): void {
   }
 }
 
-test('an operation that is dated after a delete counts, also where that comes later', t => {
+test('an operation that is timestamped after a delete counts, also where that comes later', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 1, increment(5), add('x'))
   exchange(a, b)
@@ -75,11 +75,11 @@ test('an operation that found no room in the pending entry counts once', t => {
   t.is((tags as string[]).length, most + 1)
 })
 
-test('a reset that had seen an operation is dated after it, whatever its clock says', t => {
+test('a reset that had seen an operation is timestamped after it, whatever its clock says', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(b, 20, increment(1))
   exchange(a, b)
-  t.is(a.standingAbove(del('k', 10)), 20, 'its writer dates it anew')
+  t.is(a.newerVersionFor(del('k', 10)), 20, 'its writer dates it anew')
   a.write(del('k', 21))
   exchange(a, b)
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
@@ -120,13 +120,13 @@ test('of many increments that one reset ends, a later one still ends those befor
   a.write(del('k', 10))
   exchange(a, b)
   t.deepEqual(b.get('k'), { n: 5 })
-  // Dated between the increments, and heard of last.
+  // Timestamped between the increments, and received last.
   c.write(del('k', 13))
   exchange(a, b, c)
   t.deepEqual([a.get('k'), b.get('k')], [{ n: 3 }, { n: 3 }])
 })
 
-test('a delete that comes with the whole state of a peer ends nothing that is dated later', t => {
+test("a delete that comes with a peer's whole state ends nothing with a later time", t => {
   const [a, b] = [openShard(1), openShard(2)]
   a.write({ key: 'other', version: 1, stamp: 1, row: rowOf({ price: 1 }) })
   a.write(del('other', 2))
@@ -137,7 +137,7 @@ test('a delete that comes with the whole state of a peer ends nothing that is da
   t.deepEqual(b.get('k'), { n: 1 })
 })
 
-for (const first of ['the holder', 'the other one'] as const) {
+for (const first of ['the replica', 'the other one'] as const) {
   test(`a delete whose tombstone is gone ends nothing later, where ${first} learns first`, t => {
     const [a, b] = [openShard(1), openShard(2)]
     operate(a, 1, increment(100))
@@ -164,7 +164,7 @@ test('a removal by a slow clock is ended by no reset that leaves the add', t => 
     operations: [remove('x')],
     entered: { writer: 9, sequence: 1 }
   })
-  t.is(a.standingAbove(removal(95)), 100)
+  t.is(a.newerVersionFor(removal(95)), 100)
   a.write(removal(101))
   b.write(del('k', 97))
   exchange(a, b)
@@ -195,12 +195,12 @@ test('a sequenced value outlives the delete of an earlier event, even if that ha
   t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined])
 })
 
-test('a delete is dated after a sequenced value that is hidden, too', t => {
+test('a delete is timestamped after a sequenced value that is hidden, too', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 100, sequenced(10))
   operate(b, 95, sequenced(20))
   exchange(a, b)
-  t.is(b.standingAbove(del('k', 97)), 100)
+  t.is(b.newerVersionFor(del('k', 97)), 100)
 })
 
 test('the delete of an event leaves later adds alone, whether or not it had seen them', t => {
@@ -233,7 +233,7 @@ test('an add that is called again with its id brings back nothing that was remov
   operate(a, 150, remove('x'))
   call(a, 200)
   t.is(a.get('k'), undefined)
-  call(b, 300) // which has not heard of the removal
+  call(b, 300) // which has not seen the removal
   exchange(a, b)
   for (const shard of [a, b]) {
     shard.collect({ stable: a.stateVector, before: 1000, forcedBefore: 0 })
@@ -267,7 +267,7 @@ for (const stamp of [10, 25]) {
   })
 }
 
-test('the grave of another name makes no increment count twice (SPEC E15)', t => {
+test('the compacted tombstone of another name makes no increment count twice (SPEC E15)', t => {
   const [a, b, other] = [openShard(1), openShard(2), openShard(3)]
   other.write(del('k', 10))
   other.collect({ stable: other.stateVector, before: 15, forcedBefore: 0 })
@@ -290,7 +290,7 @@ test('a repeated delete below a purged one ends no later increment (SPEC E18)', 
   t.deepEqual([a.get('k'), b.get('k')], [{ n: 7 }, { n: 7 }])
 })
 
-test('the burial of a counter spares a put that came after a delete of the future (SPEC E3)', t => {
+test('the purge of a counter spares a put that came after a delete of the future (SPEC E3)', t => {
   const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
   operate(b, 1, increment(5))
   a.write({ ...del('k', 100), stamp: 10 })

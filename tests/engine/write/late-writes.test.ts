@@ -7,7 +7,7 @@ import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import type { Write } from '../../../engine/write/write.js'
 import { describeSeed, seededRandom } from '../../support/ports.js'
 import { seedsWithinBudget } from '../../support/properties.js'
-import { forgetIntoSketch } from '../legacy-floors.js'
+import { forgetIntoSketch } from '../legacy-horizons.js'
 import { del, dump, openShardWithClock, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
 
@@ -54,8 +54,8 @@ class World {
 type Event = Omit<Write, 'stamp'>
 
 /**
- * The stamp before it is the write's as well (node/cache/write-dispatcher.ts). All are written as
- * by a backfill: forgotten-deletes.test.ts has the events that are refused.
+ * The write time before it is the write's as well (node/cache/write-dispatcher.ts). All are written
+ * as by a backfill: forgotten-deletes.test.ts has the events that are refused.
  */
 const written = (event: Event, stamp: number): Write => ({ ...event, stamp, takesForgotten: true })
 
@@ -83,7 +83,7 @@ test('the delete of an event ends older events, however old they are (SPEC E3)',
   }
 })
 
-// The tombstone was logged again with the stamp of the late event.
+// The tombstone was logged again with the write time of the late event.
 for (const keepLoser of [false, true]) {
   const confirmed = keepLoser ? ', confirmed by replicas,' : ''
   test(`a late event${confirmed} ends no other write (SPEC E3)`, t => {

@@ -52,7 +52,7 @@ test('increments of several writers add up, hammered or not, each counting once 
   t.deepEqual(dump(a), { k: { sales: 0.5, views: 1033 } })
 })
 
-test('the sum of a writer before it went on as another life still counts (SPEC E15)', t => {
+test('the sum of a writer before it went on as another incarnation still counts (SPEC E15)', t => {
   const a = openShard(1)
   operate(a, 'k', increment('n', 7))
   const reborn = openShard(9)
@@ -171,7 +171,7 @@ test('a sequenced field follows the numbers of its source, whatever clocks say (
   t.is(a.get('k'), undefined, 'without a value it is gone')
 })
 
-test('a delete ends even unseen counters and sets, and they begin anew after it (SPEC E18)', t => {
+test('a delete ends even unseen counters and sets, and they start over after it (SPEC E18)', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 'k', increment('n', 5), add('tags', 'x'), { kind: 'max', field: 'high', value: 9 })
   exchange(t, a, b)
@@ -252,7 +252,7 @@ test('a counter does not leave the safe integers', t => {
   t.deepEqual(a.get('k'), { n: Number.MAX_SAFE_INTEGER })
 })
 
-test('more claims than one entry may hold go to several', t => {
+test('more field states than one entry may hold go to several', t => {
   const [a, b] = [openShard(1), openShard(2)]
   for (let i = 0; i < limits.maxClaimsPerEntry * 2 + 10; i++) operate(a, 'k', add('tags', i))
   t.true(a.liveEntries >= 3)
@@ -299,7 +299,7 @@ function entered (writer: number, at: number, ...operations: Operation[]): Write
   }
 }
 
-test('copies of one add are one claim: whoever removes one takes back all (SPEC E9, E16)', t => {
+test('copies of an add are one field state, so one removal ends all (SPEC E9, E16)', t => {
   for (const isRemovedFirst of [true, false]) {
     const [a, b] = [openShard(1), openShard(2)]
     const sent = entered(7, 10, add('tags', 'x'))
@@ -328,7 +328,7 @@ test('a copy of an add that is there already changes nothing (SPEC E9)', t => {
   t.is(b.get('k'), undefined)
 })
 
-test('a reset ends what was dated before it, whether it was seen or not (SPEC E18)', t => {
+test('a reset ends what was timestamped before it, whether it was seen or not (SPEC E18)', t => {
   const operations = [add('tags', 'x'), increment('n', 1), { kind: 'max', field: 'm', value: 3 }, {
     kind: 'sequenced',
     field: 'q',
@@ -339,18 +339,18 @@ test('a reset ends what was dated before it, whether it was seen or not (SPEC E1
     const shard = openShard(1)
     const late = entered(7, 10, operation)
     shard.write(del('k', 20))
-    t.is(shard.standingAbove(late), 20)
+    t.is(shard.newerVersionFor(late), 20)
     t.false(shard.write(late))
     t.is(shard.get('k'), undefined)
-    t.is(shard.standingAbove({ ...late, version: 21 }), 0)
-    t.true(shard.write({ ...late, version: 21 }), 'dated anew')
+    t.is(shard.newerVersionFor({ ...late, version: 21 }), 0)
+    t.true(shard.write({ ...late, version: 21 }), 'restamped')
     shard.write({ key: 'k', version: 30, stamp: 30, row: rowOf({ [operation.field]: undefined }) })
-    t.is(shard.standingAbove({ ...late, version: 25 }), 30, 'the field was unset')
-    t.is(shard.standingAbove(entered(7, 25, add('other', 1))), 0, 'and no other')
+    t.is(shard.newerVersionFor({ ...late, version: 25 }), 30, 'the field was unset')
+    t.is(shard.newerVersionFor(entered(7, 25, add('other', 1))), 0, 'and no other')
     shard.write(del('k', 40))
     shard.flush()
     shard.collect({ stable: shard.stateVector, before: Infinity, forcedBefore: Infinity })
-    t.is(shard.standingAbove({ ...late, version: 35 }), 40, 'a tombstone that was dropped')
+    t.is(shard.newerVersionFor({ ...late, version: 35 }), 40, 'a tombstone that was dropped')
   }
 })
 

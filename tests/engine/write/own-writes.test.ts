@@ -7,7 +7,7 @@ import { dump, openShardWithClock, put, replace } from '../shards.js'
 
 const EXPIRING = { ...put('k', 10, { a: 1 }), expires: 20 }
 
-// The tombstone was dated by the expiry, and took the field from what was written between.
+// The tombstone was timestamped by the expiry, and took the field from what was written between.
 test('an event of equal time, written later, is not ended by the expiry (SPEC E23)', t => {
   let now = 10
   const [a, b] = [1, 2].map(incarnation => openShardWithClock(incarnation, () => now))
@@ -44,7 +44,7 @@ test('a tombstone whose entry would have expired later is as old as its write', 
   t.is(shard.collect({ stable: shard.known, before: 11, forcedBefore: 0 }), 1)
 })
 
-test('what follows from the first and the last stamp can be read (SPEC E6)', t => {
+test('what follows from the first and the last write time can be read (SPEC E6)', t => {
   const shard = openShardWithClock(1, () => 100)
   shard.write(replace('first', 0, { n: 1 }, 0))
   shard.write({ ...put('last', 10, { n: 1 }, Number.MAX_SAFE_INTEGER), expires: 50 })

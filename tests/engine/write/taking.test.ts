@@ -4,7 +4,7 @@ import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { KindError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/registry.js'
 import { writeIdentityOf, type WriteIdentity, type Write } from '../../../engine/write/write.js'
-import { forgetIntoSketch } from '../legacy-floors.js'
+import { forgetIntoSketch } from '../legacy-horizons.js'
 import { del, dump, openShard, openShardWithClock, put, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
 
@@ -106,7 +106,7 @@ test('an id is remembered for as long as its removal may still be anywhere (SPEC
   t.deepEqual(a.encode(), b.encode())
 })
 
-test('an add with an id that was long on its way is dated anew, by a slow clock too', t => {
+test('an add with an id that was long on its way is restamped, by a slow clock too', t => {
   let minute = 1
   const shard = openShardWithClock(1, () => minute * MINUTE)
   shard.write(operation(minute * MINUTE, add('y')))
@@ -115,10 +115,10 @@ test('an add with an id that was long on its way is dated anew, by a slow clock 
   shard.collect({ stable: shard.stateVector, before: minute * MINUTE, forcedBefore: 0 })
   const call = (version: number): Write =>
     operation(version, add('x'), writeIdentityOf('message 17'))
-  t.is(shard.standingAbove(call(minute * MINUTE)), 0)
-  const above = shard.standingAbove(call(25 * MINUTE))
+  t.is(shard.newerVersionFor(call(minute * MINUTE)), 0)
+  const above = shard.newerVersionFor(call(25 * MINUTE))
   t.true(above > 25 * MINUTE)
-  t.is(shard.standingAbove(call(above + 1)), 0)
+  t.is(shard.newerVersionFor(call(above + 1)), 0)
 })
 
 test('an older unset leaves a sequenced value, in however many updates it comes', t => {
@@ -152,7 +152,7 @@ test('a copy of an operation that a reset has ended is not taken (SPEC E18)', t 
     a.write(copied)
     a.write(eventOf(200, 200, {}))
     exchange(a, b)
-    t.is(b.standingAbove(copied), 200, what.kind)
+    t.is(b.newerVersionFor(copied), 200, what.kind)
     b.write(copied)
     exchange(a, b)
     t.deepEqual([a.get('k'), b.get('k')], [undefined, undefined], what.kind)
@@ -167,26 +167,26 @@ test('a copy of a removal takes back no add that came after it (SPEC E9)', t => 
   a.write(removal)
   a.write(operation(200, add('x'), by(3)))
   exchange(a, b)
-  t.is(b.standingAbove(removal), 0, 'its own process added it again')
+  t.is(b.newerVersionFor(removal), 0, 'its own process added it again')
   t.false(b.write(removal))
   a.write(operation(210, add('x'), { writer: 8, sequence: 1 }))
   exchange(a, b)
-  t.is(b.standingAbove(removal), 210, 'another process added it')
+  t.is(b.newerVersionFor(removal), 210, 'another process added it')
   t.false(b.write(removal), 'taken as it is')
   t.deepEqual(b.get('k'), { tags: ['x'] })
   b.write(operation(211, remove('x'), by(2)))
-  t.deepEqual(b.get('k'), { tags: ['x'] }, 'dated anew it leaves what its own process added later')
+  t.deepEqual(b.get('k'), { tags: ['x'] }, 'restamped it leaves what its own process added later')
 })
 
-/** Takes a write that its writer waits for: it is dated again where it has to be. */
+/** Takes a write that its writer waits for: it is restamped where it has to be. */
 function enter (shard: TestShard, write: Write): Write {
-  const above = shard.standingAbove(write)
+  const above = shard.newerVersionFor(write)
   if (above > 0) return enter(shard, { ...write, version: above + 1, stamp: above + 1 })
   shard.write(write)
   return write
 }
 
-test('a late copy of a removal that is dated ahead takes back no later add (SPEC E9)', t => {
+test('a late copy of a removal that is timestamped ahead takes back no later add (SPEC E9)', t => {
   const [right, fast] = [7, 8]
   const at = [0, 1, 2]
   const cases = [undefined, right, fast].flatMap(adder =>
@@ -209,7 +209,7 @@ test('a late copy of a removal that is dated ahead takes back no later add (SPEC
     enter(shards[added] as TestShard, operation(120, add('x'), { writer: right, sequence: 3 }))
     exchange(...shards)
     const late = shards[copied] as TestShard
-    if (late.standingAbove(removal) === 0) late.write(removal)
+    if (late.newerVersionFor(removal) === 0) late.write(removal)
     exchange(...shards)
     t.deepEqual(shards.map(dump), shards.map(() => ({ k: { tags: ['x'] } })))
   }

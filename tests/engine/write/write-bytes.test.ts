@@ -81,7 +81,7 @@ test('operations that cannot be decoded are those of their write alone', t => {
   t.is(decodeWrites(forged, SENDER, limits)[0]?.operations, null)
 })
 
-test('a writer that is no process life is refused before its writes are (SPEC E6)', t => {
+test('a writer that is no incarnation is refused before its writes are (SPEC E6)', t => {
   for (const writer of [0, 2 ** 32]) {
     const bytes = encodeWrites([{
       key: 'k',

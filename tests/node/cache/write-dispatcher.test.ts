@@ -56,7 +56,7 @@ function dispatcherOn (
       shards: {
         ...NEVER_SPILLED,
         homeOf: (key: string) => new Topology(SHAPE).shardOf(key),
-        standingAbove: () => above
+        newerVersionFor: () => above
       }
     },
     forwarder: {

@@ -120,8 +120,8 @@ test('a write that only the damaged node has outlasts the repair (SPEC R38)', as
   const cluster = await Scrubbed.open(t, THREE)
   await cluster.damage('c', flipping('k7'))
   const found = cluster.shards('c').open(0)
-  const repair = found.mend.bind(found)
-  found.mend = repairing => {
+  const repair = found.repair.bind(found)
+  found.repair = repairing => {
     const { now } = found
     const write = { key: 'k7', version: now, stamp: now, row: rowOf({ m: 1 }) }
     cluster.shards('c').write(0, write, false)

@@ -97,5 +97,5 @@ export const flipping = (key: string) => (found: Shard): void => flipValue(entry
 /** Gives a record other entries under dots that the shard has seen. */
 export function replace (found: Shard, key: string, entries: readonly Entry[]): void {
   const records = new Map([[key, entries.map(cloneEntry)]])
-  found.mend({ cut: new Map(found.known), records, below: new Map() })
+  found.repair({ cut: new Map(found.known), records, below: new Map() })
 }

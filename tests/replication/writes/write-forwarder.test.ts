@@ -55,7 +55,7 @@ function forwarding (
         homeOf: key => topology.shardOf(key),
         takesAtOnce: () => true,
         withShard: (_, __, work) => work(),
-        standingAbove: (_, write) => above(write)
+        newerVersionFor: (_, write) => above(write)
       }
     }),
     clock: new HybridClock(ownClock, limits),

@@ -38,8 +38,8 @@ test('a lost write is a mistake unless a destroyed disk had its only copy', t =>
   }
   const loss = { place: PLACE, machine: 'a', fromMs: 0, atMs: 5, destroyed: true }
   model.losses = [{ ...loss, soleKeys: new Set(['second']) }]
-  t.regex(model.judge(PLACE, 'first', undefined, true) ?? '', /first\.a is missing/)
-  t.is(model.judge(PLACE, 'second', undefined, true), null)
+  t.regex(model.check(PLACE, 'first', undefined, true) ?? '', /first\.a is missing/)
+  t.is(model.check(PLACE, 'second', undefined, true), null)
   model.losses.push({ ...loss, machine: 'b', atMs: 9, soleKeys: new Set(['first']) })
-  t.is(model.judge(PLACE, 'first', undefined, true), null)
+  t.is(model.check(PLACE, 'first', undefined, true), null)
 })

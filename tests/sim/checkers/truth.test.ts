@@ -35,7 +35,7 @@ function scenario (t: ExecutionContext, concern: WriteConcern) {
       checkAcknowledged(
         model,
         op,
-        [machineOf('holder', replica, true), machineOf('other', other, isStored)],
+        [machineOf('replica', replica, true), machineOf('other', other, isStored)],
         () => new Set()
       )
   }
@@ -60,7 +60,7 @@ function send (from: TestShard, to: TestShard): void {
   for (const delta of from.deltas) to.merge(delta)
 }
 
-const ONLY_REPLICA = { message: /is held by holder, 2 were promised/ }
+const ONLY_REPLICA = { message: /is held by replica, 2 were promised/ }
 
 test.serial('a put that lost everywhere is held where it was merged (SPEC R8, T2)', t => {
   const { replica, other, take, check } = scenario(t, 'all')
@@ -90,7 +90,7 @@ test.serial('a durable put that lost still needs its stores (SPEC K6)', t => {
   t.notThrows(check)
 })
 
-test.serial('a put that its holder took below the event is held nowhere (SPEC T2)', t => {
+test.serial('a put that its replica took below the event is held nowhere (SPEC T2)', t => {
   const { replica, other, take, check } = scenario(t, 'all')
   send(other, replica)
   take()

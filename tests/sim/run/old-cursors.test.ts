@@ -32,7 +32,7 @@ test.serial('a consumer group does not go back with an old store (SPEC C8)', asy
   t.true(coverage.counts.has('consumer-restarted'), coverage.toString())
 })
 
-test.serial('the story finds a consumer that takes old cursors', async t => {
+test.serial('the scenario finds a consumer that takes old cursors', async t => {
   t.teardown(
     patch(
       Commits.prototype,

@@ -28,7 +28,7 @@ test.serial('a node that wakes to old heartbeats waits for their stores (SPEC R1
   t.true(coverage.counts.has('read kept UNAVAILABLE'), coverage.toString())
 })
 
-test.serial('the story finds a node that trusts old heartbeats', async t => {
+test.serial('the scenario finds a node that trusts old heartbeats', async t => {
   t.teardown(patch(HeartbeatQueue.prototype, 'dropDoubted', () => () => Infinity))
   // Nor does the pause before them tell it anything.
   t.teardown(
@@ -42,7 +42,7 @@ test.serial('the story finds a node that trusts old heartbeats', async t => {
     )
   )
   const { violation } = await runPlan(SCENARIO)
-  t.is(violation?.invariant, 'what every holder had is never "not found"')
+  t.is(violation?.invariant, 'what every replica had is never "not found"')
 })
 
 const LONG_PAUSE = planFor({
@@ -79,7 +79,7 @@ test.serial('a node that wakes to old heartbeats blames no right clock (SPEC T5)
   }
 })
 
-test.serial('the story finds a node that takes the time of old heartbeats', async t => {
+test.serial('the scenario finds a node that takes the time of old heartbeats', async t => {
   t.teardown(
     patch(
       ClusterTime.prototype,

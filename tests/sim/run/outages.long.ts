@@ -8,7 +8,10 @@ import { patch } from '../../../verification/sim/patch.js'
 import { newcomersPlanOf, outagePlanOf } from '../../../verification/sim/plan-scenarios.js'
 import { runPlan } from '../../../verification/sim/run-seed.js'
 
-/** In these a node that stood still was proven by a replica that had handed over to a newcomer. */
+/**
+ * In these a node that stalled was taken as in sync by a replica that had handed over to a
+ * newcomer.
+ */
 const FOUND = [111, 325]
 /** These meet the fault that is planted below, as about one seed in 40 does. */
 const TELLING = [82, 86, 187]
@@ -37,5 +40,5 @@ test.serial('seeds find a node that takes the deaths of others for an exchange',
   )
   let found: string | undefined
   for (const seed of SEEDS) found ??= (await runPlan(outagePlanOf(seed))).violation?.invariant
-  t.is(found, 'what every holder had is never "not found"')
+  t.is(found, 'what every replica had is never "not found"')
 })

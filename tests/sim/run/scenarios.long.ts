@@ -1,6 +1,6 @@
 /**
- * Stories that bit other systems, each as a world of its own. A run checks every invariant; a story
- * adds what it is about.
+ * Scenarios that bit other systems, each as a world of its own. A run checks every invariant; a
+ * scenario adds what it is about.
  */
 import test, { type ExecutionContext } from 'ava'
 import { IncomingDiff } from '../../../engine/blocks/transfer.js'
@@ -18,7 +18,7 @@ async function tell (t: ExecutionContext, scenario: Scenario, minAcked = 20): Pr
 
 function took (t: ExecutionContext, { coverage }: RunResult, ...paths: string[]): void {
   for (const path of paths) {
-    t.true(coverage.counts.has(path), `the story never came to ${path}: ${coverage.toString()}`)
+    t.true(coverage.counts.has(path), `the scenario never came to ${path}: ${coverage.toString()}`)
   }
 }
 
@@ -83,7 +83,7 @@ test.serial('a cursor neither rewinds nor skips when its shards move', async t =
     spares: ['s1'],
     clients: ['c1'],
     writes: [{ kind: 'inserts', host: 'c1' }, { kind: 'registers', host: 'n1' }],
-    consumers: [{ lifeMs: 800 }, { lifeMs: 3000, batchSize: 3, ratePerSecond: 200 }],
+    consumers: [{ runsForMs: 800 }, { runsForMs: 3000, batchSize: 3, ratePerSecond: 200 }],
     faults: [
       { kind: 'join', atMs: 1500, forMs: 2500, machine: 's1' },
       { kind: 'leave', atMs: 2500, forMs: 1500, machine: 'n2' },
@@ -120,7 +120,7 @@ test.serial('two owners that do not see each other both take writes, and agree l
       kind: 'registers',
       host: 'n1'
     }, { kind: 'registers', host: 'n2' }],
-    consumers: [{ lifeMs: 2000 }],
+    consumers: [{ runsForMs: 2000 }],
     faults: [{
       kind: 'partition',
       atMs: 1500,
@@ -215,7 +215,7 @@ test.serial('a node alone with a clock that is ahead does not make replicas diff
   took(t, result, 'clock-ahead')
 })
 
-test.serial('a node that lost its tail, or everything, never gives out a dot twice', async t => {
+test.serial('a node that lost commits, or everything, never reuses a dot', async t => {
   await tell(t, {
     nodes: ['n1', 'n2'],
     clients: ['c1'],
@@ -252,7 +252,7 @@ test.serial('two processes under one name: one is refused, and nothing is lost',
   took(t, result, 'start-refused')
 })
 
-for (const [how, isCut] of [['stood still', false], ['was cut off', true]] as const) {
+for (const [how, isCut] of [['stalled', false], ['was cut off', true]] as const) {
   test.serial(`a node that ${how} was replaced: it hands over and ends (SPEC R17)`, async t => {
     for (const clockByMs of [0, -60_000]) {
       const result = await tell(t, {
@@ -392,7 +392,7 @@ test.serial('a store that is written to for ever follows the live records (SPEC 
   }
   const { writes } = await tell(t, scenario)
   t.true(writes > 3000, `only ${writes} writes`)
-  // And one that folds nothing would be found.
+  // And one that compacts nothing would be found.
   const undo = patch(Persister.prototype, 'wantsSnapshot', () => () => false)
   const { violation } = await runPlan(planFor(scenario)).finally(undo)
   t.is(violation?.invariant, 'a store follows the live records')

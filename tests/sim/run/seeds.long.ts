@@ -20,7 +20,9 @@ const SHORT_MS = 3000
  * Seeds with workloads on fields that are more than registers, between them of every kind and pace.
  */
 const WITH_FIELDS = [1042, 1046, 1068]
-/** Behind FIRST_COLD_SEED: short ones of both kinds of limits, with cold folds and windows. */
+/**
+ * Behind FIRST_COLD_SEED: short ones of both kinds of limits, with cold compactions and windows.
+ */
 const SPILLING = [1, 3, 6, 7, 8, 11]
 
 const pool = new SeedPool(availableParallelism())

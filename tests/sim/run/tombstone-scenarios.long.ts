@@ -1,5 +1,5 @@
 /**
- * Stories of other systems about deletes that came back, or that somebody was never told of. Each
+ * Scenarios of other systems about deletes that came back, or that somebody was never told of. Each
  * drops tombstones on the way, and is told to all checkers under a few seeds.
  */
 import test, { type ExecutionContext } from 'ava'
@@ -8,7 +8,7 @@ import { planFor, type Scenario } from '../../../verification/sim/plan-scenarios
 
 const SEEDS = [1, 2, 3]
 
-/** @param paths what has to have happened in every run, or the story was not told */
+/** @param paths what has to have happened in every run, or the scenario was not told */
 async function tell (
   t: ExecutionContext,
   scenario: Scenario,
@@ -125,7 +125,7 @@ test.serial('a consumer that missed forgotten deletes is told to restart (SPEC C
     pace: 'forgetting',
     ms: 14_000,
     writes: fighting('c1', 'n1'),
-    consumers: [{ host: 'c2', lifeMs: 60_000, commitChance: 1 }, {}],
+    consumers: [{ host: 'c2', runsForMs: 60_000, commitChance: 1 }, {}],
     faults: [{
       kind: 'partition',
       atMs: 3000,
@@ -137,7 +137,7 @@ test.serial('a consumer that missed forgotten deletes is told to restart (SPEC C
   }, 'consumer-reset')
 })
 
-test.serial('ended lives leave the state vector, however many restarts (SPEC E22)', async t => {
+test.serial('state vectors stay short, however many restarts (SPEC E22)', async t => {
   await tell(t, {
     nodes: ['n1', 'n2'],
     clients: ['c1'],

@@ -73,7 +73,7 @@ test.serial('a node far away has fetched all before the writes end (SPEC R3, R20
   t.deepEqual(await phasesUnderLoad(t), ['ready', 'ready'])
 })
 
-test.serial('the story finds a node that forgets the batches behind a gap', async t => {
+test.serial('the scenario finds a node that forgets the batches behind a gap', async t => {
   t.teardown(patch(GapBuffer.prototype, 'keep', () => () => {}))
   t.deepEqual(await phasesUnderLoad(t), ['ready', 'syncing'])
 })

@@ -1,26 +1,26 @@
-/** The clocks and timers of a simulated process after a time in which it stood still. */
+/** The clocks and timers of a simulated process after a time in which it stalled. */
 import test from 'ava'
 import { SimRandom } from '../../../verification/sim/random.js'
 import { MachineClock, SimProcess, START_MS,
   Scheduler } from '../../../verification/sim/world-time.js'
 
-function processWhoseLooksTake (lookMs: number) {
+function processWhoseClockReadsTake (clockReadMs: number) {
   const scheduler = new Scheduler({ onEvent: () => {}, afterEvent: () => {} })
   const process = new SimProcess({
     machine: 'n1',
-    life: 1,
+    starts: 1,
     scheduler,
     clock: new MachineClock(scheduler),
     random: new SimRandom(1),
-    lookMs: () => lookMs,
+    clockReadMs: () => clockReadMs,
     onRun: () => {}
   })
   return { scheduler, process }
 }
 
-/** The clocks when a timer of 100 ms fires whose process stood still from 40 ms to 1,040 ms. */
+/** The clocks when a timer of 100 ms fires whose process stalled from 40 ms to 1,040 ms. */
 async function clocksAfter (how: 'pause' | 'suspend') {
-  const { scheduler, process } = processWhoseLooksTake(0)
+  const { scheduler, process } = processWhoseClockReadsTake(0)
   const { clock } = process.ports
   const seen = process.sleep(100).then(() => ({
     wallMs: clock.wallMs() - START_MS,
@@ -41,7 +41,7 @@ test('after a suspension a timer has the rest of its time: the wall clock went o
 })
 
 test('the monotonic clock does not go back where a long turn meets a suspension', async t => {
-  const { scheduler, process } = processWhoseLooksTake(300)
+  const { scheduler, process } = processWhoseClockReadsTake(300)
   const { clock } = process.ports
   const beforeMs = clock.monotonicMs()
   scheduler.at(40, 'suspend', () => process.suspend(1000))

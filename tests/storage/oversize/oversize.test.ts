@@ -1,4 +1,4 @@
-/** Work on all records of a cold shard that is too large to be a guest (SPEC S24). */
+/** Work on all records of a cold shard that is too large to be loaded whole (SPEC S24). */
 import test, { type ExecutionContext } from 'ava'
 import { CACHE, type ClusterOptions } from '../../support/cluster.js'
 import { keyAt, startCold, type ColdCluster } from '../spilling/cold-cluster.js'
@@ -25,7 +25,7 @@ function start (t: ExecutionContext, options: ClusterOptions = {}) {
 const hydrations = (cluster: ColdCluster): number => cluster.residency().hydrated.shards
 const statusOf = (cluster: ColdCluster) => cluster.node('a').status().caches[CACHE]
 
-test('a scan and an export give each record once, those of the tail too (SPEC S24)', async t => {
+test('a scan and an export give each record once, also from deltas (SPEC S24)', async t => {
   const { cluster, cache, time } = await start(t)
   await time.wait(
     Promise.all([cache.put('k5', { m: 1 }), cache.delete('k6'), cache.put('a', { n: 0 })])
@@ -52,7 +52,7 @@ test('a scan that shares the window of another finds what was put since (SPEC S2
   t.is(hydrations(cluster), 0)
 })
 
-test('bootstrap, repair and hand-over go from blocks, into a cold tail (SPEC S24)', async t => {
+test('bootstrap, repair and hand-over leave both shards cold (SPEC S24)', async t => {
   const { cluster, cache, time } = await start(t, { replicas: 2 })
   await time.wait(cache.put('k5', { m: 1 }))
   await cluster.up('b')
@@ -66,7 +66,7 @@ test('bootstrap, repair and hand-over go from blocks, into a cold tail (SPEC S24
   t.deepEqual(cluster.eventsOf('shard-hydrated'), [])
 })
 
-test('fields expire, each at its time, and a consumer hears of it (SPEC C10, S24)', async t => {
+test('fields expire, each at its time, and a consumer sees it (SPEC C10, S24)', async t => {
   const { cluster, cache, time } = await start(t)
   await time.wait(cache.put('k1', { sale: true }, { ttlMs: 20_000 }))
   await time.wait(cache.put('later', { n: 1 }, { ttlMs: 40_000 }))
@@ -81,7 +81,7 @@ test('fields expire, each at its time, and a consumer hears of it (SPEC C10, S24
   t.is(hydrations(cluster), 0)
 })
 
-test('a long tail is folded, and the row is exact again (SPEC S15, S24)', async t => {
+test('a long delta log is compacted, and the row is exact again (SPEC S15, S24)', async t => {
   const { cluster, cache, time } = await start(t)
   await time.wait(cache.delete('k0'))
   for (let i = 1; i < limits.maxColdDeltas; i++) await time.wait(cache.put(keyAt(i), { m: i }))
@@ -153,7 +153,7 @@ test('a busy record keeps no other tombstone from being collected (SPEC S24)', a
   t.is(hydrations(cluster), 0)
 })
 
-test('no stretch of the log is visited under a floor that has risen since (SPEC S24)', async t => {
+test('a cold read is refused if the GC horizon has risen meanwhile (SPEC S24)', async t => {
   const { cluster, cache, time } = await start(t, { timing: COLLECTING })
   const shards = cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards as ShardSet
   await time.wait(cache.delete('k1'))
@@ -162,12 +162,16 @@ test('no stretch of the log is visited under a floor that has risen since (SPEC 
   const visitor = async (): Promise<void> => {
     while (shards.horizon(0).below.size === 0) {
       const need = { kind: 'above', since: new Map(), most: 1 } as const
-      const withShard = shards.withShard(0, need, () => `floor of ${shards.horizon(0).below.size}`)
+      const withShard = shards.withShard(
+        0,
+        need,
+        () => `GC horizon of ${shards.horizon(0).below.size}`
+      )
       outcomes.add(await Promise.resolve(withShard).catch(() => 'refused'))
     }
   }
   await time.wait(Promise.all([visitor(), visitor(), visitor()]))
-  t.deepEqual([...outcomes], ['floor of 0', 'refused'])
+  t.deepEqual([...outcomes], ['GC horizon of 0', 'refused'])
 })
 
 test('a scan outlasts passes that are longer than a request, but no read that hangs', async t => {

@@ -18,7 +18,7 @@ function open () {
 
 test('a cold shard says of itself what it said in memory (SPEC S5)', t => {
   const { shards, shard } = open()
-  const told = () => ({
+  const summary = () => ({
     digest: shards.digest(shard),
     root: shards.root(0),
     known: new Map(shards.known(shard)),
@@ -26,11 +26,11 @@ test('a cold shard says of itself what it said in memory (SPEC S5)', t => {
     counts: finish(shards.counts(limits)),
     incarnation: shards.incarnationOf(shard)
   })
-  const before = told()
+  const before = summary()
   t.is(before.counts.records, 19)
   const row = cool(shards, shard)
   t.deepEqual(shards.at(shard), { state: 'cold', facts: row })
-  t.deepEqual(told(), before)
+  t.deepEqual(summary(), before)
 })
 
 test('what needs the records of a cold shard reads it back or fails by name (SPEC S5)', t => {

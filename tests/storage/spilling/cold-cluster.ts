@@ -17,7 +17,7 @@ export class ColdCluster extends Cluster {
   readBytes = 0
   /** Is awaited before each read, and may throw. */
   beforeRead: (what: string, node: string) => unknown = () => {}
-  /** Hears of each commit that has blocks. */
+  /** Receives each commit that has blocks. */
   onBlocks: (node: string) => void = () => {}
   isFull = false
 

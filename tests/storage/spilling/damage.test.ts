@@ -78,7 +78,7 @@ const DAMAGES: Record<string, (path: string) => unknown> = {
 }
 
 for (const [name, damage] of Object.entries(DAMAGES)) {
-  test(`${name} is told, misleads no reader, and is fetched again (SPEC S20)`, async t => {
+  test(`${name} is reported, misleads no reader, and is fetched again (SPEC S20)`, async t => {
     const { path, start, events } = await stoppedPair(t)
     damage(path)
     events.length = 0
@@ -106,7 +106,7 @@ test('a file of schema version 9 is migrated by its first commit (SPEC S23)', as
   }
 })
 
-test('blocks that an earlier life left dead go after a start from rows (SPEC S3, S19)', async t => {
+test('blocks that an earlier run left dead go after a cold start (SPEC S3, S19)', async t => {
   const path = join(temporaryFolder(t), 'c.sqlite')
   const blocks = Array.from({ length: 200 }, (_, shard) => ({ shard, index: 0, block: bytesOf(1) }))
   const first = openSqliteStore({ path, limits })
@@ -130,7 +130,7 @@ test('a salvage finds damage that no read has met (SPEC S11, S20)', async t => {
   t.true(events.includes('a shard-damaged'))
 })
 
-test('a page that goes bad after SQLite has cached it is mended (SPEC S20)', async t => {
+test('a page that goes bad after SQLite has cached it is repaired (SPEC S20)', async t => {
   const path = join(temporaryFolder(t), 'c.sqlite')
   const block = new Uint8Array(randomBytes(60_000))
   const first = openSqliteStore({ path, limits })
@@ -149,7 +149,7 @@ test('a page that goes bad after SQLite has cached it is mended (SPEC S20)', asy
   await t.notThrowsAsync(store.commit(batch({ drops: [1] })))
 })
 
-test('the quarantine keeps all mends of a life, and deltas behind them (SPEC S20)', async t => {
+test('the quarantine keeps all damage of one run, and later deltas (SPEC S20)', async t => {
   const path = join(temporaryFolder(t), 'c.sqlite')
   const deltasOf = (byte: number) => [0, 1, 2].map(shard => ({ shard, delta: bytesOf(byte) }))
   const snapshots = [0, 1].map(shard => ({ shard, snapshot: bytesOf(1) }))
@@ -172,7 +172,7 @@ test('the quarantine keeps all mends of a life, and deltas behind them (SPEC S20
   t.deepEqual(kept, ['0:5', '0:6', '1:5', '1:6', '0:7', '1:7'])
 })
 
-test('a start tells a tail with a hole from one that is out of order (SPEC S19, S20)', t => {
+test('a start tells a delta log with a hole from one that is out of order (SPEC S19, S20)', t => {
   const holes = new DeltaLogHoles()
   for (const [shard, clocks] of [[0, 1, 2], [2, 0, 1], [1, 2], [3, 0, 1]].entries()) {
     let row: ColdMetadata = EMPTY_METADATA

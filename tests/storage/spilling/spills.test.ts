@@ -65,7 +65,7 @@ test('an idle shard is spilled, and comes back when it is asked for (SPEC S15)',
   await cluster.time.until(() => cluster.residency().resident === 1, 'the shard', 1000)
 })
 
-test('a cold tail stays short, and no put is lost in its folds (SPEC S15)', async t => {
+test('a cold delta log stays short, and no put is lost in its compactions (SPEC S15)', async t => {
   const { cluster, cache, time } = await startCold(t, 1)
   cluster.beforeRead = () => pause(time.ports('disk').timers, 30)
   for (let i = 0; i < 600; i++) {
@@ -158,7 +158,7 @@ test('while the store fails, a collection brings no shard into memory (SPEC S16)
   )
 })
 
-test('graves of a cold shard take no memory, and hold here and at a peer (SPEC S15)', async t => {
+test('compacted tombstones of a cold shard take no memory, and still hold (SPEC S15)', async t => {
   const timing = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
   const { cluster, cache, time } = await startCold(t, 500, { timing, replicas: 2 })
   await time.wait(Promise.all(Array.from({ length: 500 }, (_, i) => cache.delete(keyAt(i)))))
@@ -176,7 +176,7 @@ test('graves of a cold shard take no memory, and hold here and at a peer (SPEC S
   await staysDeleted(other, 'k2')
 })
 
-test('a start leaves a shard cold whose last life has dropped tombstones (SPEC S19)', async t => {
+test('a start leaves a shard cold whose last run purged tombstones (SPEC S19)', async t => {
   const timing = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
   const cluster = new ColdCluster(t, { timing, limits: limitsWith({ maxCheckedStoreBytes: 1024 }) })
   const { time } = cluster

@@ -118,7 +118,7 @@ test('a page that counts too few rows hides no record without a word (SPEC S12)'
   t.true(found > 0)
 })
 
-test('the first reading tells of a rebuild, also after a failed start (SPEC S12)', async t => {
+test('the first reading reports a rebuild, also after a failed start (SPEC S12)', async t => {
   const { path, bytes } = await filled(t)
   writeFileSync(path, bytes.fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES))
   chmodSync(path, 0o600)
@@ -158,7 +158,7 @@ test('a file that is cut short keeps the rows before the cut (SPEC S12)', async 
 
 for (const ends of [false, true]) {
   const when = ends ? ', after a start that ended early' : ''
-  test(`a folded delta is no tail of a lost snapshot${when} (SPEC S11, S12)`, async t => {
+  test(`a compacted delta is no delta log of a lost snapshot${when} (SPEC S11, S12)`, async t => {
     const path = join(temporaryFolder(t), 'c.sqlite')
     const store = openSqliteStore({ path, limits })
     await store.commit(batch({ deltas: [0, 1].map(shard => ({ shard, delta: blob('old', 9) })) }))

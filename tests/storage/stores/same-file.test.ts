@@ -58,7 +58,7 @@ test('the commits before the cut of a log outlive the close (SPEC S1)', async t 
   t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
 })
 
-test('a cut within the last checkpoint is found, and the log mends it (SPEC S1)', async t => {
+test('a cut within the last checkpoint is found, and the log repairs it (SPEC S1)', async t => {
   const { store, folder, path } = await storeOf(t, limitsWith({ maxWalPages: 4 }))
   truncateSync(path, statSync(path).size - 20_000)
   await t.throwsAsync(commitTo(store), CUT)
@@ -77,7 +77,7 @@ test('a store that was cut leaves the next one at its path alone (SPEC S1)', asy
   await next.close()
 })
 
-test('a file that lacks more pages than its log has is made anew (SPEC S12)', async t => {
+test('a file that lacks more pages than its log has is rebuilt (SPEC S12)', async t => {
   const { store, folder, path } = await storeOf(t)
   await commitTo(store, 1_000_000)
   await store.close()

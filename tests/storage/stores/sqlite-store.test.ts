@@ -198,13 +198,13 @@ for (
 ) {
   test(`${what} sets its shard aside, and no other (SPEC S2)`, async t => {
     const path = createPath(t)
-    const foldOf = (shard: number) =>
+    const compactionOf = (shard: number) =>
       batch({
         blocks: [0, 1, 2].map(index => ({ shard, index, block: bytesOf(shard, index) })),
         snapshots: [{ shard, snapshot: bytesOf(shard) }]
       })
     let store = openSqliteStore({ path, limits })
-    for (const shard of [1, 2]) await store.commit(foldOf(shard))
+    for (const shard of [1, 2]) await store.commit(compactionOf(shard))
     const whole = readAll(store)
     await store.commit(batch({ deltas: [{ shard: 1, delta: bytesOf(7) }] }))
     await store.close()
@@ -212,7 +212,7 @@ for (
     store = openSqliteStore({ path, limits })
     t.is(await store.readBlock(1, 1), undefined)
     t.deepEqual(readAll(store), [{ ...whole[0], snapshot: null, blocks: [], damaged: 1 }, whole[1]])
-    await store.commit(foldOf(1))
+    await store.commit(compactionOf(1))
     t.deepEqual(readAll(store), whole)
     await store.close()
     t.is(quarantined(path).length, kept + 2)

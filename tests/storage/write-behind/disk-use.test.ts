@@ -40,9 +40,9 @@ test('a dropped group takes along the cursors of shards that hold nothing (SPEC 
   t.deepEqual(readAll(a.store).map(({ shard }) => shard), [2])
 })
 
-// Only flushes of own writes folded: the store of a node that merely merged grew with every write
-// of the others.
-test('a node that only merges asks for a flush to fold deltas in a snapshot (SPEC S3)', async t => {
+// Only flushes of own writes compacted: the store of a node that merely merged grew with every
+// write of the others.
+test('a node that only merges asks for a flush to compact its deltas (SPEC S3)', async t => {
   const [a, b] = [open(1), open(2)]
   overwhelm(a, b.shards, ['k'])
   t.is(b.asked, 1)
@@ -54,7 +54,7 @@ test('a node that only merges asks for a flush to fold deltas in a snapshot (SPE
   t.deepEqual(stored?.deltas, [])
 })
 
-test('a flush that does not come to fold a shard asks for another flush (SPEC S3)', t => {
+test('a flush that does not come to compact a shard asks for another flush (SPEC S3)', t => {
   const [a, b] = [open(1), open(2)]
   overwhelm(a, b.shards, Array.from({ length: 100 }, (_, i) => `k${i}`))
   t.true([...b.shards.residents()].length > limits.maxSnapshotsPerFlush)
@@ -68,7 +68,7 @@ test('a flush that does not come to fold a shard asks for another flush (SPEC S3
   }
 })
 
-test('a store that was left with too many deltas is folded by the next life (SPEC S3)', async t => {
+test('a store left with too many deltas is compacted after a restart (SPEC S3)', async t => {
   const disk = new MemoryDisk()
   const [a, b] = [open(1), open(2, disk.open())]
   overwhelm(a, b.shards, ['k'])

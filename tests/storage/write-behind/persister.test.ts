@@ -273,7 +273,7 @@ test('it is known when everything that was queued at a moment is durable (SPEC R
   t.true(persister.isDurable(second))
 })
 
-test('a drop forgets what is queued and stored, and its batch can begin anew', async t => {
+test('a drop forgets what is queued and stored, and its batch can start over', async t => {
   const { store, timers, persister } = create()
   persister.delta(1, bytesOf(1))
   persister.cursor(1, 'old', bytesOf(1))
@@ -549,7 +549,7 @@ test('a large shard may have a delta for each 256 bytes of its blocks (SPEC S3)'
   t.is(deltas, 1000)
 })
 
-test('a fold that waits for the store does not wait for the interval too', t => {
+test('a compaction that waits for the store does not wait for the interval too', t => {
   const { persister, timers } = create()
   persister.block(3, 0, new Uint8Array(limits.maxFoldAheadBytes))
   t.deepEqual(timers.pendingDelaysMs, [0])

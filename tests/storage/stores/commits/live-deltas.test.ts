@@ -1,4 +1,4 @@
-/** Deltas that are folded leave a SQLite file: soon enough, and none that is still needed. */
+/** Deltas that are compacted leave a SQLite file: soon enough, and none that is still needed. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -59,7 +59,7 @@ test('a store with any history, opened again now and then, reads as one in memor
   await store.close()
 })
 
-test('one shard that is never folded does not keep what others have folded (SPEC S3)', async t => {
+test('a shard that is never compacted keeps no dead deltas of others (SPEC S3)', async t => {
   const path = createPath(t)
   const store = openSqliteStore({ path, limits })
   const delta = new Uint8Array(100)
@@ -124,7 +124,7 @@ test('what was copied is not copied again and again (SPEC S3)', async t => {
   t.true(last < 1200, `${last - 1000} rows were copies`)
 })
 
-test('the shapes of folded deltas count as dead bytes (SPEC S3, E27)', async t => {
+test('the shapes of compacted deltas count as dead bytes (SPEC S3, E27)', async t => {
   const path = createPath(t)
   const store = openSqliteStore({ path, limits })
   const wide = openShard(1)

@@ -86,7 +86,7 @@ test('a store that is closed at any step of a read lets go of its file (SPEC S6)
   }
 })
 
-test('damage behind a reader that stops early is told to the next one (SPEC S2, S8)', async t => {
+test('damage that one reader stops short of is reported to the next (SPEC S2, S8)', async t => {
   const path = pathFor(t)
   const first = open(path)
   const snapshots = [0, 1, 2].map(shard => ({ shard, snapshot: bytesOf(shard) }))

@@ -15,7 +15,10 @@ export const EMPTY_BATCH: StoreBatch = {
   drops: []
 }
 
-/** Shard 0 is folded and has one delta more, 1 has three deltas, 2 is dropped, 3 is half folded. */
+/**
+ * Shard 0 is compacted and has one delta more, 1 has three deltas, 2 is dropped, 3 is half
+ * compacted.
+ */
 export async function sampleStore (folder: string, bytes = 100): Promise<string> {
   const path = join(folder, 'offers.sqlite')
   const store = openSqliteStore({ path, limits })

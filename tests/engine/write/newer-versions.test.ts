@@ -1,7 +1,7 @@
-/** Entries that stand above a write where it is about to be taken. */
+/** Entries that override a write where it is about to be taken. */
 import test from 'ava'
 import * as fc from 'fast-check'
-import { forgetIntoSketch } from '../legacy-floors.js'
+import { forgetIntoSketch } from '../legacy-horizons.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
@@ -19,17 +19,17 @@ function isDone ({ row, clears }: Write, after: Fields | undefined): boolean {
   return names.every(name => !row.shape.has(name) || row.shape.sets(name))
 }
 
-test('nothing stands above a write that is newer than its record, or is that record', t => {
+test('nothing overrides a write that is newer than its record, or is that record', t => {
   const shard = openShard(1)
-  t.is(shard.standingAbove(put('k', 1, { a: 1 })), 0)
+  t.is(shard.newerVersionFor(put('k', 1, { a: 1 })), 0)
   shard.write(put('k', 10, { a: 1 }))
-  t.is(shard.standingAbove(put('k', 11, { a: 2 })), 0)
-  t.is(shard.standingAbove(put('k', 10, { a: 1 })), 0, 'a copy of it')
-  t.is(shard.standingAbove(put('k', 10, { a: 2 })), 10, 'the write of another process')
-  t.is(shard.standingAbove(del('k', 10)), 10, 'and its delete')
-  t.is(shard.standingAbove(put('k', 9, { b: 1 })), 0, 'another field')
-  t.is(shard.standingAbove(put('k', 9, { a: 1, b: 1 })), 10)
-  t.is(shard.standingAbove(del('k', 9)), 10)
+  t.is(shard.newerVersionFor(put('k', 11, { a: 2 })), 0)
+  t.is(shard.newerVersionFor(put('k', 10, { a: 1 })), 0, 'a copy of it')
+  t.is(shard.newerVersionFor(put('k', 10, { a: 2 })), 10, 'the write of another process')
+  t.is(shard.newerVersionFor(del('k', 10)), 10, 'and its delete')
+  t.is(shard.newerVersionFor(put('k', 9, { b: 1 })), 0, 'another field')
+  t.is(shard.newerVersionFor(put('k', 9, { a: 1, b: 1 })), 10)
+  t.is(shard.newerVersionFor(del('k', 9)), 10)
 })
 
 test('a tombstone that was dropped stands there all the same', t => {
@@ -39,10 +39,10 @@ test('a tombstone that was dropped stands there all the same', t => {
   shard.write(put('other', 5, { a: 1 }))
   shard.flush()
   t.is(shard.collect({ stable: shard.stateVector, ...ALWAYS }), 1)
-  t.is(shard.standingAbove(put('k', 15, { a: 2 })), 20)
-  t.is(shard.standingAbove(del('k', 15)), 20)
-  t.is(shard.standingAbove(put('k', 21, { a: 2 })), 0)
-  t.is(shard.standingAbove(put('other', 6, { a: 2 })), 0)
+  t.is(shard.newerVersionFor(put('k', 15, { a: 2 })), 20)
+  t.is(shard.newerVersionFor(del('k', 15)), 20)
+  t.is(shard.newerVersionFor(put('k', 21, { a: 2 })), 0)
+  t.is(shard.newerVersionFor(put('other', 6, { a: 2 })), 0)
 })
 
 const Names = fc.subarray(['a', 'b', 'c'], { minLength: 1 })
@@ -100,10 +100,10 @@ test('a copy of an add stays away when its removal was dropped (SPEC E9)', t => 
     shard.collect({ stable: shard.stateVector, ...ALWAYS })
     if (others > 0) forgetIntoSketch(shard)
     t.is(shard.get('k'), undefined)
-    t.true(shard.standingAbove(add(10, 1)) >= 20, 'the copy')
-    t.is(shard.standingAbove(add(100, 3)), 0, 'a later add')
+    t.true(shard.newerVersionFor(add(10, 1)) >= 20, 'the copy')
+    t.is(shard.newerVersionFor(add(100, 3)), 0, 'a later add')
     shard.write(put('k', 50, { a: 1 }))
-    t.true(shard.standingAbove(add(10, 1)) >= 20, 'the copy, beside what came since')
+    t.true(shard.newerVersionFor(add(10, 1)) >= 20, 'the copy, beside what came since')
   }
 })
 
@@ -115,7 +115,7 @@ function countIn (record: Fields | undefined): number {
 test('only a write with nothing newer has its whole effect (SPEC T2, E18)', async t => {
   await assertProperty(
     t,
-    'tests/engine/write/standing.test.ts',
+    'tests/engine/write/newer-versions.test.ts',
     fc.property(History, fc.boolean(), (history, isLogged) => {
       const shard = openShardWithClock(1, () => 0)
       history.forEach(({ kind, version, names }, n) => {
@@ -127,7 +127,7 @@ test('only a write with nothing newer has its whole effect (SPEC T2, E18)', asyn
         }
         // Two writes of one version would count as one, taken twice.
         const write = writeOf(kind, version * 100 + n, names, n)
-        const above = shard.standingAbove(write)
+        const above = shard.newerVersionFor(write)
         if (write.operations !== undefined) {
           const count = countIn(shard.get('k'))
           shard.write(write)
@@ -136,12 +136,16 @@ test('only a write with nothing newer has its whole effect (SPEC T2, E18)', asyn
           return
         }
         const at = above === 0 ? write.version : above + 1
-        const dated = { ...write, version: at, stamp: at }
-        if (shard.standingAbove(dated) !== 0) throw new Error(`${n}: dated ${at}, not above`)
-        shard.write(dated)
+        const restamped = { ...write, version: at, stamp: at }
+        if (shard.newerVersionFor(restamped) !== 0) {
+          throw new Error(`${n}: restamped ${at}, not above`)
+        }
+        shard.write(restamped)
         if (isLogged) shard.flush()
-        if (!isDone(dated, shard.get('k'))) {
-          throw new Error(`${n}: ${JSON.stringify(dated)} left ${JSON.stringify(shard.get('k'))}`)
+        if (!isDone(restamped, shard.get('k'))) {
+          throw new Error(
+            `${n}: ${JSON.stringify(restamped)} left ${JSON.stringify(shard.get('k'))}`
+          )
         }
       })
     }),

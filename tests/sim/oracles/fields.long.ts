@@ -1,6 +1,6 @@
 /**
- * Stories of fields that are more than registers, each as a world of its own, and what their judges
- * turn down.
+ * Scenarios of fields that are more than registers, each as a world of its own, and what their
+ * oracles turn down.
  */
 import test, { type ExecutionContext } from 'ava'
 import { type Bodies, type FieldKey, keyOf } from '../../../verification/sim/oracle-fields.js'
@@ -28,7 +28,7 @@ test.serial('an increment counts once, whatever nodes and messages do (SPEC E15,
       kind: 'ownCounter',
       host: 'n1'
     }, { kind: 'ownCounter', host: 'c1' }, { kind: 'reads', host: 'c2' }],
-    consumers: [{ lifeMs: 2000 }],
+    consumers: [{ runsForMs: 2000 }],
     faults: [
       {
         kind: 'links',
@@ -61,7 +61,7 @@ test.serial('sets, maxima, minima and sequences agree after a cut (SPEC E16, E17
     writes: (['sets', 'bounds', 'sequenced'] as const).flatMap(kind =>
       ['n1', 'n2', 'c1', 'c2'].map(host => ({ kind, host, pauseMs: 100, keys: 3 }))
     ),
-    consumers: [{ lifeMs: 1000 }],
+    consumers: [{ runsForMs: 1000 }],
     faults: [{
       kind: 'partition',
       atMs: 1500,
@@ -73,7 +73,7 @@ test.serial('sets, maxima, minima and sequences agree after a cut (SPEC E16, E17
   })
 })
 
-test.serial('expired fields are gone in time, told of, not found (SPEC E20, E23, C10)', async t => {
+test.serial('expired fields are removed in time, and reported (SPEC E20, E23, C10)', async t => {
   const { coverage } = await tell(t, {
     nodes: ['n1', 'n2', 'n3'],
     clients: ['c1'],
@@ -96,7 +96,7 @@ test.serial('expired fields are gone in time, told of, not found (SPEC E20, E23,
 })
 
 /** Operations that were all acknowledged, one after the other, and what is read after them. */
-function judged<K extends FieldKey> (
+function problemOf<K extends FieldKey> (
   kind: K,
   bodies: ReadonlyArray<Bodies[K]>,
   fields: Fields | undefined,
@@ -116,65 +116,65 @@ function judged<K extends FieldKey> (
     Object.assign(op, { outcome: 'acked', ackedMs: i + 0.5, endedMs: i + 0.5 })
   })
   then?.(model)
-  return model.judge('alpha/offers', key, fields, true)
+  return model.check('alpha/offers', key, fields, true)
 }
 
-test('a judge takes what its operations allow and turns down the rest', t => {
+test('an oracle takes what its operations allow and turns down the rest', t => {
   const increments = [{ field: 'n', by: 5 }, { field: 'n', by: -2 }]
-  t.is(judged('counter', increments, { n: 3 }), null)
-  for (const n of [5, 1, 8]) t.regex(judged('counter', increments, { n }) ?? '', /must be 3/)
+  t.is(problemOf('counter', increments, { n: 3 }), null)
+  for (const n of [5, 1, 8]) t.regex(problemOf('counter', increments, { n }) ?? '', /must be 3/)
 
   const own = [{ by: 5, resets: false, seen: true }, { by: 0, resets: true, seen: true }, {
     by: 2,
     resets: false,
     seen: true
   }]
-  t.is(judged('own', own, { n: 2 }), null)
-  t.regex(judged('own', own, { n: 7 }) ?? '', /must be 2/)
+  t.is(problemOf('own', own, { n: 2 }), null)
+  t.regex(problemOf('own', own, { n: 7 }) ?? '', /must be 2/)
 
   const ended = [{ by: 5 }, { ends: true }, { by: 2 }, { adds: 'x', seen: true }, { adds: 'y' }, {
     removes: 'x'
   }]
-  t.is(judged('ended', ended, { n: 2, tags: ['y'] }), null)
-  t.regex(judged('ended', ended, { n: 7, tags: ['y'] }) ?? '', /must be 2/)
-  t.regex(judged('ended', ended, { tags: ['y'] }) ?? '', /must be 2/)
-  t.regex(judged('ended', ended, { n: 2, tags: ['x', 'y'] }) ?? '', /x is back/)
-  t.regex(judged('ended', ended, { n: 2 }) ?? '', /y is missing/)
+  t.is(problemOf('ended', ended, { n: 2, tags: ['y'] }), null)
+  t.regex(problemOf('ended', ended, { n: 7, tags: ['y'] }) ?? '', /must be 2/)
+  t.regex(problemOf('ended', ended, { tags: ['y'] }) ?? '', /must be 2/)
+  t.regex(problemOf('ended', ended, { n: 2, tags: ['x', 'y'] }) ?? '', /x is back/)
+  t.regex(problemOf('ended', ended, { n: 2 }) ?? '', /y is missing/)
 
   const add = { add: true, elements: ['x'], seen: true }
   const remove = { add: false, elements: ['x'], seen: true }
-  t.is(judged('set', [add], { tags: ['x'] }), null)
-  t.regex(judged('set', [add], undefined) ?? '', /is missing/)
-  t.regex(judged('set', [add, remove], { tags: ['x'] }) ?? '', /is back/)
-  t.regex(judged('set', [add, remove, add], undefined) ?? '', /is missing/)
-  t.is(judged('set', [add, { ...remove, seen: false }], { tags: ['x'] }), null)
-  t.regex(judged('set', [add], { tags: ['x', 'y'] }) ?? '', /never added/)
+  t.is(problemOf('set', [add], { tags: ['x'] }), null)
+  t.regex(problemOf('set', [add], undefined) ?? '', /is missing/)
+  t.regex(problemOf('set', [add, remove], { tags: ['x'] }) ?? '', /is back/)
+  t.regex(problemOf('set', [add, remove, add], undefined) ?? '', /is missing/)
+  t.is(problemOf('set', [add, { ...remove, seen: false }], { tags: ['x'] }), null)
+  t.regex(problemOf('set', [add], { tags: ['x', 'y'] }) ?? '', /never added/)
 
   t.regex(
-    judged('bound', [{ field: 'max', value: 3 }, { field: 'max', value: 2 }], { max: 2 }) ?? '',
+    problemOf('bound', [{ field: 'max', value: 3 }, { field: 'max', value: 2 }], { max: 2 }) ?? '',
     /lacks/
   )
-  t.regex(judged('bound', [{ field: 'min', value: 3 }], { min: 1 }) ?? '', /never set/)
+  t.regex(problemOf('bound', [{ field: 'min', value: 3 }], { min: 1 }) ?? '', /never set/)
   t.regex(
-    judged('sequenced', [{ sequence: 2, value: 'event 2' }, { sequence: 1, value: 'event 1' }], {
+    problemOf('sequenced', [{ sequence: 2, value: 'event 2' }, { sequence: 1, value: 'event 1' }], {
       price: 'event 1'
     }) ?? '',
     /is older/
   )
 
   const put = { order: 1, sets: { a: '1' }, unsets: [], clears: false }
-  t.is(judged('dated', [put], { a: '1' }), null)
-  t.regex(judged('dated', [put], undefined) ?? '', /is missing/)
-  t.regex(judged('dated', [{ ...put, ends: 'soon' }], { a: '1' }) ?? '', /has expired/)
+  t.is(problemOf('dated', [put], { a: '1' }), null)
+  t.regex(problemOf('dated', [put], undefined) ?? '', /is missing/)
+  t.regex(problemOf('dated', [{ ...put, ends: 'soon' }], { a: '1' }) ?? '', /has expired/)
   t.regex(
-    judged('dated', [put, { ...put, order: 2, sets: {}, unsets: ['a'] }], { a: '1' }) ?? '',
+    problemOf('dated', [put, { ...put, order: 2, sets: {}, unsets: ['a'] }], { a: '1' }) ?? '',
     /older write/
   )
 })
 
 test('a removal need not take back an add that was lost before it (SPEC E16)', t => {
   const withLoss = (atMs: number): string | null =>
-    judged('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model => {
+    problemOf('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model => {
       Object.assign(model.fields.ops[0] as object, { concern: 'buffered', needed: 1 })
       const loss = { place: 'alpha/offers', fromMs: 0, atMs, destroyed: false }
       model.losses = ['n1', 'n2'].map(machine => ({ ...loss, machine }))

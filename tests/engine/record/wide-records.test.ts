@@ -16,9 +16,9 @@ import { recordProblems } from '../shards.js'
 
 const sinks: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
 
-test('a record of many claims is the same in every order of its entries (SPEC E1, E16)', t => {
+test('a wide record is the same in every order of its entries (SPEC E1, E16)', t => {
   const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/crowds.test.ts')
+  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/wide-records.test.ts')
   const random = seededRandom(seed)
   const below = (end: number): number => random.uint32() % end
   const fieldState = (clock: number): FieldState => {
@@ -90,7 +90,7 @@ test('an element of a large set has to do with no other element', t => {
 
 test('each field of a wide record has its latest write, in any order (SPEC E1)', t => {
   const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/crowds.test.ts')
+  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/wide-records.test.ts')
   const random = seededRandom(seed)
   const below = (end: number): number => random.uint32() % end
   const index: Index = new Map()
@@ -126,7 +126,7 @@ test('a field of a wide record has to do with no other field (SPEC B9)', t => {
   t.deepEqual(wideRecordOf(index.get('k'))?.meeting(entry(500, 7)).map(({ clock }) => clock), [7])
 })
 
-test('a crowd knows its raised entries, and stays one a little below its threshold', t => {
+test('a wide record knows its raised entries, and stays one a little below its threshold', t => {
   const index: Index = new Map()
   const entries = Array.from({ length: 70 }, (_, i) => {
     const extra = i % 34 === 0 ? { expires: 0, late: 1, fieldStates: [] } : null

@@ -8,7 +8,7 @@ import { NO_HORIZON } from '../../../engine/tombstones/horizon.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
 import { closeWriterSummaries, inherit, incarnationOf, openWithFewIncarnations,
-  plus } from '../lives.js'
+  plus } from '../incarnations.js'
 import { assertWhole, del, dump, openShard, put, replace } from '../shards.js'
 
 function replicas () {
@@ -17,7 +17,7 @@ function replicas () {
   return { a, b }
 }
 
-test('two heirs at once leave each entry once, and the ended lives nothing (SPEC E29)', t => {
+test('two concurrent writer compactions leave each entry once (SPEC E29)', t => {
   const { a, b } = replicas()
   const operations = [{ kind: 'add', field: 'tags', element: 'new' }, {
     kind: 'max',
@@ -51,7 +51,7 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
   assertWhole(t, a)
 })
 
-test('a life that had not ended counts on beside its copied increments (SPEC E29, E15)', t => {
+test('a running incarnation counts on beside its copied increments (SPEC E29, E15)', t => {
   const { a } = replicas()
   const incarnation = incarnationOf(11, [plus('k', 5, 2)], a)
   inherit(a, () => 100)
@@ -61,7 +61,7 @@ test('a life that had not ended counts on beside its copied increments (SPEC E29
   t.deepEqual([a.get('k'), incarnation.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 3])
 })
 
-test('a write that the heir had not seen wins over the copy, by one stamp (SPEC E29, E10)', t => {
+test('a concurrent write wins over the copy of a writer compaction (SPEC E29, E10)', t => {
   const { a } = replicas()
   incarnationOf(11, [put('k', 5, { x: 'first' }, 7)], a)
   inherit(a, () => 100)
@@ -89,14 +89,14 @@ test('a delete that has lost a tie stays below the winner as a copy (SPEC E29)',
   t.deepEqual(a.get('k'), { x: 1 })
 })
 
-test('an id that the shard has seen is no heir (SPEC E29, A5)', t => {
+test('an id that the shard has seen is no compaction target (SPEC E29, A5)', t => {
   const { a } = replicas()
   for (const id of [11, 100]) incarnationOf(id, [put(`k${id}`, 5, { x: 1 })], a)
   t.deepEqual(inherit(a, () => 100), [])
 })
 
 for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) {
-  test(`a copy that comes by ${way} undoes no delete whose grave is gone (SPEC E29)`, t => {
+  test(`a copy that comes by ${way} undoes no forgotten delete (SPEC E29)`, t => {
     const { a, b } = replicas()
     incarnationOf(11, [put('k', 5, { x: 1 }), plus('k', 5, 2), put('stays', 5, { x: 1 })], a, b)
     const copies = inherit(a, () => 100)
@@ -113,7 +113,7 @@ for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) 
   })
 }
 
-test('the copies of an element that many lives added come a few at a time (SPEC E29, B6)', t => {
+test('an element that many writers added is copied in small steps (SPEC E29, B6)', t => {
   const a = openWithFewIncarnations(1)
   const operations = [{ kind: 'add', field: 'tags', element: 'new' }] as const
   for (let id = 10; id < 266; id++) incarnationOf(id, [{ ...plus('k', id, 1), operations }], a)
@@ -121,14 +121,14 @@ test('the copies of an element that many lives added come a few at a time (SPEC 
   t.deepEqual(a.get('k'), { tags: ['new'] })
 })
 
-test('the copies of a counter of many lives do not meet each other (SPEC E29, B6)', t => {
+test('the copies of a counter of many incarnations do not meet each other (SPEC E29, B6)', t => {
   const a = openWithFewIncarnations(1)
   for (let id = 10; id < 266; id++) incarnationOf(id, [plus('k', id, 1)], a)
   t.is(inherit(a, () => 5).length, 1)
   t.deepEqual(a.get('k'), { n: 256 })
 })
 
-test('takeovers and eras at any points of a history change no record (SPEC E29, E1)', async t => {
+test('writer compactions and summaries never change a record (SPEC E29, E1)', async t => {
   const points = fc.array(fc.boolean(), { minLength: 8 })
   const property = fc.property(histories, points, (steps, takes) => {
     const [plain, target, peer] = [openShard(1), openShard(2), openShard(3)]
@@ -145,5 +145,5 @@ test('takeovers and eras at any points of a history change no record (SPEC E29, 
       )
     }
   })
-  await assertProperty(t, 'tests/engine/blocks/takeover.test.ts', property, 200)
+  await assertProperty(t, 'tests/engine/blocks/writer-compaction.test.ts', property, 200)
 })

@@ -1,4 +1,6 @@
-/** Folds that take many flushes, and all that can happen to a shard and its store meanwhile. */
+/**
+ * Compactions that take many flushes, and all that can happen to a shard and its store meanwhile.
+ */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -23,8 +25,8 @@ const ONE = { shards: 1, groups: 1, limits: SMALL }
 const RECORDS = 400
 const ALL_OLD = { stable: new Map(), before: Infinity, forcedBefore: Infinity }
 
-/** A node whose first fold has made some of its blocks. No store can compress its records. */
-function folding (store: Store = new MemoryDisk().open()) {
+/** A node whose first compaction has made some of its blocks. No store can compress its records. */
+function compacting (store: Store = new MemoryDisk().open()) {
   const node = openShardSet(1, { ...ONE, store })
   const putAll = (length: number): void => {
     for (let i = 0; i < RECORDS; i++) node.put(`k${i}`, { noise: randomBytes(length) })
@@ -35,7 +37,7 @@ function folding (store: Store = new MemoryDisk().open()) {
     ...node,
     putAll,
     sync: () => node.time.wait(node.persister.synced()),
-    /** @returns after how many flushes the fold has ended; 1,000 where it has not */
+    /** @returns after how many flushes the compaction has ended; 1,000 where it has not */
     finish (meanwhile = (): void => {}): number {
       let flushes = 0
       for (; node.persister.wantsSnapshot(0) && flushes < 1000; flushes++) {
@@ -56,8 +58,8 @@ function readBack (store: Pick<Store, 'shards'>, incarnation = 2) {
 const openFile = (path: string, maxFileBytes = 2 ** 30): Store =>
   openSqliteStore({ path, maxFileBytes, limits: SMALL, pace: async chunk => chunk() })
 
-test('after each commit of a fold the store has the whole shard (SPEC S9)', async t => {
-  const node = folding()
+test('after each commit of a compaction the store has the whole shard (SPEC S9)', async t => {
+  const node = compacting()
   let flushes = 0
   for (; node.persister.wantsSnapshot(0); flushes++) {
     node.put(`k${flushes}`, null)
@@ -70,8 +72,8 @@ test('after each commit of a fold the store has the whole shard (SPEC S9)', asyn
   t.deepEqual(readAll(node.store)[0]?.deltas, [])
 })
 
-test('a fold overtakes a writer that leaves it no time in any flush (SPEC S3)', t => {
-  const node = folding()
+test('a compaction overtakes a writer that leaves it no time in any flush (SPEC S3)', t => {
+  const node = compacting()
   let puts = 0
   const flushes = node.finish(() => {
     for (let i = 0; i < 50; i++) node.put(`new${puts++}`, { text: 'x'.repeat(100) })
@@ -79,7 +81,7 @@ test('a fold overtakes a writer that leaves it no time in any flush (SPEC S3)', 
   t.true(flushes > 1 && puts < RECORDS * 2.5, `${puts} puts`)
 })
 
-test('a fold waits for a store that is behind', t => {
+test('a compaction waits for a store that is behind', t => {
   const node = openShardSet(1, { ...ONE, limits: { ...SMALL, maxFoldAheadBytes: 60_000 } })
   for (let i = 0; i < RECORDS; i++) node.put(`k${i}`, { text: 'x'.repeat(100) })
   for (let i = 0; i < 100; i++) node.shards.flush()
@@ -88,7 +90,7 @@ test('a fold waits for a store that is behind', t => {
 })
 
 test('a delete is not collected while a block of its record waits (SPEC S9)', async t => {
-  const node = folding()
+  const node = compacting()
   node.put('k0', null)
   node.shards.collect(0, ALL_OLD)
   node.finish()
@@ -98,8 +100,8 @@ test('a delete is not collected while a block of its record waits (SPEC S9)', as
 })
 
 for (const what of ['reset', 'dropped'] as const) {
-  test(`a shard that is ${what} in its fold keeps no block of that (SPEC S9)`, async t => {
-    const node = folding()
+  test(`a shard that is ${what} in its compaction keeps no block of that (SPEC S9)`, async t => {
+    const node = compacting()
     await node.sync()
     const peer = readBack(node.store, 3)
     peer.write({ key: 'k0', version: 2 ** 52, stamp: 1, row: node.shards.rowAt(0, undefined) })
@@ -116,7 +118,7 @@ for (const what of ['reset', 'dropped'] as const) {
 }
 
 test('a store that gives other blocks than it got ends the start', async t => {
-  const node = folding()
+  const node = compacting()
   node.finish()
   await node.sync()
   const shards = () => readAll(node.store).map(each => ({ ...each, blocks: each.blocks.slice(1) }))
@@ -133,7 +135,7 @@ test('a snapshot from before blocks ends the start with one line', async t => {
 })
 
 test('a file without room for two snapshots takes the next in the place of the last', async t => {
-  const node = folding(openFile(join(temporaryFolder(t), 'a'), 450_000))
+  const node = compacting(openFile(join(temporaryFolder(t), 'a'), 450_000))
   for (const length of [700, 701, 702]) {
     do node.putAll(length)
     while (!node.persister.wantsSnapshot(0))
@@ -144,7 +146,7 @@ test('a file without room for two snapshots takes the next in the place of the l
   await node.close()
 })
 
-test('blocks of old and of unfinished folds make room for new ones (SPEC S3)', async t => {
+test('blocks of old and of unfinished compactions make room for new ones (SPEC S3)', async t => {
   const path = join(temporaryFolder(t), 'a')
   const block = randomBytes(limits.maxBlockBytes)
   for (let incarnation = 0; incarnation < 20; incarnation++) {
@@ -171,7 +173,7 @@ test('blocks that repeat themselves take little of a file, and come back as they
   await store.close()
 })
 
-test('blocks of an unfinished fold leave a full file to deltas (SPEC S3)', async t => {
+test('blocks of an unfinished compaction leave a full file to deltas (SPEC S3)', async t => {
   const store = openFile(join(temporaryFolder(t), 'a'), 450_000)
   const blocks = Array.from(
     { length: 35 },
@@ -187,10 +189,10 @@ test('blocks of an unfinished fold leave a full file to deltas (SPEC S3)', async
   await store.close()
 })
 
-test('a store that has not heard of retired lives is read back with more than are allowed', t => {
-  const deltas = [3, 4, 5, 6].flatMap(life => {
-    const writer = openShardSet(life, ONE)
-    writer.put(`k${life}`, { life })
+test('a store with too many incarnations, which were retired since, is read back', t => {
+  const deltas = [3, 4, 5, 6].flatMap(incarnation => {
+    const writer = openShardSet(incarnation, ONE)
+    writer.put(`k${incarnation}`, { incarnation })
     writer.shards.flush()
     return writer.deltas.map(([, delta]) => delta)
   })
@@ -200,7 +202,7 @@ test('a store that has not heard of retired lives is read back with more than ar
   t.is(finish(shards.counts(limits)).records, 4)
 })
 
-test('among many shards a small one waits for the fold of a neighbour (SPEC S3)', async t => {
+test('among many shards a small one waits for the compaction of a neighbour (SPEC S3)', async t => {
   const node = openShardSet(1, { shards: 256, groups: 1 })
   let version = 0
   const put = (shard: number, shares: number): void => {
@@ -208,26 +210,26 @@ test('among many shards a small one waits for the fold of a neighbour (SPEC S3)'
     node.shards.write(shard, { key: 'k', version: ++version, stamp: version, row }, false)
     node.shards.flush()
   }
-  const folded = async (): Promise<number[]> => {
+  const compacted = async (): Promise<number[]> => {
     await node.time.wait(node.persister.synced())
     return readAll(node.store).filter(({ snapshot }) => snapshot !== null).map(({ shard }) => shard)
   }
   for (let shard = 0; shard < 256; shard++) put(shard, 0)
   for (const shard of [1, 2, 200]) put(shard, 1)
-  t.deepEqual(await folded(), [])
+  t.deepEqual(await compacted(), [])
   put(2, 1)
-  t.deepEqual(await folded(), [1, 2])
+  t.deepEqual(await compacted(), [1, 2])
 })
 
 for (
-  const [what, puts, keys, perFlush, isFolded] of [
+  const [what, puts, keys, perFlush, isCompacted] of [
     ['only grows', 2000, 2000, 50, false],
     ['grows beyond the bound', 6000, 6000, 50, true],
     ['grows by small deltas', 200, 200, 1, true],
     ['is overwritten', 2000, 1500, 50, true]
   ] as const
 ) {
-  test(`a shard that ${what} is ${isFolded ? '' : 'not '}folded (SPEC S3)`, async t => {
+  test(`a shard that ${what} is ${isCompacted ? '' : 'not '}compacted (SPEC S3)`, async t => {
     const node = openShardSet(1, { shards: 1, groups: 1 })
     for (let i = 1; i <= puts; i++) {
       node.put(`k${i % keys}`, { text: 'x'.repeat(100) })
@@ -235,7 +237,7 @@ for (
       node.shards.flush()
       await node.time.wait(node.persister.synced())
     }
-    t.is(readAll(node.store)[0]?.snapshot !== null, isFolded)
+    t.is(readAll(node.store)[0]?.snapshot !== null, isCompacted)
     t.deepEqual(readBack(node.store).encode(), node.shards.open(0).encode())
   })
 }

@@ -19,7 +19,7 @@ test('a put reads nothing, and a get reads a key page and a block (SPEC S16)', a
   t.like(cluster.residency(), { cold: 1, hydrated: { shards: 0 } })
 })
 
-test('the row counts exactly until its tail grows, and says so (SPEC S15)', async t => {
+test('the row counts exactly until its delta log grows, and says so (SPEC S15)', async t => {
   const { cluster, cache, time } = await startCold(t, 50)
   const status = () => cluster.node('a').status().caches[CACHE]
   t.like(status(), { records: 50, residency: { areCountsExact: true } })
@@ -119,7 +119,7 @@ test('fields of a cold shard expire, and its tombstones are collected (SPEC S16)
   t.is(cluster.node('a').status().caches[CACHE]?.liveEntries, 5)
 })
 
-test('a query finds what a cold shard took into its tail (SPEC S16)', async t => {
+test('a query finds what a cold shard took into its delta log (SPEC S16)', async t => {
   const cluster = new ColdCluster(t)
   const cache = await cluster.up('a', 1024, {
     caches: { [CACHE]: { shards: 4, replicas: 1, indexes: { n: 'range' } } }
@@ -180,7 +180,7 @@ test('the keys of a burst share their reads, and hydrate nothing (SPEC S16)', as
   t.is(cluster.residency().hydrated.shards, 0)
 })
 
-test('a holder with slow reads costs a consumer one wait, not one for each shard', async t => {
+test('a replica with slow reads costs a consumer one wait, not one for each shard', async t => {
   const { cluster, time } = await startCold(t, 500, { shards: 64, replicas: 2 })
   await cluster.up('b')
   await cluster.cool()

@@ -8,7 +8,7 @@ import { Shard } from '../../../engine/shard.js'
 const shardOf = (incarnation: number): Shard =>
   new Shard({ limits, shard: 3, incarnation, onDelta: () => {}, onEvent: () => {} })
 
-/** It has a record of one life, and a tombstone of another. */
+/** It has a record of one incarnation, and a tombstone of another. */
 function replicaWith (price: number): Shard {
   const [replica, other] = [shardOf(1), shardOf(2)]
   replica.write({ key: 'kept', version: 1, stamp: 1, row: rowOf({ price }) })
@@ -33,7 +33,7 @@ test('replicas that have dropped the same are compared in both ways (SPEC E2)', 
   })
 })
 
-test('a tombstone and a life that only one replica has dropped are no difference', t => {
+test('a tombstone and an incarnation that only one replica has dropped are no difference', t => {
   const whole = replicaWith(1)
   t.deepEqual(compared(whole, collected(replicaWith(1))), {
     pairs: { all: 1, asItIs: 0, collected: 1 },

@@ -1,4 +1,4 @@
-/** Folds, while their shards go on, and what is read from their blocks. */
+/** Compactions, while their shards go on, and what is read from their blocks. */
 import assert from 'node:assert/strict'
 import test from 'ava'
 import * as fc from 'fast-check'
@@ -21,7 +21,7 @@ import { histories, play } from '../histories.js'
 import { openShard, openShardWithClock, put } from '../shards.js'
 import { ColdReader } from '../../../bench/storage/cold-reader.js'
 
-const FILE = 'tests/engine/blocks/fold.test.ts'
+const FILE = 'tests/engine/blocks/compaction.test.ts'
 const NOW = 300
 const races = fc.record({
   steps: histories,
@@ -30,10 +30,10 @@ const races = fc.record({
   between: fc.array(fc.nat(2), { maxLength: 20 }),
   maxBlockBytes: fc.constantFrom(1, 250, 500, 65_536)
 })
-type FoldRace = typeof races extends fc.Arbitrary<infer T> ? T : never
+type CompactionRace = typeof races extends fc.Arbitrary<infer T> ? T : never
 
-/** A shard merges some deltas of a history before its fold, and some between the steps. */
-function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRace) {
+/** A shard merges some deltas of a history before its compaction, and some between the steps. */
+function race ({ steps, stampsCollide, before, between, maxBlockBytes }: CompactionRace) {
   const left = [...play(steps, stampsCollide).deltas]
   const shard = openShardWithClock(1, () => NOW)
   const vectors: StateVector[] = [new Map()]
@@ -44,23 +44,23 @@ function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRac
     }
   }
   merge(before)
-  const fold = new ShardCompaction(shard, limitsWith({ maxBlockBytes }))
+  const compaction = new ShardCompaction(shard, limitsWith({ maxBlockBytes }))
   for (const blocks: Uint8Array[] = [];;) {
-    const { index, block, snapshot } = fold.step()
+    const { index, block, snapshot } = compaction.step()
     blocks.push(block)
-    if (snapshot !== null) return { shard, left, vectors, folded: { snapshot, blocks } }
+    if (snapshot !== null) return { shard, left, vectors, compacted: { snapshot, blocks } }
     merge(between[index])
   }
 }
 
 const headOf = ({ snapshot }: CompactedShard) => decodeSnapshot(snapshot, limits) as Snapshot
 
-function readerOf (folded: CompactedShard, reads: number[] = []): Promise<ColdReader> {
+function readerOf (compacted: CompactedShard, reads: number[] = []): Promise<ColdReader> {
   const read = async (index: number) => {
     reads.push(index)
-    return folded.blocks[index]
+    return compacted.blocks[index]
   }
-  return ColdReader.open(headOf(folded), read)
+  return ColdReader.open(headOf(compacted), read)
 }
 
 function filled (records: number) {
@@ -69,14 +69,14 @@ function filled (records: number) {
   return shard
 }
 
-test('the blocks of a fold merge to the shard as it is at the last step (SPEC S9)', async t => {
+test('the blocks of a compaction have the shard as of its last step (SPEC S9)', async t => {
   await assertProperty(
     t,
     FILE,
     fc.property(races, drawn => {
-      const { shard, folded } = race(drawn)
-      assert.deepEqual(shardOfCompaction(folded, limits)?.encode(), shard.encode())
-      const { facts } = headOf(folded)
+      const { shard, compacted } = race(drawn)
+      assert.deepEqual(shardOfCompaction(compacted, limits)?.encode(), shard.encode())
+      const { facts } = headOf(compacted)
       for (const entry of [...shard.index.values()].flatMap(entriesOf)) {
         const expires = entry.shape.set > 0 ? entry.extra?.expires ?? 0 : 0
         assert.ok(entry.version <= facts.newestVersion)
@@ -97,8 +97,8 @@ test('blocks and the deltas behind them answer as their shard does (SPEC S10)', 
       changes.map(({ key, row, version }) => [`of ${key}`, { version, fields: fieldsIn(row) }])
     )
   for (const drawn of await fc.sample(races, { seed: seed | 0, numRuns: 200 })) {
-    const { shard, folded, left, vectors } = race(drawn)
-    const reader = await readerOf(folded)
+    const { shard, compacted, left, vectors } = race(drawn)
+    const reader = await readerOf(compacted)
     for (const delta of left) {
       shard.merge(delta)
       reader.reader.append(delta)
@@ -129,18 +129,18 @@ test('no block is larger than its bound, but for one of a single entry (SPEC S9)
       expires: 2 ** 52
     })
   }
-  const folded = compactWhole(shard, limits)
-  const large = folded.blocks.filter(({ length }) => length > limits.maxBlockBytes)
+  const compacted = compactWhole(shard, limits)
+  const large = compacted.blocks.filter(({ length }) => length > limits.maxBlockBytes)
   t.deepEqual(large.map(block => decodeEntries(decodeBlock(block).update, limits).length), [1, 1,
     1])
-  t.deepEqual(shardOfCompaction(folded, limits)?.encode(), shard.encode())
+  t.deepEqual(shardOfCompaction(compacted, limits)?.encode(), shard.encode())
 })
 
 test('a get reads a key page and a block, and a poll no key page (SPEC S10)', async t => {
-  const folded = compactWhole(filled(20_000), limits)
+  const compacted = compactWhole(filled(20_000), limits)
   const reads: number[] = []
-  const reader = await readerOf(folded, reads)
-  const keyPagesRead = () => reads.splice(0).map(index => isPage(headOf(folded), index))
+  const reader = await readerOf(compacted, reads)
+  const keyPagesRead = () => reads.splice(0).map(index => isPage(headOf(compacted), index))
   t.deepEqual(await reader.get('k12345', 0), { price: 12_345 })
   t.deepEqual(keyPagesRead(), [true, false])
   t.is(await reader.get('none', 0), undefined)

@@ -1,4 +1,7 @@
-/** The tails of all shards share their memory: no chunk may come into the tail of another shard. */
+/**
+ * The delta logs of all shards share their memory: no chunk may come into the delta log of another
+ * shard.
+ */
 import test from 'ava'
 import { SimRandom } from '../../../../verification/sim/random.js'
 import { StoredDeltaLogs } from '../../../../storage/stores/sqlite-deltas.js'
@@ -24,7 +27,7 @@ test('each shard has the pieces that it was given and has not lost, in any histo
   }
 })
 
-test('a tail of tens of thousands keeps its pieces, and hands their room to the next', t => {
+test('a delta log of tens of thousands keeps its pieces, and hands their room to the next', t => {
   const deltaLogs = new StoredDeltaLogs()
   const rows = Array.from({ length: 20_000 }, (_, i) => 2 ** 40 + i)
   for (const shard of [0, 1]) {
@@ -37,14 +40,14 @@ test('a tail of tens of thousands keeps its pieces, and hands their room to the 
 
 test('numbers for a commit that fails are given again', t => {
   const deltaLogs = new StoredDeltaLogs()
-  deltaLogs.folded(7, 3)
+  deltaLogs.compacted(7, 3)
   const deltas = [7, 2, 7].map(shard => ({ shard }))
   t.deepEqual([deltaLogs.numbersFor(deltas), deltaLogs.numbersFor(deltas)], [[4, 1, 5], [4, 1, 5]])
 })
 
 test('a delta is live behind its snapshot, also where a later one was found before it', t => {
   const deltaLogs = new StoredDeltaLogs()
-  deltaLogs.folded(0, 3)
+  deltaLogs.compacted(0, 3)
   t.deepEqual([5, 4, 3].map(seq => deltaLogs.add(0, seq, 1, 10)), [true, true, false])
   t.is(deltaLogs.lastOf(0), 5)
 })

@@ -24,7 +24,7 @@ export function plus (key: string, version: number, by: number): Write {
   return { key, version, stamp: version, row: NO_ROW, operations }
 }
 
-/** A process that makes these writes, of which these shards hear. */
+/** A process that makes these writes, of which these shards learn. */
 export function incarnationOf (
   id: number,
   writes: readonly Write[],

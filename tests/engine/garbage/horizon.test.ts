@@ -31,7 +31,7 @@ function horizonWith (key: string, version: number, stamp: number): Horizon {
 for (const [name, end] of Object.entries(ENDS)) {
   for (const [when, stamp, left] of [['before', 200], ['after', 400, { v: 1 }]] as const) {
     for (const way of ['a reset', 'a merge', 'a late write']) {
-      test(`a put that was written ${when} ${name} of its time meets the grave by ${way}`, t => {
+      test(`a put written ${when} ${name} of its time meets it, compacted, by ${way}`, t => {
         const [dropped, kept, away] = [openShard(1), openShard(2), openShard(3)]
         dropped.write(end)
         kept.merge(dropped.encode())
@@ -47,7 +47,7 @@ for (const [name, end] of Object.entries(ENDS)) {
   }
 }
 
-test('of two graves of a name the later one stays, in whichever order they are joined', t => {
+test('the later of two compacted tombstones of a name stays, in any order', t => {
   const horizons = [horizonWith('k', 9, 900), horizonWith('k', 10, 10), horizonWith('k', 10, 30),
     horizonWith('k', 10, 5)]
   for (const order of [horizons, horizons.toReversed()]) {
@@ -62,7 +62,7 @@ test('of two graves of a name the later one stays, in whichever order they are j
   }
 })
 
-test('the grave of a key buries no other key that is routed by the same hash (SPEC E3)', t => {
+test('a compacted tombstone hides no other key with the same routing hash (SPEC E3)', t => {
   const [deleted, other] = ['order-59478', 'order-109356']
   t.is(hash32(deleted), hash32(other))
   const shard = openShard(1)
@@ -72,7 +72,7 @@ test('the grave of a key buries no other key that is routed by the same hash (SP
   t.deepEqual(shard.get(other), { v: 1 })
 })
 
-test('300,000 names have as many graves, where 32 bits would give ten of them none', t => {
+test('300,000 names get distinct compacted tombstones, which 32 bits would not give', t => {
   const tombstones = Array.from(
     { length: 300_000 },
     (_, i) => new Entry(`order-${i}`, AT, AT, NO_ROW, true, 1, i)

@@ -9,10 +9,10 @@ import type { Shard } from '../../../engine/shard.js'
 import { SimRandom } from '../../../verification/sim/random.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import { closeWriterSummaries, FEW_INCARNATIONS, inherit, incarnationOf, openWithFewIncarnations,
-  pageOf, plus } from '../lives.js'
+  pageOf, plus } from '../incarnations.js'
 import { assertWhole, del, dump, openShard, put } from '../shards.js'
 
-/** Each life overwrites what the one before has written. */
+/** Each incarnation overwrites what the one before has written. */
 function pass (from: number, count: number, ...shards: Shard[]): void {
   for (let id = from; id < from + count; id++) {
     incarnationOf(id, [put('last', id, { id })], ...shards)
@@ -23,15 +23,15 @@ function dropAll (shard: Shard): void {
   shard.collect({ stable: shard.known, before: Infinity, forcedBefore: 0 })
 }
 
-test('5,000 lives that each leave a record keep vectors and cursors short (SPEC E29, E30)', t => {
+test('5,000 incarnations with a record each keep vectors and cursors short (SPEC E29, E30)', t => {
   const [shard, random] = [openShard(1), new SimRandom(1)]
   const draw = (): number => random.uint32()
   const unheard = { onMoved: () => {}, onEvent: () => {} }
   const committed = new CommittedCursors({ limits, horizonOf: () => shard.horizon, ...unheard })
   let [cursor, mostIncarnations, mostBytes, given] = [startOf(0), 0, 0, 0]
-  for (let life = 1; life <= 5000; life++) {
-    incarnationOf(draw(), [put(`k${life}`, life, { life })], shard)
-    if (life % 10 > 0) continue
+  for (let incarnation = 1; incarnation <= 5000; incarnation++) {
+    incarnationOf(draw(), [put(`k${incarnation}`, incarnation, { incarnation })], shard)
+    if (incarnation % 10 > 0) continue
     const page = pageOf(shard, cursor)
     given += page.keys.length
     cursor = page.cursor
@@ -45,7 +45,7 @@ test('5,000 lives that each leave a record keep vectors and cursors short (SPEC 
   t.true(mostIncarnations < 64 && mostBytes < 800 && given < 6 * 5000)
 })
 
-test('a replica closes an era once it needs nothing of its members (SPEC E30)', t => {
+test('a replica closes a writer summary once it needs nothing of its members (SPEC E30)', t => {
   const [a, b] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
   incarnationOf(9, [del('gone', 5)], a, b)
   pass(10, 2, a)
@@ -61,7 +61,7 @@ test('a replica closes an era once it needs nothing of its members (SPEC E30)', 
   assertWhole(t, b)
 })
 
-test('an old delta of a member is known, and its lost tail is taken (SPEC E30, E22)', t => {
+test('an old delta of a member is known, and its lost last entries is taken (SPEC E30, E22)', t => {
   const a = openWithFewIncarnations(1)
   const incarnation = incarnationOf(9, [put('last', 1, { id: 9 })], a)
   pass(10, 4, a)
@@ -73,7 +73,7 @@ test('an old delta of a member is known, and its lost tail is taken (SPEC E30, E
 })
 
 for (const [incarnations, how] of [[4, 'remembered'], [40, 'forgotten']] as const) {
-  test(`a replica from before eras that are ${how} counts nothing twice (SPEC E30)`, t => {
+  test(`a replica older than summaries that are ${how} counts nothing twice (SPEC E30)`, t => {
     const [a, away] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
     incarnationOf(8, [put('deleted', 1, { x: 1 }), plus('k', 1, 5)], a, away)
     away.write(put('own', 2, { x: 1 }))
@@ -93,7 +93,7 @@ for (const [incarnations, how] of [[4, 'remembered'], [40, 'forgotten']] as cons
   })
 }
 
-test('eras of two replicas at once are both taken, and a cursor goes on (SPEC E30, C3)', t => {
+test('concurrent writer summaries are both taken, and cursors continue (SPEC E30, C3)', t => {
   const [a, b] = [openWithFewIncarnations(1), openWithFewIncarnations(2)]
   pass(10, 3, a, b)
   const ofA = closeWriterSummaries(a)
@@ -118,7 +118,7 @@ test('a reader that has missed a member is reset (SPEC E30, C11)', t => {
   t.is(changesSince(a, cursor, 1).outcome, 'reset')
 })
 
-test('a reader that never comes to the end outlasts all remembered eras (SPEC E30)', t => {
+test('a reader that never catches up outlasts all remembered summaries (SPEC E30)', t => {
   const a = openWithFewIncarnations(1)
   incarnationOf(5, Array.from({ length: 500 }, (_, i) => put(`k${i}`, 1, { i })), a)
   pass(6, 4, a)
@@ -133,7 +133,7 @@ test('a reader that never comes to the end outlasts all remembered eras (SPEC E3
   t.true(encodeCursor(cursor).length < 150)
 })
 
-test('deletes that a new reader passed over within an era still count (SPEC E30, C15)', t => {
+test('deletes that a new reader skipped within a summary still count (SPEC E30, C15)', t => {
   const a = openWithFewIncarnations(1)
   incarnationOf(5, [put('k', 1, { x: 1 }), put('j', 1, { x: 1 })], a)
   const earlier = pageOf(a, startOf(0)).cursor
@@ -146,7 +146,7 @@ test('deletes that a new reader passed over within an era still count (SPEC E30,
   t.true(mayLackDeletes(joinCursors(earlier, cursor)))
 })
 
-test('a process whose era is forgotten uses no dot again (SPEC E30, E15)', t => {
+test('a process whose writer summary is forgotten uses no dot again (SPEC E30, E15)', t => {
   const a = openWithFewIncarnations(1)
   a.write(put('x', 1, { x: 1 }))
   a.write(plus('k', 1, 5))

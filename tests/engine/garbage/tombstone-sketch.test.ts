@@ -6,7 +6,7 @@ import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSk
   type TombstoneSketch } from '../../../engine/tombstones/horizon.js'
 import { assertProperty } from '../../support/properties.js'
 
-const Graves = fc.array(
+const Tombstones = fc.array(
   fc.record({
     hash: fc.oneof(fc.bigInt(0n, 2n ** 64n - 1n), fc.bigInt(0n, 2n ** 32n - 1n)),
     version: fc.nat(50)
@@ -20,11 +20,11 @@ function bytesOf (sketch: TombstoneSketch): Uint8Array {
   return writer.end()
 }
 
-test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E28)', async t => {
+test('a sketch is bounded, loses no tombstone, and ignores order (SPEC E28)', async t => {
   await assertProperty(
     t,
-    'tests/engine/garbage/grave-sketch.test.ts',
-    fc.property(fc.array(Graves), fc.integer({ min: 1, max: 40 }), (lists, most) => {
+    'tests/engine/garbage/tombstone-sketch.test.ts',
+    fc.property(fc.array(Tombstones), fc.integer({ min: 1, max: 40 }), (lists, most) => {
       const joined = (order: typeof lists): TombstoneSketch =>
         order.reduce((all, list) => joinSketches(all, sketchOf(list), most), NO_SKETCH)
       const sketch = readSketch(new ByteReader(bytesOf(joined(lists))))
@@ -43,7 +43,7 @@ test('a sketch that no replica would write is refused', t => {
   ) t.throws(() => read(...bytes), { instanceOf: RangeError })
 })
 
-test('a forgotten grave with a short hash of schema 1 counts for every name', t => {
+test('a forgotten compacted tombstone with a short hash of schema 1 counts for every name', t => {
   const [migrated, recent, other] = [5n, 2n ** 63n, 2n ** 62n]
   const joined = joinSketches(
     sketchOf([{ hash: migrated, version: 7 }]),

@@ -34,7 +34,7 @@ const settled = (): Promise<void> =>
     setImmediate(resolve)
   })
 
-test('a turn is over once its work has taken the budget, and then begins anew (SPEC B6)', t => {
+test('a time slice ends when its budget is used, and the next starts over (SPEC B6)', t => {
   const { ports, work, turn, timers } = loop()
   const turns = new TimeSlicer(ports)
   work(1000) // of others, before anything asked
@@ -48,7 +48,7 @@ test('a turn is over once its work has taken the budget, and then begins anew (S
   t.false(turns.isOver())
 })
 
-test('a turn is over when a timer that must not be late is due (SPEC B6)', t => {
+test('a time slice is over when a timer that must not be late is due (SPEC B6)', t => {
   const { ports, work } = loop()
   const turns = new TimeSlicer(ports)
   const dueMs = intervals.turnBudgetMs / 2
@@ -58,7 +58,7 @@ test('a turn is over when a timer that must not be late is due (SPEC B6)', t => 
   t.false(turns.isOver())
 })
 
-test('small pieces look at the clock now and then, and see that the turn is over', t => {
+test('small pieces look at the clock now and then, and see that the time slice is over', t => {
   const { ports, work } = loop()
   const turns = new TimeSlicer(ports)
   const ask = () => Array.from({ length: 100 }, () => turns.isOverSampled()).filter(Boolean).length
@@ -67,7 +67,7 @@ test('small pieces look at the clock now and then, and see that the turn is over
   t.true(ask() > 0)
 })
 
-test('those that wait go on in their order, as many in one turn as there is room for', async t => {
+test('waiting callers continue in order, as many as fit into a time slice', async t => {
   const { ports, work, turn } = loop()
   const turns = new TimeSlicer(ports)
   const done: number[] = []
@@ -118,7 +118,9 @@ test('work that goes ahead and fills its turns leaves every other one to the que
   t.is(await orderOf(intervals.turnBudgetMs), 'a1b2c3def')
 })
 
-/** The milliseconds that endless work gets in the turn after each of these times of messages. */
+/**
+ * The milliseconds that endless work gets in the time slice after each of these times of messages.
+ */
 async function sharesBeside (
   messagesMs: readonly number[],
   way: 'run' | 'runWithPriority',
