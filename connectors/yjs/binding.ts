@@ -10,7 +10,10 @@ interface BindingEvents {
   /** `synced` has changed. y-websocket emits both names. */
   sync: [synced: boolean]
   synced: [synced: boolean]
-  /** It has stopped for good. Without a listener this is a warning of the process. */
+  /**
+   * It has stopped for good, or could not store its last changes. Without a listener this is a
+   * warning of the process.
+   */
   error: [error: Error]
 }
 
@@ -55,8 +58,13 @@ export class Binding extends EventEmitter<BindingEvents> {
 
   protected fail (thrown: unknown): void {
     if (this.stopped.aborted) return
-    const error = this.error = asError(thrown)
+    const error = asError(thrown)
+    this.error = error
     this.#stop(error)
+    this.report(error)
+  }
+
+  protected report (error: Error): void {
     // Another process can cause this with a delete, which must not end this one.
     if (this.listenerCount('error') === 0) process.emitWarning(error)
     else this.emit('error', error)

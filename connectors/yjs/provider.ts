@@ -9,7 +9,7 @@
  * replicas, and a write that was under way at the start may escape both.
  */
 import { backoffMs } from '../../engine/async/backoff.js'
-import { retryableOf } from '../../engine/base/thrown.js'
+import { asError, retryableOf } from '../../engine/base/thrown.js'
 import { pauseUnlessAborted } from '../../engine/async/call.js'
 import { assertKnown, describe } from '../../engine/checks/arguments.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
@@ -20,7 +20,7 @@ import type { Cache } from '../../node/cache/cache.js'
 import type { NameOf, Schema } from '../../node/cache/schema.js'
 import { documentPartsOf, type DocumentParts,
   type ConsumerParts } from '../../node/cache/internals.js'
-import { IS_RETRIED } from '../../node/cache/write-arguments.js'
+import { IS_RETRIED, type AckOptions, type RetriedOptions } from '../../node/cache/write-arguments.js'
 import type { DocumentReader } from '../../pubsub/client/key-reads.js'
 import { asWatch, watchChanges } from '../../pubsub/consumer/watch.js'
 import { assertYjs, Binding, partsOfCache } from './binding.js'
@@ -97,7 +97,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
 
   /**
    * Resolves when all changes made to the Y.Doc so far are stored. It waits through an outage, and
-   * rejects if the provider stops. Await it before `destroy`, which drops unsent changes.
+   * rejects if the provider stops. Await it before `destroy`, which does not wait.
    */
   flush (): Promise<void> {
     if (this.stopped.aborted) return Promise.reject(this.stopped.reason as Error)
@@ -105,6 +105,27 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
     this.#flushes.push(flush)
     this.#wake()
     return flush.promise
+  }
+
+  /**
+   * Stops it, and sends the changes that are not stored yet as one last write. If that fails, it
+   * emits 'error'. The `flush` and `close` of the client wait for that write.
+   */
+  override destroy (): void {
+    if (this.stopped.aborted) return
+    super.destroy()
+    if (!this.#hasUnsent) return
+    const Y = yjs()
+    const update = this.#hasOverflowed
+      ? Y.encodeStateAsUpdate(this.doc)
+      : Y.mergeUpdates(this.#unsent)
+    this.#documents.write({ reader: this.#reader, doc: this.doc, update }, {})
+      .catch((error: unknown) => this.report(asError(error)))
+  }
+
+  /** This includes the changes of a write that is in flight. */
+  get #hasUnsent (): boolean {
+    return this.#unsent.length > 0 || this.#hasOverflowed
   }
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown): void => {
@@ -127,7 +148,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
       this.#wake()
     }
     // A program may close its client without destroying the providers.
-    if (this.#unsent.length === 0 && !this.#hasOverflowed) this.destroy()
+    if (!this.#hasUnsent) this.destroy()
     else throw new ClosedError('the cache of a provider with unsent changes', 'maybe')
   }
 
@@ -172,7 +193,7 @@ export class MillpondProvider<S extends Schema = Schema> extends Binding {
     if (this.#mustCompare) await this.#read()
     const { length } = this.#unsent
     if (length === 0) return
-    const options = { signal: this.stopped, [IS_RETRIED]: () => true }
+    const options: AckOptions & RetriedOptions = { [IS_RETRIED]: () => true }
     const update = yjs().mergeUpdates(this.#unsent)
     await this.#documents.write({ reader: this.#reader, doc: this.doc, update }, options)
     this.#setUnsent(this.#unsent.slice(length))

@@ -47,6 +47,33 @@ test('a provider merges what both sides had, and then follows both', async t => 
   await t.throwsAsync(provider.flush(), { code: 'CLOSED' })
 })
 
+for (const [what, length] of [['an edit', 1], ['a large edit', 70_000]] as const) {
+  test(`a destroy stores the write in flight and ${what} behind it`, async t => {
+    const { cluster, time, bind, stored } = await start(t)
+    const cache = await cluster.client('w')
+    const { provider, text } = await bind(cache)
+    text.insert(0, 'a')
+    await time.wait(provider.flush())
+    text.insert(1, 'b')
+    await time.advance(0)
+    text.insert(2, 'c'.repeat(length))
+    provider.destroy()
+    await time.wait(cache.flush())
+    t.deepEqual(await stored(), { text: text.toJSON() })
+    t.deepEqual(cluster.eventsOf('write-failed'), [])
+  })
+}
+
+test('a provider reports changes that it could not store at its destroy', async t => {
+  const { cluster, time, bind } = await start(t)
+  const { provider, text } = await bind(await cluster.client('w'))
+  const failure = once(provider, 'error')
+  cluster.network.partition(['a', 'b'], ['w'])
+  text.insert(0, 'a')
+  provider.destroy()
+  t.like(await time.wait(failure), [{ retryable: true }])
+})
+
 test('providers at two nodes converge across a partition and a restart', async t => {
   const { cluster, time, bind, stored } = await start(t)
   const [x, y] = [await bind(await cluster.client('x')), await bind(await cluster.client('y'))]
