@@ -56,8 +56,12 @@ class ReplaceOptions(WriteOptions, total=False):
     ttl_ms: float
 
 
-class PutOptions(ReplaceOptions, total=False):
+class DeleteOptions(WriteOptions, total=False):
     position: Position
+
+
+class PutOptions(ReplaceOptions, DeleteOptions):
+    pass
 
 
 class AddOptions(WriteOptions, total=False):
@@ -111,10 +115,10 @@ class _Operations[R](ABC):
         }
         return self._write("patch", options, key=key, fields=encoded)
 
-    def unset(self, key: str, names: Iterable[str], **options: Unpack[WriteOptions]) -> R:
+    def unset(self, key: str, names: Iterable[str], **options: Unpack[DeleteOptions]) -> R:
         return self._write("unset", options, key=key, names=_listed(names))
 
-    def delete(self, key: str, **options: Unpack[WriteOptions]) -> R:
+    def delete(self, key: str, **options: Unpack[DeleteOptions]) -> R:
         return self._write("delete", options, key=key)
 
     def increment(

@@ -17,6 +17,13 @@ UPDATE = base64.b64decode("AQEBACgBAW0BYQF9AQA=")
 
 
 class Records(ClusterTest):
+    async def test_positions_order_removals(self) -> None:
+        cache, key = self.cache, self.key
+        await cache.put(key, {"a": 1, "b": 2}, at=1000, position={"source": "log", "offset": 2})
+        await cache.delete(key, at=1000, position={"source": "log", "offset": 1})
+        await cache.unset(key, ["b"], at=1000, position={"source": "log", "offset": 3})
+        self.assertEqual(await cache.get(key), {"a": 1})
+
     async def test_each_write(self) -> None:
         cache, key = self.cache, self.key
         await cache.put(key, {"dropped": 1})
