@@ -97,7 +97,7 @@ export class Session {
     this.#parts = parts
     const { group, member, assignment } = setup
     const { leaseMs: _, handlesResets: _resets, placementGroups: _groups, ...given } = setup.options
-    const checked = parts.check({
+    const common = parts.check({
       ...given,
       group,
       member: { name: member, awayMs: this.#leaseMs },
@@ -106,6 +106,7 @@ export class Session {
       tellsCaughtUp: true,
       signal: this.#stop.signal
     })
+    const checked = { ...common, prefetchesHere: true }
     this.#batches = parts.consume(
       assignment === undefined
         ? { ...checked, onMember: joined => this.#member = joined }

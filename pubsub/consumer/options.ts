@@ -217,6 +217,11 @@ export type CheckedOptions =
     readonly assignment?: FixedAssignment,
     /** For `handle`, which works on several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
+    /**
+     * Whether pages of this node's own replica are prefetched too. That pays only if the batches
+     * are handled in another process.
+     */
+    readonly prefetchesHere?: boolean,
     /** For `handle`, whose dead letters have not reached the target. */
     readonly onSuppression?: (suppression: Suppression) => void,
     /**

@@ -54,7 +54,7 @@ interface SentPoll extends Pick<RequestBody<'poll'>, 'limit'> {
 /** Dirty shards that share a replica, the longest waiting first. */
 type DueShards = [holder: string | undefined, shards: number[]]
 
-type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch'>
+type PollOptions = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch' | 'prefetchesHere'>
 
 class Polls {
   readonly #options: PollOptions | undefined
@@ -126,11 +126,23 @@ class Polls {
 
   /** Call it when a full page goes to the program. */
   prefetch (limit: number): void {
-    const { positions, ending, context: { router, ports: { clock } } } = this.#scope
-    this.#fullMs = clock.monotonicMs()
-    if (!this.#isQuick || ending.aborted || this.#options?.prefetch === false) return
+    const { clock, timers } = this.#scope.context.ports
+    const fullMs = this.#fullMs = clock.monotonicMs()
+    if (!this.#isQuick || this.#options?.prefetch === false) return
+    if (this.#options?.prefetchesHere !== true) return this.#sendAhead(limit)
+    // A local poll runs on this thread, so the page that is ready has to leave first.
+    timers.after(0, () => {
+      const isNext = this.#fullMs === fullMs && this.#prefetched === undefined
+      if (isNext && !this.#scope.isBeforeSplit) this.#sendAhead(limit)
+    })
+  }
+
+  #sendAhead (limit: number): void {
+    const { positions, ending, context: { router } } = this.#scope
+    if (ending.aborted) return
     const [replica, shards] = this.due()
-    if (replica === undefined || replica === router.here) return
+    if (replica === undefined) return
+    if (replica === router.here && this.#options?.prefetchesHere !== true) return
     positions.recordDirty()
     this.#prefetched = this.#send(replica, shards, limit)
     this.#prefetched.pages.catch(() => {}) // the error surfaces when the page is used

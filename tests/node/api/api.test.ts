@@ -156,6 +156,22 @@ test('api: scan and query page through any node, also across a split', async t =
   }
 })
 
+test('api: a page that was read ahead hides no change that came after it', async t => {
+  const { cluster, a } = await served(t)
+  const keys = keysOf(200)
+  await a('write', putsOf(keys, { n: 0 }))
+  const member = new RemoteMember(a, { batchSize: 10 })
+  await member.nextChanges()
+  for (let n = 1; n <= 10; n++) {
+    await member.poll()
+    await cluster.time.advance(1)
+    await a('write', { ...putsOf(keys, { n }), ack: 'buffered' })
+  }
+  await cluster.time.advance(1000)
+  await member.catchUp()
+  t.deepEqual(keys.map(key => member.copy.get(key)), keys.map(() => ({ n: 10 })))
+})
+
 test('api: a lost reply comes again, and a commit at any node counts', async t => {
   const { a, b, lagOf } = await served(t)
   await a('write', putsOf(keysOf(50), { n: 1 }))
