@@ -91,6 +91,12 @@ export class Mark implements MarkFacts {
   }
 }
 
+/**
+ * A mark that only acknowledges the messages of a broker. It has no cursors to save with a state,
+ * so a Sink goes on with later events, and does not pause for a round trip at each mark.
+ */
+export class UnalignedMark extends Mark {}
+
 /*
  * Sizes the transactions of a DatabaseSink by their duration (SPEC P7). A transaction can end only
  * at a mark, because only a mark has cursors. So the sink measures its transactions, and its Source

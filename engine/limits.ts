@@ -1004,7 +1004,9 @@ const defaults = Object.freeze({
   maxBridgeMessageBytes: MIB,
   /** Bytes of plain NATS messages that wait in a bridge, or that it asks JetStream for at once. */
   maxBridgeQueueBytes: 64 * MIB,
-  /** Unacknowledged messages of a JetStream consumer: two marks' worth for five bridges. */
+  /** Marks of a bridge that wait in its sink. They bound the messages that are unacknowledged. */
+  maxUnalignedMarks: 8,
+  /** Unacknowledged messages of a JetStream consumer. Bridges near it only if nodes are behind. */
   maxBridgeUnacknowledged: 100_000,
   /** Bytes of messages in one buffer of a bridge's source, and between two of its marks. */
   maxBridgeBufferBytes: 16 * MIB,

@@ -1,7 +1,8 @@
 /**
  * A Kafka bridge beside its Kafka client, which only reads the same topic and parses its JSON. Both
  * run in this process, in turns, and each round has a new consumer group and new keys. A rate
- * counts from the first message to the last, which for the bridge is when two replicas have it.
+ * counts from the first message to the last. The bridge is done when two replicas have the last
+ * state of each key.
  */
 import { loadKafka } from '../../connectors/bridges/kafka.js'
 import { Bridge, type Sink } from '../../connectors/index.js'
@@ -83,10 +84,11 @@ async function readByBridge (brokers: string[], group: string, count: number, ca
   const sink = bridge.connectors['sink'] as Sink
   const until = (isDone: () => boolean) =>
     Promise.race([running, waitFor(isDone, 'the bridge', DEADLINE_MS)])
+  const finished = () => sink.counts.written + sink.counts.coalesced
   try {
-    await until(() => sink.counts.inFlight + sink.counts.written > 0)
-    const [meter, before] = [startMeter(), sink.counts.written]
-    await until(() => sink.counts.written >= count)
+    await until(() => sink.counts.inFlight + finished() > 0)
+    const [meter, before] = [startMeter(), finished()]
+    await until(() => finished() >= count)
     return meter(count - before)
   } finally {
     stop.abort()

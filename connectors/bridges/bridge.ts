@@ -92,6 +92,7 @@ export class Bridge extends EventEmitter {
     const { from: { kafka, jetstream, subject }, ack, ttlMs, ifForgotten } = config
     const onFailed = (error: Error, event: SinkEvent) => this.#refused(error, event)
     const sink = new Sink(cache, {
+      ...mayCoalesce(config) && { overload: 'coalesce' },
       ...ack && { ack },
       ...ttlMs !== undefined && { ttlMs },
       ...ifForgotten && { ifForgotten },
@@ -211,6 +212,15 @@ export class Bridge extends EventEmitter {
     await this.#retries.run(write, systemPorts)
     this.emit('deadLetter', letter['reason'])
   }
+}
+
+/**
+ * Of two puts with a time and a position, the cache would keep only one. Operations cannot be
+ * merged, and queuing them would only take memory.
+ */
+function mayCoalesce ({ from, mapping }: InboundConfig): boolean {
+  return from.subject === undefined && mapping !== undefined &&
+    [mapping].flat().every(it => (it.counters ?? it.sets ?? it.sequence) === undefined)
 }
 
 function reasonOf (error: Error): Fields {

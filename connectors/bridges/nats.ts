@@ -209,11 +209,18 @@ class JetStreamSession implements Session {
     this.#progressTimer = systemPorts.timers.after(everyMs, () => this.#reportProgress())
   }
 
+  /** A fetch is small because its messages might be large. While they are not, more follow. */
   async *#fetch (): AsyncGenerator<JsMsg> {
     const options = { max_messages: this.facts.pullSize, expires: FETCH_WAIT_MS }
-    for await (const message of await this.consumer.fetch(options)) {
-      this.#held.add(message)
-      yield message
+    let [count, bytes] = [0, 0]
+    for (let asked = 0; count === asked && !this.#isStopped; asked += options.max_messages) {
+      if (count >= limits.maxBridgeBatch || bytes >= limits.maxBridgeBufferBytes) return
+      for await (const message of await this.consumer.fetch(options)) {
+        this.#held.add(message)
+        count++
+        bytes += message.data.length
+        yield message
+      }
     }
   }
 

@@ -18,7 +18,7 @@ import { systemPorts } from '../../node/system.js'
 import { callBackAfter, isTemporary, Retries, warnOnStream,
   type StreamCallback } from '../common.js'
 import { jsonFields } from '../files/values.js'
-import { Mark } from '../mark.js'
+import { Mark, UnalignedMark } from '../mark.js'
 import type { SourceRecord } from '../streams/source.js'
 
 export interface SourceMessage {
@@ -71,6 +71,7 @@ export abstract class MessageSource extends Readable {
   #markTimer: Timer | undefined
   /** Resolves when the last mark was committed, or never will be. */
   #lastMark = Promise.withResolvers<void>()
+  #isLastMarkOpen = false
   #isStopped = false
   #resume: (() => void) | undefined
 
@@ -167,8 +168,16 @@ export abstract class MessageSource extends Readable {
     }
   }
 
+  /**
+   * Time adds a mark only once the last one is committed. Otherwise a slow sink would get a mark
+   * for each small batch, which would slow it further.
+   */
   #markLater (): void {
-    this.#markTimer ??= systemPorts.timers.after(intervals.bridgeMarkMs, () => this.#mark())
+    this.#markTimer ??= systemPorts.timers.after(intervals.bridgeMarkMs, () => {
+      this.#markTimer = undefined
+      if (this.#isLastMarkOpen) this.#markLater()
+      else this.#mark()
+    })
   }
 
   #mark (): void {
@@ -179,6 +188,7 @@ export abstract class MessageSource extends Readable {
     if (this.destroyed || this.#session === undefined) return
     const [acknowledge, done] = [this.#session.checkpoint(), Promise.withResolvers<void>()]
     this.#lastMark = done
+    this.#isLastMarkOpen = true
     const failed = (error: unknown): false => {
       this.counts.failedCommits++
       warnOnStream(
@@ -189,8 +199,12 @@ export abstract class MessageSource extends Readable {
       if (this.#session !== undefined) this.#markLater()
       return false
     }
-    const commit = () => acknowledge().then(() => true, failed).finally(done.resolve)
-    this.push(new Mark(NO_SHARDS, () => '', commit))
+    const ended = (): void => {
+      if (this.#lastMark === done) this.#isLastMarkOpen = false
+      done.resolve()
+    }
+    const commit = () => acknowledge().then(() => true, failed).finally(ended)
+    this.push(new UnalignedMark(NO_SHARDS, () => '', commit))
   }
 }
 

@@ -9,7 +9,7 @@ import type { Fields, Value } from '../../engine/base/values.js'
 /** Longer numbers have more digits than a double can be printed with. */
 const MOST_CHARS = 100
 /** Every number that may be rounded matches this, and most lines do not. */
-const MAY_BE_ROUNDED = /[\d.]{16}|\de[+-]?\d{3}/i
+const MAY_BE_ROUNDED = /\d(?:[\d.]{15}|[eE][+-]?\d{3})/
 
 /**
  * Whether a number survives parsing: an integer must be safe, and any other number must match a

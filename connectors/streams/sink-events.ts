@@ -14,6 +14,7 @@ import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
 import { checkedRow, fieldsIn, NO_ROW, sizeOfRow, type Row } from '../../engine/row/row.js'
 import { intervals } from '../../engine/timing.js'
+import { MAX_OFFSET_OF_PUT } from '../../engine/write/write.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/internals.js'
 import { checkPosition, type IsRetried, type PutOptions,
@@ -41,8 +42,8 @@ export interface SequencedEvent {
 }
 
 /**
- * A `delete`, an `increment` of a field, an `addToSet`, or a `put` with a source position. None of
- * these is coalesced.
+ * A `delete`, an `increment` of a field, an `addToSet`, or a `put` with a source position. Only the
+ * last of these is coalesced.
  */
 export type OtherEvent =
   & { readonly key: string, readonly at?: Date | number | undefined }
@@ -68,6 +69,12 @@ export type SinkEvent = PutEvent | SequencedEvent | OtherEvent | CopiedEvent
 type PositionedEvent = Extract<OtherEvent, { fields: Fields }>
 type NonPutEvent = SequencedEvent | Exclude<OtherEvent, PositionedEvent>
 
+/** The events between two unaligned marks. */
+export interface Segment {
+  /** Those that have not finished, and the calls of `onFailed` for them that have not ended. */
+  open: number
+}
+
 /** A validated copy of an event, which shares nothing with the caller's object. */
 export interface CheckedEvent {
   readonly key: string
@@ -84,6 +91,11 @@ export interface CheckedEvent {
     readonly event: NonPutEvent | CopiedEvent,
     readonly slot: unknown
   }
+}
+
+export interface AcceptedEvent extends CheckedEvent {
+  /** An event that replaces an earlier one takes over its segment. */
+  segment: Segment
 }
 
 const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
@@ -264,7 +276,7 @@ export class CopyTimes {
 /*
  * The events that wait for capacity. If events would overwrite each other, only the winner is kept.
  * That applies if they have the same key and the same field names in the same order, and either all
- * or none have an event time or a sequence number.
+ * or none have an event time, a position or a sequence number.
  *
  * Invariants:
  * - The events of a key leave in order of arrival.
@@ -275,18 +287,21 @@ export class WaitingEvents {
   size = 0
   bytes = 0
   /** By key, then by what its events must share to overwrite each other. */
-  readonly #byKey = new Map<string, Map<unknown, CheckedEvent>>()
+  readonly #byKey = new Map<string, Map<unknown, AcceptedEvent>>()
 
   /** @returns whether this event or an earlier one was coalesced away */
-  add (event: CheckedEvent): boolean {
+  add (event: AcceptedEvent): boolean {
     let ofKey = this.#byKey.get(event.key)
-    if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<unknown, CheckedEvent>())
-    const { text } = event.row.shape
-    const slot = event.other?.slot ?? event.position ??
-      (event.version === undefined ? text : `dated ${text}`)
+    if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<unknown, AcceptedEvent>())
+    let slot = slotOf(event)
+    if (isTie(ofKey.get(slot), event)) slot = event
     const earlier = ofKey.get(slot)
     if (earlier !== undefined) {
-      if ((earlier.version ?? 0) > (event.version ?? 0)) return true
+      event.segment.open--
+      const lead = (earlier.version ?? 0) - (event.version ?? 0) ||
+        (earlier.position?.offset ?? 0) - (event.position?.offset ?? 0)
+      if (lead > 0) return true
+      event.segment = earlier.segment
       ofKey.delete(slot)
       this.#count(earlier, -1)
     }
@@ -296,7 +311,7 @@ export class WaitingEvents {
   }
 
   /** Hands events to `takes` until that returns false. That event stays. */
-  drain (takes: (event: CheckedEvent) => boolean): void {
+  drain (takes: (event: AcceptedEvent) => boolean): void {
     for (const [key, ofKey] of this.#byKey) {
       const { size } = ofKey
       for (const [slot, event] of ofKey) {
@@ -317,6 +332,20 @@ export class WaitingEvents {
   }
 }
 
+function slotOf ({ other, position, version, row: { shape } }: CheckedEvent): unknown {
+  if (other !== undefined) return other.slot
+  if (position === undefined) return version === undefined ? shape.text : `dated ${shape.text}`
+  // A put that the cache will refuse must not replace another one.
+  const isValid = version !== undefined && position.offset <= MAX_OFFSET_OF_PUT
+  return isValid ? shape : position
+}
+
+/** Events of two partitions can have the same time and offset. The cache decides between them. */
+function isTie (a: CheckedEvent | undefined, b: CheckedEvent): boolean {
+  return a?.position !== undefined && a.position.offset === b.position?.offset &&
+    a.version === b.version
+}
+
 /*
  * The events that a sink has sent, in order, and their retries (SPEC K11, P11).
  *
@@ -330,7 +359,7 @@ export class WaitingEvents {
  */
 
 interface Sent {
-  readonly event: CheckedEvent
+  readonly event: AcceptedEvent
   state: 'pending' | 'written' | 'to-retry' | 'failed'
   error: unknown
   /** For an increment: whether an attempt may have counted. */
@@ -347,7 +376,7 @@ export interface SentEventsParts extends RetryContext {
     written: () => void,
     failed: (error: unknown) => void
   ) => void
-  readonly onFailed: (error: unknown, event: CheckedEvent) => void
+  readonly onFailed: (error: unknown, event: AcceptedEvent) => void
   /** Called when events have left. */
   readonly onProgress: () => void
   /** Called with an error that a listener has thrown. */
@@ -380,7 +409,7 @@ export class SentEvents {
     return !this.#isRetrying && !(isIncrement(event) && this.#deletes.has(event.key))
   }
 
-  add (event: CheckedEvent): void {
+  add (event: AcceptedEvent): void {
     const sent: Sent = {
       event,
       state: 'pending',
@@ -467,6 +496,7 @@ export class SentEvents {
         this.written++
       }
       this.#count(event, -1)
+      event.segment.open--
       this.#first = next
     }
     if (this.#first === undefined) {

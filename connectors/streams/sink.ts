@@ -10,7 +10,8 @@
  * Invariants:
  * - Each event that was written to the stream is in exactly one of the counts.
  * - No event is written before an earlier event of its key.
- * - A mark is committed once all events before it have finished, unless one of them ended the sink.
+ * - A mark is committed once all events before it have finished, unless the sink has failed. Later
+ *   events wait for that, except behind an unaligned mark. Marks are committed in order.
  */
 import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
@@ -33,9 +34,9 @@ import { checkPosition, IS_RETRIED, type IsRetried, type PutOptions,
 import type { DeadLetters } from '../../pubsub/consumer/handle.js'
 import { partsOfCache, Retries, type StreamCallback } from '../common.js'
 import { timeReader, type TimeOptions } from '../files/time-formats.js'
-import { Mark } from '../mark.js'
-import { checkEvent, CopyTimes, sendOther, SentEvents, WaitingEvents, type CheckedEvent,
-  type SinkEvent } from './sink-events.js'
+import { Mark, UnalignedMark } from '../mark.js'
+import { checkEvent, CopyTimes, sendOther, SentEvents, WaitingEvents, type AcceptedEvent,
+  type CheckedEvent, type Segment, type SinkEvent } from './sink-events.js'
 
 /* The options that are converted to functions: `columns` and `onFailed`. */
 
@@ -296,6 +297,10 @@ export class Sink<S extends Schema = Schema> extends Writable {
   #pendingCallback: StreamCallback | undefined
   /** A mark or a flush that waits for the events before it, or for its commit. */
   #barrier: Mark | typeof FLUSH | 'committing' | undefined
+  /** The unaligned marks that are not committed yet, each with the events since the one before. */
+  readonly #unaligned: Array<{ readonly mark: Mark, readonly segment: Segment }> = []
+  #isCommittingUnaligned = false
+  #segment: Segment = { open: 0 }
   /** Set while the sink is ending, and called when no event is left. */
   #end: (() => void) | undefined
   #error: Error | undefined
@@ -324,9 +329,9 @@ export class Sink<S extends Schema = Schema> extends Writable {
       closing: partsOfCache(cache, 'a Sink').closing,
       retries: this.#retries,
       send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
-      onFailed: (error, { key, row, atMs: at, position, other }) => {
+      onFailed: (error, { key, row, atMs: at, position, other, segment }) => {
         const put = { key, fields: fieldsIn(row) as Fields, at, ...position && { position } }
-        this.#failed(error, other?.event ?? put)
+        this.#failed(error, other?.event ?? put, segment)
       },
       onProgress: () => this.#checkAfter(0),
       onError: error => this.destroy(asError(error))
@@ -356,6 +361,11 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   override _write (event: SinkEvent, _: unknown, proceed: StreamCallback): void {
     this.#pendingCallback = proceed
+    if (event instanceof UnalignedMark) {
+      this.#unaligned.push({ mark: event, segment: this.#segment })
+      this.#segment = { open: 0 }
+      return this.#checkAfter(0)
+    }
     if (event instanceof Mark || event === FLUSH) {
       this.#barrier = event
       return this.#checkAfter(0)
@@ -363,7 +373,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     try {
       this.#take(checkEvent(this.#options.eventOf?.(event) ?? event, this.#parts, this.#copyTimes))
     } catch (error) {
-      this.#failed(error, event)
+      this.#failed(error, event, this.#segment)
     }
     // A source that never waits would starve timers and acknowledgments.
     if (--this.#backlog <= 0 && this.#isSliceOver) this.#checkAfter(0)
@@ -393,17 +403,22 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const { maxWaiting, maxInFlight } = this.#options
     return this.#end !== undefined || this.#barrier !== undefined ||
       this.#openFailureHandlers >= maxInFlight ||
+      this.#unaligned.length >= limits.maxUnalignedMarks ||
       this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
   }
 
-  #take (event: CheckedEvent): void {
+  #take (checked: CheckedEvent): void {
+    const event = Object.assign(checked, { segment: this.#segment })
+    event.segment.open++
     if (this.#waiting.size === 0 && this.#put(event)) return
-    if (this.#options.overload === 'sample') this.#counts.dropped++
-    else if (this.#waiting.add(event)) this.#counts.coalesced++
+    if (this.#options.overload === 'sample') {
+      event.segment.open--
+      this.#counts.dropped++
+    } else if (this.#waiting.add(event)) this.#counts.coalesced++
   }
 
   /** @returns false if there is no capacity */
-  #put (event: CheckedEvent): boolean {
+  #put (event: AcceptedEvent): boolean {
     const { maxInFlight, maxBytesInFlight } = this.#options
     const sent = this.#sent
     if (sent.bytes >= maxBytesInFlight || sent.size + this.#openFailureHandlers >= maxInFlight) {
@@ -436,16 +451,18 @@ export class Sink<S extends Schema = Schema> extends Writable {
     }
   }
 
-  #failed (thrown: unknown, event: SinkEvent): void {
+  #failed (thrown: unknown, event: SinkEvent, segment: Segment): void {
     const { onFailed } = this.#options
     const error = asError(thrown)
     this.#counts.failed++
     if (onFailed === undefined || error instanceof ClosedError) return this.#fail(error)
     this.#openFailureHandlers++
+    segment.open++
     void new Promise(resolve => resolve(onFailed(error, event)))
       .catch((own: unknown) => this.#fail(asError(own)))
       .then(() => {
         this.#openFailureHandlers--
+        segment.open--
         this.#checkAfter(0)
       })
   }
@@ -473,12 +490,26 @@ export class Sink<S extends Schema = Schema> extends Writable {
     // A source that ignores backpressure fills the stream's buffer, where the overload policy does
     // not apply.
     if (this.#options.overload !== 'wait') this.#backlog = this.#buffered
+    this.#commitUnaligned()
     if (!this.#isFull) this.#release()
     else if (this.#waiting.size + this.#sent.size + this.#openFailureHandlers === 0) this.#onIdle()
   }
 
+  #commitUnaligned (): void {
+    const [first] = this.#unaligned
+    if (this.#isCommittingUnaligned || this.#error !== undefined || this.destroyed) return
+    if (first === undefined || first.segment.open > 0) return
+    this.#isCommittingUnaligned = true
+    void first.mark.commit().then(() => {
+      this.#isCommittingUnaligned = false
+      this.#unaligned.shift()
+      this.#checkAfter(0)
+    })
+  }
+
   #onIdle (): void {
     const barrier = this.#barrier
+    if (this.#isCommittingUnaligned) return
     if (this.#end !== undefined) return this.#end()
     if (barrier === 'committing') return
     this.#barrier = 'committing'

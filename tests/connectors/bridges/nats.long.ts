@@ -76,6 +76,24 @@ test.serial('a stalled pipeline holds few messages, and none is delivered again'
   await becomes(t, () => unacknowledged('slow'), 0)
 })
 
+test('a source that waits for a commit adds no marks by time', async t => {
+  await addStream('marks')
+  const source = new JetStreamSource({ nats, stream: 'marks', consumer: 'bridge' })
+  t.teardown(() => void source.destroy())
+  const marks: Mark[] = []
+  source.on('data', (item: unknown) => item instanceof Mark && marks.push(item))
+  for (let count = 1; count <= 3; count++) {
+    await publish('marks', sales(1))
+    await becomes(t, () => source.counts.read, count)
+    await sleep(400)
+  }
+  t.is(marks.length, 1)
+  await marks[0]?.commit()
+  await becomes(t, () => marks.length, 2)
+  await marks[1]?.commit()
+  await becomes(t, () => unacknowledged('marks'), 0)
+})
+
 test('the messages of a recreated stream count, although their numbers repeat', async t => {
   const { start, records } = await openBridgeNode(t)
   await addStream('again')

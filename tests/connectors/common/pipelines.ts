@@ -5,7 +5,8 @@ import { Mark } from '../../../connectors/index.js'
 
 export function markOf (
   onCommit: () => unknown = () => {},
-  cursors: Record<number, string> = {}
+  cursors: Record<number, string> = {},
+  Kind = Mark
 ): Mark {
   const shardCursors = new Map(Object.entries(cursors).map(([shard, it]) => [Number(shard), it]))
   const shards = new Set(shardCursors.keys())
@@ -18,7 +19,7 @@ export function markOf (
     watermarkMs: 0,
     isIdle: false
   }
-  return new Mark(facts, () => '', async () => {
+  return new Kind(facts, () => '', async () => {
     await onCommit()
     return true
   })

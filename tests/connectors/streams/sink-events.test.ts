@@ -2,6 +2,8 @@
 import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, type SinkOptions } from '../../../connectors/index.js'
+import { UnalignedMark } from '../../../connectors/mark.js'
+import { limits } from '../../../engine/limits.js'
 import type { Fields } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
 import { markOf, numbersBelow } from '../common/pipelines.js'
@@ -23,6 +25,43 @@ test('a mark is committed behind all earlier events, and before later ones (SPEC
   await run([put(1), put(2), mark(), mark(), put(3), mark()])
   t.deepEqual(seen, [[2, 0], [2, 0], [3, 0]])
   t.is(sink.counts.waiting, 0)
+})
+
+const unaligned = (onCommit: () => unknown) => markOf(onCommit, {}, UnalignedMark)
+
+test('events go on behind a bounded number of unaligned marks (SPEC P1)', async t => {
+  const { time, sink } = await open(t)
+  const [slow, written] = [Promise.withResolvers<void>(), [] as number[]]
+  const mark = () =>
+    unaligned(() => {
+      written.push(sink.counts.written)
+      return slow.promise
+    })
+  const running = pipeline(numbersBelow(20).flatMap(n => [put(n), mark()]), sink)
+  await time.advance(1000)
+  t.deepEqual([sink.counts.written, written.length], [limits.maxUnalignedMarks, 1])
+  slow.resolve()
+  await time.wait(running)
+  t.is(written.filter((count, i) => count > i).length, 20)
+})
+
+test('an unaligned mark waits for the event that replaced one before it (SPEC P1)', async t => {
+  const { sink, run } = await open(t, { overload: 'coalesce', maxInFlight: 1 })
+  const seen: number[] = []
+  const mark = () => unaligned(() => seen.push(sink.counts.written))
+  await run([put(1), put(2), put(3), mark(), put(3), put(2), mark()])
+  t.deepEqual([seen, sink.counts.coalesced], [[3, 3], 2])
+})
+
+test('an unaligned mark waits for onFailed, and is lost if that throws (SPEC P1)', async t => {
+  const { time, sink } = await open(t, { onFailed: () => letter.promise })
+  const letter = Promise.withResolvers<void>()
+  const refused = { key: 'k1', increment: 'n' }
+  const running = pipeline([put(1), refused, unaligned(() => t.fail('committed'))], sink)
+  await time.advance(1000)
+  t.is(sink.counts.failed, 1)
+  letter.reject(new Error('no letter'))
+  await t.throwsAsync(time.wait(running), { message: 'no letter' })
 })
 
 for (const onFailed of ['fail', 'skip'] as const) {

@@ -61,6 +61,17 @@ test('coalescing keeps the order of feeds, and lets event times decide (SPEC K11
   t.deepEqual([await get('feeds'), await get('dated')], [{ a: 3, b: 2 }, { n: 2 }])
 })
 
+test('coalescing lets the time and then the offset decide (SPEC K11)', async t => {
+  const { sink, write, end, get } = await open(t, { overload: 'coalesce', maxInFlight: 1 })
+  write(eventsOf(1, 1))
+  const places = [[5000, 1], [9000, 3], [9000, 4], [9000, 2], [7000, 5], [9000, 4]]
+  write(places.map(([at, offset = 0]) => (
+    { key: 'k', fields: { offset }, at, position: { source: 'log', offset } }
+  )))
+  await end()
+  t.deepEqual([await get('k'), sink.counts.coalesced], [{ offset: 4 }, 4])
+})
+
 test('coalescing keeps a smaller number that is dated after a delete (SPEC K11)', async t => {
   const { write, end, get } = await open(t, { overload: 'coalesce', maxInFlight: 1 })
   write(eventsOf(1, 1))
