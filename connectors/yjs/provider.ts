@@ -20,7 +20,8 @@ import type { Cache } from '../../node/cache/cache.js'
 import type { NameOf, Schema } from '../../node/cache/schema.js'
 import { documentPartsOf, type DocumentParts,
   type ConsumerParts } from '../../node/cache/internals.js'
-import { IS_RETRIED, type AckOptions, type RetriedOptions } from '../../node/cache/write-arguments.js'
+import { IS_RETRIED, type AckOptions,
+  type RetriedOptions } from '../../node/cache/write-arguments.js'
 import type { DocumentReader } from '../../pubsub/client/key-reads.js'
 import { asWatch, watchChanges } from '../../pubsub/consumer/watch.js'
 import { assertYjs, Binding, partsOfCache } from './binding.js'
