@@ -1,11 +1,16 @@
 /**
- * How replies encode records (for gets, scans and queries) and changes (for polls).
+ * How replies encode records. Polls, scans and queries share one form, `changes`. A get uses the
+ * shorter `rows`, because its reader knows the keys and needs no versions.
  *
  * Encoded values are copied as they are stored in the shard (engine/row/row.ts). A replica decodes
  * only records that have several entries, and the reader creates each object once.
  *
  *   rows      field layouts, count, then for each key: 0 for no record, or 1, layout, values
- *   records   rows, version of the first, (key, version - first) of each
+ *   changes   field layouts, count, version of the first, then each change
+ *   change    flags, key, version - first, layout and values?, count and names of changed fields?
+ *
+ * If the whole record is new to the reader, as it always is in a scan or query, the changed fields
+ * are those of the layout, and are not listed.
  */
 import { ByteReader, ByteWriter } from '../../engine/base/bytes.js'
 import { listOf } from '../../engine/base/collections.js'
@@ -37,48 +42,24 @@ function decodeAll<T> (bytes: Uint8Array, what: string, read: (from: ByteReader)
   }
 }
 
-/** A record with its values still encoded, as the shard stores them. */
-export interface EncodedRecord {
-  readonly key: string
-  readonly row: Row
-  readonly version: number
-}
-
-export interface FoundRecord {
-  readonly key: string
-  readonly fields: Fields
-  /** Microseconds since 1970. */
-  readonly version: number
+function readCount (reader: ByteReader, most: number): number {
+  const count = reader.count()
+  if (count > most) throw new RangeError(`got ${count} records, requested at most ${most}`)
+  return count
 }
 
 /** @param rows NO_ROW for a key that has no record */
 export function encodeRows (rows: readonly Row[]): Uint8Array {
-  const writer = ByteWriter.begin()
-  writeRows(writer, rows)
-  return writer.end()
-}
-
-export function encodeRecords (records: readonly EncodedRecord[]): Uint8Array {
-  const writer = ByteWriter.begin()
-  writeRows(writer, records.map(({ row }) => row))
-  const first = records[0]?.version ?? 0
-  writer.count(first)
-  for (const { key, version } of records) {
-    writer.text(key)
-    writer.difference(version - first)
-  }
-  return writer.end()
-}
-
-function writeRows (writer: ByteWriter, rows: readonly Row[]): void {
   const shapes = new ShapeTable()
   for (const { shape } of rows) shapes.add(shape)
+  const writer = ByteWriter.begin()
   shapes.write(writer)
   writer.count(rows.length)
   for (const row of rows) {
     writer.byte(row === NO_ROW ? 0 : 1)
     if (row !== NO_ROW) shapes.writeRow(writer, row)
   }
+  return writer.end()
 }
 
 /**
@@ -93,57 +74,20 @@ export function decodeRows (
   limits: Limits
 ): Array<Fields | undefined> {
   return decodeAll(bytes, 'the records of a reply', reader => {
-    const rows = readRows(reader, most, limits)
-    if (rows.length === 0) throw new RangeError('the record is missing')
-    for (const fields of rows) Object.freeze(fields)
-    return rows
-  })
-}
-
-/** @throws EnvelopeError if the bytes are malformed */
-export function decodeRecords (bytes: Uint8Array, most: number, limits: Limits): FoundRecord[] {
-  return decodeAll(bytes, 'the records of a reply', reader => {
-    const rows = readRows(reader, most, limits)
-    const first = reader.count()
-    return rows.map(fields => {
-      const key = reader.text()
-      const version = first + reader.difference()
-      if (fields === undefined || !isCount(version)) throw new RangeError(JSON.stringify(key))
-      return { key, fields, version }
+    const shapes = readShapes(reader, limits, Infinity)
+    const count = readCount(reader, most)
+    if (count === 0) throw new RangeError('the record is missing')
+    return listOf(count, () => {
+      const flag = reader.byte()
+      if (flag === 0) return undefined
+      const row = readRecordRow(reader, shapes, limits)
+      if (flag > 1 || row === null) throw new RangeError('a record is malformed')
+      return Object.freeze(fieldsIn(row) as Fields)
     })
   })
 }
 
-function readRows (
-  reader: ByteReader,
-  most: number,
-  limits: Limits
-): Array<Fields | undefined> {
-  const shapes = readShapes(reader, limits, Infinity)
-  const count = reader.count()
-  if (count > most) throw new RangeError(`got ${count} records, requested ${most}`)
-  return listOf(count, () => {
-    const flag = reader.byte()
-    if (flag === 0) return undefined
-    const row = readRecordRow(reader, shapes, limits)
-    if (flag > 1 || row === null) {
-      throw new RangeError('a record is malformed')
-    }
-    return fieldsIn(row) as Fields
-  })
-}
-
-/*
- * The changes of a poll. Encoded values are copied as they are stored in the shard
- * (engine/row/row.ts). A replica decodes only records that have several entries, and the consumer
- * creates each object once.
- *
- *   changes   field layouts, count, version of the first, changes
- *   change    flags, key, version - first, layout and values?, count and names of changed fields?
- *
- * If the whole record is new to the consumer, the changed fields are those of the layout, and are
- * not listed.
- */
+/* Records with their keys and versions. */
 
 const HAS_ROW = 1
 const NAMES_CHANGED = 2
@@ -158,7 +102,19 @@ const ALL_FLAGS = 15
  */
 export const EMPTY_ROW: Row = Object.freeze({ ...NO_ROW })
 
-export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
+/** A record with its values still encoded, as the shard stores them. By default all are new. */
+export type EncodedRecord =
+  & Pick<ChangedRecord, 'key' | 'row' | 'version'>
+  & Partial<Pick<ChangedRecord, 'changed' | 'isPartial'>>
+
+export interface FoundRecord {
+  readonly key: string
+  readonly fields: Fields
+  /** Microseconds since 1970. */
+  readonly version: number
+}
+
+export function encodeChanges (changes: readonly EncodedRecord[]): Uint8Array {
   const shapes = new ShapeTable()
   for (const { row } of changes) shapes.add(row.shape)
   const writer = ByteWriter.begin()
@@ -167,7 +123,7 @@ export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
   const first = changes[0]?.version ?? 0
   writer.count(first)
   for (const { key, version, row, changed, isPartial } of changes) {
-    const allChanged = changed === row.shape.names
+    const allChanged = changed === undefined || changed === row.shape.names
     const ofRow = row === NO_ROW ? 0 : row === EMPTY_ROW ? IS_EMPTY : HAS_ROW
     writer.byte(ofRow | (allChanged ? 0 : NAMES_CHANGED) | (isPartial ? IS_PARTIAL : 0))
     writer.text(key)
@@ -184,10 +140,31 @@ export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
 export function decodeChanges (bytes: Uint8Array, shard: number, limits: Limits): Change[] {
   return decodeAll(bytes, `the changes of shard ${shard}`, reader => {
     const shapes = readShapes(reader, limits, Infinity)
-    const count = reader.count()
-    if (count > limits.maxPollLimit) throw new RangeError(`invalid number of changes: ${count}`)
+    const count = readCount(reader, limits.maxPollLimit)
     const first = reader.count()
     return listOf(count, () => readChange(reader, first, shapes, shard, limits))
+  })
+}
+
+/**
+ * Decodes the reply to a scan or query, without the cost of a Change for each record.
+ * @throws EnvelopeError if the bytes are malformed, or have anything but whole, live records
+ */
+export function decodeRecords (bytes: Uint8Array, most: number, limits: Limits): FoundRecord[] {
+  return decodeAll(bytes, 'the records of a reply', reader => {
+    const shapes = readShapes(reader, limits, Infinity)
+    const count = readCount(reader, most)
+    const first = reader.count()
+    return listOf(count, () => {
+      const flags = reader.byte()
+      const key = reader.text()
+      const version = first + reader.difference()
+      const row = flags === HAS_ROW ? readRecordRow(reader, shapes, limits) : null
+      if (row === null || !isCount(version)) {
+        throw new RangeError(`the record of ${JSON.stringify(key)} is malformed`)
+      }
+      return { key, fields: fieldsIn(row) as Fields, version }
+    })
   })
 }
 

@@ -22,7 +22,7 @@ import type { Replicator } from '../../replication/replicator.js'
 import { keysPerColdRead, WHOLE_SHARD, type ColdReadOptions,
   type RecordsNeeded } from '../../storage/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import { encodeRecords, encodeRows, type EncodedRecord } from '../protocol/codecs.js'
+import { encodeChanges, encodeRows, type EncodedRecord } from '../protocol/codecs.js'
 import { capacityOfReply, type ReadReply, type RequestBody } from '../protocol/requests.js'
 import { assertReadable } from './shard-checks.js'
 
@@ -73,7 +73,7 @@ export function needOfKeys (
   const incarnation = shards.incarnationOf(shard)
   const unfinished = () =>
     'limit' in asked
-      ? { records: encodeRecords([]), more: true, followed: 0, next: after, isReading: true }
+      ? { records: encodeChanges([]), more: true, followed: 0, next: after, isReading: true }
       : { records: [], resets: [], incarnation, hasTombstones: false, forgotten: 0, more: true }
   return {
     need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },
@@ -226,7 +226,7 @@ export function scanShard (
     const isFull = next !== null || page.records.length >= most || page.capacityBytes <= 0
     return !isFull && examined < limits.maxQueryRecordsPerTurn
   }
-  const end = () => ({ records: encodeRecords(page.records), more: next !== null, followed, next })
+  const end = () => ({ records: encodeChanges(page.records), more: next !== null, followed, next })
   return replicator.shards.withEachShard({ shards, work, end })
 }
 
@@ -296,7 +296,7 @@ export function queryPage (
   const end = (visited: number): ReadReply<'find'> => {
     const shard = shards[visited]
     if (shard !== undefined) next ??= { shard, after: null }
-    return { records: encodeRecords(records), next, looked }
+    return { records: encodeChanges(records), next, looked }
   }
   return replicator.shards.withEachShard({ shards, work, end })
 }

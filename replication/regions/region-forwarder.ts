@@ -20,10 +20,9 @@ import { asOneUpdate, IncomingDiff } from '../../engine/blocks/transfer.js'
 import { plainParts, plainRuns } from '../../engine/cold/shard-metadata.js'
 import { TimeoutError, UnavailableError, UpdateRefusedError } from '../../engine/errors.js'
 import { entriesIn, UPDATE_FORM, withDependency } from '../../engine/log/update.js'
-import type { MergeResult, UpdateOrRuns } from '../../engine/shard.js'
+import type { MergeResult } from '../../engine/shard.js'
 import { timeSlicerOf } from '../../engine/time-slices.js'
 import { regionHeartbeatMs } from '../../engine/timing.js'
-import type { TombstoneArchive } from '../../engine/tombstones/archive.js'
 import { canPatch, decodeHorizon, type Horizon,
   type HorizonBounds } from '../../engine/tombstones/horizon.js'
 import { expandWriterSummaries, joinWriterSummaries,
@@ -32,86 +31,14 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import { decodeOrRefuse } from '../groups/sketches.js'
 import type { TombstonePins } from '../maintenance/stability.js'
+import { fetchBlocks, vectorIn, type FetchedDiff } from '../peers/block-fetch.js'
 import { AnswerSizes } from '../peers/peer-client.js'
-import { fetchTombstones } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import { NO_DIGEST, type BacklogParts, type FollowedGroup,
   type RegionBacklog } from './region-backlog.js'
 import { decodeChangedShards, OutOfReachError, withLastMembers, type RegionAnswer,
   type RegionChannel, type RegionRequest } from './region-protocol.js'
-
-/*
- * Fetches a diff that is too large for one reply in blocks, as from a peer (SPEC R28). The blocks
- * are kept only in memory. A transfer survives a lost reply, but not a restart of either side.
- */
-
-interface FetchedBlocks {
-  readonly diff: RegionDiff
-  /**
-   * Call it synchronously with the merge. @throws UnavailableError if the diff must not be merged
-   */
-  readonly assertSafe: (horizon: HorizonBounds) => void
-}
-
-class BlockFetch {
-  readonly #context: CacheContext
-  readonly #incoming: IncomingDiff
-
-  /** @param from the vector that the sender has named. @throws EnvelopeError */
-  constructor (context: CacheContext, readonly shard: number, from: Uint8Array) {
-    this.#context = context
-    this.#incoming = new IncomingDiff(this.#vectorOf(from), context.limits)
-    this.#incoming.cutsRest = true
-  }
-
-  #vectorOf (bytes: Uint8Array): StateVector {
-    return decodeOrRefuse('a state vector', () => decodeStateVector(bytes, this.#context.limits))
-  }
-
-  /**
-   * If `ask` has thrown, calling this again resumes the transfer.
-   * @throws whatever `ask` or IncomingDiff.keep throws; UnavailableError if the transfer must
-   *   restart
-   */
-  async run (
-    ask: (position: ReturnType<typeof encodePosition>) => Promise<RegionAnswer<'blocks'>>,
-    askTombstones: (after: string | null) => Promise<RegionAnswer<'tombstones'>>
-  ): Promise<FetchedBlocks> {
-    const [{ limits, ports }, incoming] = [this.#context, this.#incoming]
-    for (;;) {
-      const { sent: answer } = await ask(encodePosition(incoming))
-      const { incarnation, purged, isRest, blocks, end } = answer
-      const known = this.#vectorOf(answer.known)
-      const sender = { incarnation, known, below: this.#vectorOf(answer.below), purged }
-      const setback = incoming.checkReply({ sender, isRest, isLast: end !== null })
-      if (setback !== null) {
-        throw new UnavailableError(
-          `the transfer of shard ${this.shard} restarts, because its sender ${setback}`
-        )
-      }
-      for (const block of blocks) {
-        await timeSlicerOf(ports).runWithPriority(() => incoming.keep(block))
-      }
-      if (end === null) continue
-      const archive = answer.lacksArchive &&
-        await fetchTombstones(async after => (await askTombstones(after)).sent, incarnation)
-      const runs = incoming.runs(known)
-      // On a narrow link most diffs come in blocks. As one update they can be published as a delta.
-      const isShort = end.floor === null && incoming.blockBytes <= limits.maxDeltaBytes
-      const update = (isShort ? asOneUpdate(runs, limits) : null) ?? runs
-      return {
-        diff: { update, known: answer.known, horizon: end.floor, ...archive && { archive } },
-        assertSafe: horizon => {
-          if (!incoming.mayRevive(known, horizon)) return
-          throw new UnavailableError(
-            `tombstones were purged during the transfer of shard ${this.shard}`
-          )
-        }
-      }
-    }
-  }
-}
 
 /*
  * One request for diffs to a node of another region, and the handling of each shard in its reply
@@ -157,14 +84,25 @@ interface FetchListener {
   readonly onFailed: (error: unknown) => void
 }
 
+interface FetchedBlocks {
+  readonly diff: RegionDiff
+  /**
+   * Call it synchronously with the merge. @throws UnavailableError if the diff must not be merged
+   */
+  readonly assertSafe: (horizon: HorizonBounds) => void
+}
+
 type SizedRequest = Extract<RegionRequest, { op: 'diffs' | 'blocks' | 'tombstones' }>
 
 class RegionDiffs {
   readonly backoff: KeyedBackoff<number>
   /** Shards whose last diff did not fit into an answer. */
   readonly large = new Set<number>()
-  /** Transfers whose last request got no reply. They are resumed before another one begins. */
-  readonly broken = new WeakMap<FollowedGroup, BlockFetch>()
+  /**
+   * Transfers in blocks whose last request got no reply. They are resumed before another one
+   * begins. Their blocks are kept only in memory, and so do not survive a restart of either side.
+   */
+  readonly broken = new WeakMap<FollowedGroup, { shard: number, incoming: IncomingDiff }>()
   readonly #context: CacheContext
   readonly #parts: RegionDiffsParts
   readonly #listener: FetchListener
@@ -251,6 +189,7 @@ class RegionDiffs {
     wanted: WantedShard,
     answer: RegionAnswer<'diffs'>
   ): Promise<boolean> {
+    const { limits } = this.#context
     const { shards, arrivals, wire } = this.#parts
     const { shard, since, followed } = wanted
     const [, from] = answer.large.find(([its]) => its === shard) ?? []
@@ -264,10 +203,10 @@ class RegionDiffs {
           `region ${wire.region} cannot read shard ${shard} from its store`
         )
       }
-      const large = from &&
-        await this.#blocks(incarnation, wanted, begun ?? new BlockFetch(this.#context, shard, from))
+      const incoming = from && (begun?.incoming ?? new IncomingDiff(vectorIn(from, limits), limits))
+      const large = incoming && await this.#blocks(incarnation, wanted, incoming)
       const diff = large?.diff ??
-        (found && { update: found[1], known: found[2], horizon: found[3] })
+        (found && { update: found[1], known: found[2], floor: found[3] })
       if (diff !== undefined || eras.length > 0) {
         const arrival = { shard, since, diff, eras }
         this.#assertWanted(wanted)
@@ -290,25 +229,51 @@ class RegionDiffs {
     }
   }
 
+  /**
+   * @throws the errors that isUnanswered matches, after which the transfer can be resumed;
+   *   UnavailableError if it must restart; whatever fetchBlocks throws
+   */
   async #blocks (
     incarnation: number,
     wanted: WantedShard,
-    fetch: BlockFetch
+    incoming: IncomingDiff
   ): Promise<FetchedBlocks> {
+    const { limits } = this.#context
     const { shard, followed } = wanted
     const ask = <Q extends SizedRequest>(requestFor: (maxBytes: number) => Q) => {
       this.#assertWanted(wanted)
       this.#listener.onAsking(wanted)
       return this.#sized(incarnation, requestFor)
     }
-    try {
-      return await fetch.run(
-        position => ask(maxBytes => ({ op: 'blocks' as const, maxBytes, shard, ...position })),
-        after => ask(maxBytes => ({ op: 'tombstones' as const, maxBytes, shard, after }))
-      )
-    } catch (error) {
-      if (isUnanswered(error)) this.broken.set(followed, fetch)
+    incoming.cutsRest = true
+    const result = await fetchBlocks(this.#context, incoming, {
+      shard,
+      blocks: async () => {
+        const position = encodePosition(incoming)
+        const reply = await ask(maxBytes => ({ op: 'blocks', maxBytes, shard, ...position }))
+        return reply.sent
+      },
+      tombstones: async after =>
+        (await ask(maxBytes => ({ op: 'tombstones' as const, maxBytes, shard, after }))).sent
+    }).catch((error: unknown) => {
+      if (isUnanswered(error)) this.broken.set(followed, { shard, incoming })
       throw error
+    })
+    if (result.kind === 'newer release') throw result.error
+    if (result.kind !== 'complete') {
+      throw new UnavailableError(
+        `the transfer of shard ${shard} restarts, because its sender ${result.reason}`
+      )
+    }
+    const { diff, known } = result
+    // On a narrow link most diffs come in blocks. As one update they can be published as a delta.
+    const isShort = diff.floor === null && incoming.blockBytes <= limits.maxDeltaBytes
+    return {
+      diff: { ...diff, update: (isShort ? asOneUpdate(diff.update, limits) : null) ?? diff.update },
+      assertSafe: horizon => {
+        if (!incoming.mayRevive(known, horizon)) return
+        throw new UnavailableError(`tombstones were purged during the transfer of shard ${shard}`)
+      }
     }
   }
 
@@ -539,14 +504,8 @@ export interface RegionDiffApplierParts {
   readonly writes: Pick<LocalWrites, 'takeUpdate'>
 }
 
-interface RegionDiff {
-  readonly update: UpdateOrRuns
-  /** The sender's state vector. */
-  readonly known: Uint8Array
-  readonly horizon: Uint8Array | null
-  /** The compacted tombstones of that GC horizon, if they were fetched separately. */
-  readonly archive?: TombstoneArchive
-}
+/** Regions do not retire each other's incarnations. */
+type RegionDiff = Omit<FetchedDiff, 'shard' | 'retired'>
 
 export interface Arrival {
   readonly shard: number
@@ -592,7 +551,7 @@ export class RegionDiffApplier {
 
   /** @returns null if the diff has blocks, copies, a GC horizon or writer summaries */
   #plainUpdateOf ({ diff, eras, since }: Arrival): Uint8Array | null {
-    if (diff?.horizon !== null || eras.length > 0 || Array.isArray(diff.update)) return null
+    if (diff?.floor !== null || eras.length > 0 || Array.isArray(diff.update)) return null
     const delta = withDependency({ dependency: since, update: diff.update })
     return plainParts(delta, this.context.limits).update === delta ? null : diff.update
   }
@@ -624,7 +583,7 @@ export class RegionDiffApplier {
 
   #merge (
     { shard, since }: Arrival,
-    { update, known, horizon, archive }: RegionDiff,
+    { update, known, floor: horizon, archive }: RegionDiff,
     writerSummaries: readonly StateVector[]
   ): MergeResult {
     const { limits } = this.context
@@ -642,7 +601,7 @@ export class RegionDiffApplier {
     const own = shards.horizon(shard)
     const theirs = expandWriterSummaries(
       joinWriterSummaries(own.eras, writerSummaries.map(writerSummaryOf)),
-      decodeOrRefuse('a state vector', () => decodeStateVector(known, limits))
+      vectorIn(known, limits)
     )
     // The sender may still have records that were deleted here. It gets a full resync when it
     // fetches from this region.

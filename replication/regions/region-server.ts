@@ -6,7 +6,7 @@
  * No reply depends on an earlier one, so any in-sync replica can take over. No request changes a
  * record.
  */
-import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
+import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { encodeUpdate } from '../../engine/log/update.js'
@@ -20,6 +20,7 @@ import { decodeOrRefuse } from '../groups/sketches.js'
 import { isFirstOwner, Stability, type FirstOwnerParts, type StabilityParts,
   type TombstonePins } from '../maintenance/stability.js'
 import { isInSync } from '../membership/phases.js'
+import { vectorIn } from '../peers/block-fetch.js'
 import { tombstoneChunk } from '../peers/peer-protocol.js'
 import { answerDiffs, blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
 import { encodeChangedShards, readForeignVector, regionShapeOf, shortDigest, type ChangedShard,
@@ -119,7 +120,7 @@ export class RegionServer {
     const read = wanted.flatMap(([shard, bytes]) => {
       const { since, lacking, isUnclear } = readForeignVector(
         { known: shards.known(shard), horizon: shards.horizon(shard) },
-        decodeOrRefuse('a state vector', () => decodeStateVector(bytes, limits))
+        vectorIn(bytes, limits)
       )
       if (!isUnclear || spelled.includes(shard)) {
         return [{ shard, since: encodeStateVector(since), lacking }]

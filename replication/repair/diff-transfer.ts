@@ -1,6 +1,6 @@
 /**
  * Applies diffs from peers, and fetches those that are too large for one reply in blocks
- * (engine/blocks/transfer.ts, SPEC R28). Such a transfer can be resumed from any replica, even
+ * (replication/peers/block-fetch.ts). Such a transfer can be resumed from any replica, even
  * after a restart.
  *
  *   running --the last blocks--> handed to the exchange
@@ -19,15 +19,14 @@ import { asError } from '../../engine/base/thrown.js'
 import { asOneUpdate, IncomingDiff,
   type TransferRestartReason } from '../../engine/blocks/transfer.js'
 import * as v from '../../engine/checks/schema.js'
-import { LimitError, NewerReleaseError, TimeoutError } from '../../engine/errors.js'
+import { LimitError, TimeoutError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { weightOfEntry } from '../../engine/log/log.js'
 import type { Run } from '../../engine/log/update.js'
 import type { Timer } from '../../engine/ports.js'
-import type { MergeResult, UpdateOrRuns } from '../../engine/shard.js'
-import { inSequence, runInSlices, timeSlicerOf, type Steps } from '../../engine/time-slices.js'
+import type { MergeResult } from '../../engine/shard.js'
+import { inSequence, runInSlices, type Steps } from '../../engine/time-slices.js'
 import { intervals } from '../../engine/timing.js'
-import type { TombstoneArchive } from '../../engine/tombstones/archive.js'
 import { canPatch, decodeHorizon } from '../../engine/tombstones/horizon.js'
 import type { Journals, LongMerges } from '../../storage/long-merges.js'
 import { onlyIfResident } from '../../storage/residency.js'
@@ -35,20 +34,14 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { NodeIncarnation } from '../membership/heartbeat.js'
 import { isInSync, type Phase } from '../membership/phases.js'
+import { fetchBlocks, type FetchedDiff } from '../peers/block-fetch.js'
 import { isUnreachable, type PeerClient } from '../peers/peer-client.js'
-import { fetchTombstones, ShardBlocks, type ShardDiff,
-  type TombstoneChunk } from '../peers/peer-protocol.js'
+import { ShardBlocks, type ShardDiff, type TombstoneChunk } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
 
 /*
  * Applying a fetched diff. It is merged, causes a full resync, or waits for its sender to catch up.
  */
-
-export interface FetchedDiff extends Omit<ShardDiff, 'update'> {
-  readonly update: UpdateOrRuns
-  /** The compacted tombstones of its GC horizon, if they were fetched separately. */
-  readonly archive?: TombstoneArchive
-}
 
 /**
  * Must not be called while a long merge of the shard is running.
@@ -426,49 +419,35 @@ export class Transfers {
     order: TransferRequest,
     kept: ResumableTransfer
   ): Promise<TransferOutcome | TransferRestartReason> {
-    const { limits, ports } = this.#context
     const { shard, isWanted, onAnswer, merge } = order
     const { incoming, restored } = kept
-    const turns = timeSlicerOf(ports)
-    for (;;) {
-      if (incoming.isCoveredBy(this.#parts.shards.known(shard))) return 'waited'
-      if (!isWanted() || this.#closed) return 'given up'
-      const isNew = restored.length === 0
-      const answer = restored.shift() ?? await this.#ask(order, incoming)
-      if (answer === null) return 'given up'
-      if (isNew) await onAnswer(answer)
-      const { incarnation, purged, isRest, blocks, end } = answer
-      const known = decodeStateVector(answer.known, limits)
-      const below = decodeStateVector(answer.below, limits)
-      const sender = { incarnation, known, below, purged }
-      const setback = incoming.checkReply({ sender, isRest, isLast: end !== null })
-      if (setback !== null) return setback
-      const diff = { shard, known: answer.known, floor: null, retired: [] }
-      for (const block of blocks) {
-        try {
-          await turns.runWithPriority(() => incoming.keep(block))
-        } catch (error) {
-          if (!(error instanceof NewerReleaseError)) throw error
-          // Let the shard reject the block too, so that it records what blocks it.
-          await this.#parts.shards.during(
-            shard,
-            () => this.#inTurns(merge({ ...diff, update: block }))
-          )
-          return this.#isOpen() ? 'fetched' : 'given up'
-        }
-      }
-      if (end === null) {
+    const { shards } = this.#parts
+    let isNew = false
+    const result = await fetchBlocks<'waited' | 'given up'>(this.#context, incoming, {
+      shard,
+      blocks: async () => {
+        if (incoming.isCoveredBy(shards.known(shard))) return 'waited'
+        if (!isWanted() || this.#closed) return 'given up'
+        isNew = restored.length === 0
+        const answer = restored.shift() ?? await this.#ask(order, incoming)
+        if (answer !== null && isNew) await onAnswer(answer)
+        return answer ?? 'given up'
+      },
+      tombstones: after => this.#askTombstones(order, after),
+      onKept: answer => {
         if (isNew && !this.#closed && isWanted()) kept.note(answer)
-        continue
       }
-      const archive = answer.lacksArchive &&
-        await fetchTombstones(after => this.#askTombstones(order, after), incarnation)
-      const whole = { ...diff, ...end, ...archive && { archive }, update: incoming.runs(known) }
-      const merging = () => this.#inTurns(this.#merging(order, incoming, known, whole))
-      let outcome = await merging()
-      while (outcome === 'cold') outcome = await this.#parts.shards.during(shard, merging)
-      return outcome ?? 'given up'
+    })
+    if (result.kind === 'stopped' || result.kind === 'restart') return result.reason
+    if (result.kind === 'newer release') {
+      // Let the shard reject the block too, so that it records what blocks it.
+      await shards.during(shard, () => this.#inTurns(merge(result.diff)))
+      return this.#isOpen() ? 'fetched' : 'given up'
     }
+    const merging = () => this.#inTurns(this.#merging(order, incoming, result.known, result.diff))
+    let outcome = await merging()
+    while (outcome === 'cold') outcome = await shards.during(shard, merging)
+    return outcome ?? 'given up'
   }
 
   /**

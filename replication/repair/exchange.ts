@@ -27,12 +27,13 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeIncarnation } from '../membership/heartbeat.js'
 import { isInSync, type Phase } from '../membership/phases.js'
 import { hasLocality, type Locality } from '../membership/placement.js'
+import type { FetchedDiff } from '../peers/block-fetch.js'
 import { isUnreachable, type PeerClient, type RateLimitStats } from '../peers/peer-client.js'
 import { assertHistory, BYTES_OF, type DiffsAnswer, type RequestedVectors,
   type ShardBlocks } from '../peers/peer-protocol.js'
 import type { OfferedShards } from '../peers/peer-server.js'
 import { asManyAsFit, splitIntoRequests } from '../transport/envelope.js'
-import { applyDiff, applyInChunks, retireAsSender, Transfers, type FetchedDiff,
+import { applyDiff, applyInChunks, retireAsSender, Transfers,
   type TransferProgress } from './diff-transfer.js'
 import type { RepairCause, RepairCounters, SketchRoundTrips } from './sketch-round.js'
 

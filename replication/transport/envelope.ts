@@ -33,7 +33,7 @@ export const MESSAGE_KINDS = {
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
 /** Raise this with any message change that a process of the last release would misread. */
-const VERSION = 7
+const VERSION = 8
 /**
  * Earlier formats leave the version out of the checksum. The first release has format 1, and its
  * messages must be recognised as another release, not as corrupt.

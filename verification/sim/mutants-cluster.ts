@@ -452,7 +452,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
         take =>
           function (this: RegionDiffApplier, arrival) {
             const { diff } = arrival
-            take.call(this, { ...arrival, diff: diff && { ...diff, horizon: null } })
+            take.call(this, { ...arrival, diff: diff && { ...diff, floor: null } })
           }
       )
   }

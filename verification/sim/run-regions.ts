@@ -210,7 +210,7 @@ export class RegionRun {
           const { update = [] } = arrival.diff ?? {}
           const runs = Array.isArray(update) ? update : decodeUpdate(update, limits)
           for (const { key, copied, incarnation, clock } of entriesIn(runs)) {
-            if (!key.startsWith('calm') || copied !== null || arrival.diff?.horizon) continue
+            if (!key.startsWith('calm') || copied !== null || arrival.diff?.floor) continue
             const name = `${key} (${incarnation}:${clock})`
             if (arrived.has(`${cluster} ${name}`) || key.startsWith(`calm ${cluster}`)) {
               world.fail('an entry comes to each other region once', `${name} came to ${cluster}`)

@@ -9,7 +9,7 @@ import { CONFIG as RELEASED, unpack } from '../../storage/released/directories.j
 const SUBJECT = 'mp.released.hb.earlier'
 const CONFIG = { cluster: 'released', caches: { c: { shards: 1, replicas: 1 } } }
 const message =
-  /^a node of another release .*earlier.* format 1, but this release reads format 7.*Stop all/
+  /^a node of another release .*earlier.* format 1, but this release reads format 8.*Stop all/
 
 /** A network on which heartbeats come in the envelope of format 1. */
 function withEarlierNode (t: ExecutionContext) {

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { decodeRecords, decodeRows, encodeRecords,
+import { decodeRecords, decodeRows, encodeChanges,
   encodeRows } from '../../../pubsub/protocol/codecs.js'
 
 const RECORDS = [
@@ -11,12 +11,12 @@ const RECORDS = [
 ]
 
 test('records arrive with their keys, fields and versions', t => {
-  t.deepEqual(decodeRecords(encodeRecords(RECORDS), 3, limits), [
+  t.deepEqual(decodeRecords(encodeChanges(RECORDS), 3, limits), [
     { key: 'a', fields: { price: 1.5, tags: ['x'] }, version: 1_700_000_000_000_000 },
     { key: 'ü', fields: { price: -2, tags: [] }, version: 1_600_000_000_000_000 },
     { key: 'b', fields: { stock: null }, version: 0 }
   ])
-  t.deepEqual(decodeRecords(encodeRecords([]), 1, limits), [])
+  t.deepEqual(decodeRecords(encodeChanges([]), 1, limits), [])
 })
 
 test('a key without a record is undefined among those that have one', t => {
@@ -33,7 +33,7 @@ test('an answer that no holder could have sent is refused', t => {
   t.throws(() => decodeRows(encodeRows([NO_ROW, NO_ROW]), 1, limits), refused, 'too many')
   t.throws(() => decodeRows(encodeRows([rowOf({ price: undefined })]), 1, limits), refused)
   t.throws(() => decodeRows(Uint8Array.of(...rows, 0), 1, limits), refused, 'too long')
-  const records = encodeRecords(RECORDS)
+  const records = encodeChanges(RECORDS)
   for (let end = 0; end < rows.length; end++) {
     t.throws(() => decodeRows(rows.subarray(0, end), 3, limits), refused)
   }
@@ -42,7 +42,7 @@ test('an answer that no holder could have sent is refused', t => {
   }
   t.throws(() => decodeRecords(rows, 1, limits), refused, 'rows alone')
   t.throws(
-    () => decodeRecords(encodeRecords([{ ...RECORDS[0]!, row: NO_ROW }]), 1, limits),
+    () => decodeRecords(encodeChanges([{ ...RECORDS[0]!, row: NO_ROW }]), 1, limits),
     refused
   )
 })

@@ -12,7 +12,7 @@ import type { ReadContext } from '../../../../pubsub/context.js'
 import { readQueryPage, queryRecords,
   type QueryPosition } from '../../../../pubsub/client/queries.js'
 import { RequestClient } from '../../../../pubsub/client/request-client.js'
-import { encodeRecords } from '../../../../pubsub/protocol/codecs.js'
+import { encodeChanges } from '../../../../pubsub/protocol/codecs.js'
 import { RequestServer } from '../../../../pubsub/server/request-server.js'
 import { InProcessNetwork } from '../../../../replication/transport/in-process-network.js'
 import { Membership } from '../../../../replication/membership/membership.js'
@@ -363,7 +363,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
       limit: 10,
       ...query
     })
-  t.deepEqual(ask({}), { records: encodeRecords([]), next: null, looked: 0 })
+  t.deepEqual(ask({}), { records: encodeChanges([]), next: null, looked: 0 })
   for (
     const query of [{ where: 5 }, { where: null }, { where: { price: [1] } }, { where: [] }, {
       limit: 0
@@ -432,7 +432,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
       after: null,
       limit: 10
     }),
-    { records: encodeRecords([]), next: { shard: second, after: null }, looked: many }
+    { records: encodeChanges([]), next: { shard: second, after: null }, looked: many }
   )
   await write('elsewhere', { country: 'France' })
   await settle()
@@ -450,7 +450,7 @@ test('a holder that leads a query back is not followed for ever', async t => {
       begin: () => ({}),
       ask: () => {},
       askReplica: async () => ({
-        records: encodeRecords([]),
+        records: encodeChanges([]),
         next: { shard: 0, after: null },
         looked: 0
       })
@@ -475,7 +475,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
       { shards }: { shards: number[] }
     ) => {
       asked.push(shards)
-      return { records: encodeRecords([]), next: null, looked: 0 }
+      return { records: encodeChanges([]), next: null, looked: 0 }
     }
   } as unknown as RequestClient
   const source = {
@@ -509,7 +509,7 @@ test('the time of a page is one time, over however many placement groups (SPEC K
       silentIn: () => [],
       askReplica: (...request: unknown[]) => {
         asked.push(request.at(-1))
-        return Promise.resolve({ records: encodeRecords([]), next: null, looked: 0 })
+        return Promise.resolve({ records: encodeChanges([]), next: null, looked: 0 })
       }
     }
   }
@@ -533,7 +533,7 @@ test('a query that looks long for little ends its page in time, and goes on (SPE
         await new Promise<void>(resolve => {
           ports.timers.after(1600, resolve)
         })
-        return { records: encodeRecords([]), next: null, looked: 0 }
+        return { records: encodeChanges([]), next: null, looked: 0 }
       }
     }
   }

@@ -5,7 +5,7 @@ import { Topology } from '../../../../engine/topology/topology.js'
 import { systemPorts } from '../../../../node/system.js'
 import type { ReadContext } from '../../../../pubsub/context.js'
 import { scanRecords } from '../../../../pubsub/client/queries.js'
-import { encodeRecords } from '../../../../pubsub/protocol/codecs.js'
+import { encodeChanges } from '../../../../pubsub/protocol/codecs.js'
 
 const REPLIES = {
   'has more shards than it was asked for': { more: false, followed: limits.maxShardsPerPoll },
@@ -15,7 +15,7 @@ const REPLIES = {
 for (const [what, reply] of Object.entries(REPLIES)) {
   test(`a scan fails at a reply that ${what} (SPEC B9)`, async t => {
     const replies = [reply]
-    const records = encodeRecords([])
+    const records = encodeChanges([])
     const last = { records, more: false, followed: 0, next: null }
     const askReplica = () => Promise.resolve({ ...last, ...replies.pop() })
     const context = {
